@@ -11,7 +11,7 @@
 //!
 //! Both are the statement of the CA that issued the certificate. The cluster checks neither.
 
-use fairpost_proto::chain::Chain;
+use fairpost_proto::cert_chain::Chain;
 use fairpost_proto::cose::{Payload, Signed};
 use fairpost_proto::evidence::{Nrr, Refusal};
 use fairpost_proto::ids::Verdict;
@@ -71,7 +71,7 @@ impl Authentication {
     /// Adds the name that an identity provider verified; at most 128 characters of it.
     #[must_use]
     pub fn with_name(self, name: &str) -> Self {
-        let name: String = crate::text::printable(name.trim()).chars().take(MAX_NAME_CHARS).collect();
+        let name: String = crate::sanitize::printable(name.trim()).chars().take(MAX_NAME_CHARS).collect();
         Self { name: (!name.is_empty()).then_some(name), ..self }
     }
 

@@ -14,9 +14,9 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use ed25519_dalek::{SigningKey, VerifyingKey, pkcs8};
-use fairpost_proto::chain::{self, Key};
+use fairpost_proto::cert_chain::{self, Key};
+use fairpost_proto::exchange_terms::Address;
 use fairpost_proto::ids::{Span, Timestamp};
-use fairpost_proto::terms::Address;
 use rand::RngCore as _;
 use rand::rngs::OsRng;
 use rcgen::{
@@ -87,7 +87,7 @@ pub enum Error {
     Algorithm,
     /// The key is weak: anybody could forge its signatures.
     #[error("the certificate request: {0}")]
-    WeakKey(chain::Error),
+    WeakKey(cert_chain::Error),
     /// The request is for another address.
     #[error("the certificate request is for {}, not for {expected}", found.join(" and "))]
     Address {
@@ -106,7 +106,7 @@ pub enum Error {
     },
     /// The CA's certificate can't be used as a trust anchor.
     #[error("the CA's certificate: {0}")]
-    Anchor(chain::Error),
+    Anchor(cert_chain::Error),
 }
 
 /// Creates a CA in `folder`, creating the directory if necessary. Returns the CA's certificate in DER. An existing CA
@@ -276,12 +276,12 @@ fn read_key(path: &Path) -> Result<SigningKey, Error> {
 fn anchor_end(path: &Path, text: &str) -> Result<Timestamp, Error> {
     let (_, blocks) = pem::parse(text).map_err(|source| Error::Pem { path: path.to_owned(), source })?;
     let der = blocks.first().map(|block| block.bytes.to_vec()).unwrap_or_default();
-    Ok(chain::Anchor::parse(der).map_err(Error::Anchor)?.not_after())
+    Ok(cert_chain::Anchor::parse(der).map_err(Error::Anchor)?.not_after())
 }
 
 #[cfg(test)]
 mod tests {
-    use fairpost_proto::chain::Anchor;
+    use fairpost_proto::cert_chain::Anchor;
 
     use super::*;
     use crate::identity::Identity;

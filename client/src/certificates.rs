@@ -13,13 +13,14 @@ use base64::engine::general_purpose::STANDARD;
 use fairpost_proto::armor;
 
 pub(crate) use asn1::{addresses, is_signed_with_rsa};
-pub use content::Content;
 use content::FileContents;
+pub use content::UnexpectedContent;
 
-use crate::{pem, saved};
+use crate::{pem, saved_files};
 
-/// The preferred name of [`Content`].
-pub type UnexpectedContent = Content;
+// The released name, which programs may use.
+#[doc(hidden)]
+pub use self::UnexpectedContent as Content;
 
 /// The maximum file size, in bytes.
 pub const MAX_BYTES: usize = 4 * 1024 * 1024;
@@ -37,13 +38,13 @@ pub enum Error {
     #[error("expected a certificate: {found}")]
     NoCertificate {
         /// What it contains instead.
-        found: Content,
+        found: UnexpectedContent,
     },
     /// The file contains no certificate request.
     #[error("expected a certificate request: {found}")]
     NoRequest {
         /// What it contains instead.
-        found: Content,
+        found: UnexpectedContent,
     },
     /// The file contains several requests.
     #[error("expected one certificate request, found {found}: leave only the one that you mean")]
@@ -74,7 +75,8 @@ impl CertificateBundle {
     pub fn read(file: &[u8]) -> Result<Self, Error> {
         let (found, damage) = read(file)?;
         if found.certificates.is_empty() {
-            let found = if found.requests.is_empty() { first(&found.others) } else { Content::Request };
+            let found =
+                if found.requests.is_empty() { first(&found.others) } else { UnexpectedContent::Request };
             return Err(damage.map_or(Error::NoCertificate { found }, Error::Damaged));
         }
         let mut bundle = Self::default();
@@ -111,7 +113,7 @@ pub fn read_request(file: &[u8]) -> Result<String, Error> {
         [request] => Ok(armor::encode("CERTIFICATE REQUEST", request)),
         [] => {
             let others = first(&found.others);
-            let found = if found.certificates.is_empty() { others } else { Content::Certificate };
+            let found = if found.certificates.is_empty() { others } else { UnexpectedContent::Certificate };
             Err(damage.map_or(Error::NoRequest { found }, Error::Damaged))
         }
         several => Err(Error::SeveralRequests { found: several.len() }),
@@ -124,8 +126,8 @@ pub fn read_revocation_list(file: &[u8]) -> Option<Vec<u8>> {
     found.revocation_lists.into_iter().next()
 }
 
-fn first(others: &[Content]) -> Content {
-    others.first().copied().unwrap_or(Content::Unknown)
+fn first(others: &[UnexpectedContent]) -> UnexpectedContent {
+    others.first().copied().unwrap_or(UnexpectedContent::Unknown)
 }
 
 /// All that is in a file, or in a mail that brought it, and what is wrong with a part that can't be read.
@@ -136,13 +138,13 @@ fn read(file: &[u8]) -> Result<(FileContents, Option<pem::Error>), Error> {
     let (mut found, mut damage) = (FileContents::default(), None);
     // What can't be looked into, such as PKCS #12, may still be known by its own bytes.
     found.add(file);
-    let walked = saved::pieces(file, |piece| {
+    let walked = saved_files::pieces(file, |piece| {
         found.add(&piece.bytes);
         let text = piece.text();
         for (label, bytes) in armor::labelled(&text) {
             match label.as_str() {
-                armor::CARD => found.others.push(Content::Card),
-                armor::TRUST => found.others.push(Content::Trust),
+                armor::CARD => found.others.push(UnexpectedContent::Card),
+                armor::TRUST => found.others.push(UnexpectedContent::Trust),
                 _ => found.add(&bytes),
             }
         }
@@ -154,7 +156,7 @@ fn read(file: &[u8]) -> Result<(FileContents, Option<pem::Error>), Error> {
         match pem::parse(&text) {
             // A key under a password has more in its block than base64.
             Err(pem::Error::Base64 { label }) if label.ends_with("PRIVATE KEY") => {
-                found.others.push(Content::PrivateKey);
+                found.others.push(UnexpectedContent::PrivateKey);
             }
             parsed => damage = damage.take().or(parsed.err()),
         }

@@ -42,7 +42,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 
 use fairpost_proto::armor;
-use fairpost_proto::terms::Address;
+use fairpost_proto::exchange_terms::Address;
 
 use scan::Findings;
 pub use warning::{FileKind, Warning};

@@ -19,37 +19,35 @@
 //! - A certificate whose signature does not verify under its issuer's never replaces another one
 //!   ([`Identity::certify`]; tests in `tests/promises/identity.rs`).
 
-mod advice;
 mod certify;
-mod text;
+mod parse;
+mod trust_advice;
 mod validity;
 
 use std::path::Path;
 
 use ed25519_dalek::{SigningKey, VerifyingKey, pkcs8};
-use fairpost_proto::chain::{self, Chain};
+use fairpost_proto::cert_chain::{self, Chain};
 use fairpost_proto::cose::{self, Payload, Signed};
+use fairpost_proto::exchange_terms::{Address, AddressError};
 use fairpost_proto::ids::{KeyId, Timestamp};
-use fairpost_proto::sealed::SealingKey;
-use fairpost_proto::terms::{Address, AddressError};
-use fairpost_proto::{armor, card};
+use fairpost_proto::mail_sealing::SealingKey;
+use fairpost_proto::{armor, public_key_card};
 use rand::rngs::OsRng;
 use rcgen::{
     CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyUsagePurpose, SanType,
 };
 use zeroize::Zeroizing;
 
-pub use certify::{Certified, CertifyError};
-pub use validity::{Problem, Standing, Summary};
+pub use certify::{CertifyError, CertifyOutcome};
+pub use validity::{Problem, Summary, Validity};
 
 use crate::certificates::{self, CertificateBundle};
 use crate::{pem, secret_file, x509};
 
-/// The preferred name of [`Standing`].
-pub type Validity = Standing;
-
-/// The preferred name of [`Certified`].
-pub type CertifyOutcome = Certified;
+// The released names, which programs may use.
+#[doc(hidden)]
+pub use self::{CertifyOutcome as Certified, Validity as Standing};
 
 /// The label of the sealing key.
 const SEALING_KEY: &str = "FAIRPOST SEALING KEY";
@@ -106,7 +104,7 @@ pub enum Error {
         /// The identity's address.
         address: Address,
         /// What is wrong.
-        source: chain::Error,
+        source: cert_chain::Error,
     },
     /// There is no certificate yet.
     #[error(
@@ -145,8 +143,8 @@ impl Identity {
     ///
     /// [`Error::File`] if it can't be read, or other users have access to it; other errors if its content is invalid.
     pub fn load(path: &Path) -> Result<Self, Error> {
-        let text = text::read(path)?;
-        Self::parse(&text).map_err(|error| text::mistaken(path, &text).map_or(error, Error::File))
+        let text = parse::read(path)?;
+        Self::parse(&text).map_err(|error| parse::mistaken(path, &text).map_or(error, Error::File))
     }
 
     /// Writes the identity to a file that must not exist yet.
@@ -223,14 +221,14 @@ impl Identity {
     pub fn install(&mut self, certificates: &str, now: Timestamp) -> Result<(), Error> {
         let bundle = CertificateBundle::read(certificates.as_bytes()).map_err(|error| match error {
             certificates::Error::Damaged(problem) => x509::Error::Pem(problem),
-            _ => x509::Error::Chain(chain::Error::Empty),
+            _ => x509::Error::Chain(cert_chain::Error::Empty),
         })?;
         let found = self.find_path(&bundle, None, now);
         let (address, path) = found.map_err(|error| released(error, self.address.clone()))?;
         if address != self.address {
             // Whoever calls this does not expect another address.
             let (expected, found) = (self.address.to_string(), vec![address.to_string()]);
-            let source = chain::Error::Address { expected, found };
+            let source = cert_chain::Error::Address { expected, found };
             return Err(Error::Unsuitable { address: self.address.clone(), source });
         }
         self.chain = Some(path.chain);
@@ -244,7 +242,7 @@ impl Identity {
         }
         // Which anchors count is a cluster's business. Without any, this is the one error that may be left.
         match chain.verify(&[], self.address.as_str(), at) {
-            Ok(()) | Err(chain::Error::NoAnchor { .. }) => {}
+            Ok(()) | Err(cert_chain::Error::NoAnchor { .. }) => {}
             Err(source) => return Err(Error::Unsuitable { address: self.address.clone(), source }),
         }
         self.chain = Some(chain);
@@ -258,7 +256,7 @@ impl Identity {
         parameters.distinguished_name.push(DnType::CommonName, self.address.as_str());
         let email = self.address.as_str().try_into().map_err(Error::Request)?;
         parameters.subject_alt_names = vec![SanType::Rfc822Name(email)];
-        // What clusters want of the certificate (`fairpost_proto::chain`): many authorities copy it from here.
+        // What clusters want of the certificate (`fairpost_proto::cert_chain`): many authorities copy it from here.
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::EmailProtection];
         let request = parameters.serialize_request(&x509::Signer::new(&self.key)).map_err(Error::Request)?;
@@ -268,7 +266,7 @@ impl Identity {
     /// The card, as text: what others need to write to this address.
     pub fn card(&self, now: Timestamp) -> Result<String, Error> {
         let (address, sealing_key) = (self.address.clone(), self.sealing.public());
-        let card = self.sign(card::Card { address, sealing_key, created: now })?;
+        let card = self.sign(public_key_card::Card { address, sealing_key, created: now })?;
         Ok(armor::encode(armor::CARD, card.bytes()))
     }
 
@@ -284,7 +282,7 @@ impl Identity {
 
     /// The digest of that key, which identifies it in an exchange's terms.
     pub fn key_id(&self) -> KeyId {
-        chain::key_id(&self.key.verifying_key())
+        cert_chain::key_id(&self.key.verifying_key())
     }
 
     /// The key that opens copies of locks (CMP2).
@@ -322,17 +320,17 @@ fn released(error: CertifyError, address: Address) -> Error {
             return Error::ForeignKey { expected, found };
         }
         CertifyError::ForeignKey { found: None, .. } => {
-            return x509::Error::Chain(chain::Error::Empty).into();
+            return x509::Error::Chain(cert_chain::Error::Empty).into();
         }
         CertifyError::Unsuitable { source, .. }
         | CertifyError::Damaged { source, .. }
         | CertifyError::NotBelieved { source } => source,
-        CertifyError::Spelling { found, .. } => chain::Error::Address { expected, found: vec![found] },
+        CertifyError::Spelling { found, .. } => cert_chain::Error::Address { expected, found: vec![found] },
         CertifyError::OtherSpelling { found, .. } => {
-            chain::Error::Address { expected, found: vec![found.to_string()] }
+            cert_chain::Error::Address { expected, found: vec![found.to_string()] }
         }
         CertifyError::Issuer { issuer, source } => {
-            source.unwrap_or(chain::Error::NoAnchor { issuer, anchors: vec![] })
+            source.unwrap_or(cert_chain::Error::NoAnchor { issuer, anchors: vec![] })
         }
     };
     Error::Unsuitable { address, source }
@@ -351,7 +349,7 @@ mod tests {
 
     use super::*;
     use crate::ca;
-    use crate::card::Card;
+    use crate::public_key_card::Card;
 
     fn identity(address: &str) -> Identity {
         Identity::generate(Address::parse(address).unwrap())

@@ -28,12 +28,12 @@
 //! | sender | seal a mail, and wrap it for sending | [`seal::seal`], [`mail::pack()`] |
 //! | recipient | inspect it, and open or refuse it | [`SealedMail`], [`Client::open`], [`Client::refuse`] |
 //! | sender | prove when it was posted | [`Client::post`], [`PostingProof`] |
-//! | sender | prove its content, accepted or not | [`seal::seal_with_opening`], [`opening`] |
+//! | sender | prove its content, accepted or not | [`seal::seal_with_opening`], [`content_proof`] |
 //! | sender | withdraw it, or prove its verdict | [`Client::withdraw`], [`Client::proof`] |
-//! | everybody | extract a card, a certificate or a trust file from a saved mail | [`saved`] |
+//! | everybody | extract a card, a certificate or a trust file from a saved mail | [`saved_files`] |
 //! | sender, recipient | query its status | [`Client::status`] |
 //! | judge | verify a proof offline | [`verify`] |
-//! | everybody | render a proof as a delivery certificate (PDF) | [`certificate`] |
+//! | everybody | render a proof as a delivery certificate (PDF) | [`delivery_certificate`] |
 //! | provider, judge | sign that PDF, and verify the signature | [`pades`] |
 //!
 //! `examples/first_mail.rs` shows the whole flow on one page. [`ca`] is a CA for development.
@@ -56,10 +56,10 @@ pub mod address;
 pub mod arguments;
 pub mod authentication;
 pub mod ca;
-pub mod card;
-pub mod certificate;
 pub mod certificates;
 pub mod client;
+pub mod content_proof;
+pub mod delivery_certificate;
 #[doc(hidden)]
 pub mod diagnosis;
 pub mod draft;
@@ -68,30 +68,34 @@ pub mod interrupt;
 #[doc(hidden)]
 pub mod local_cluster;
 pub mod mail;
-pub mod opening;
 pub mod pades;
 pub mod pem;
-pub mod saved;
+pub mod public_key_card;
+mod sanitize;
+pub mod saved_files;
 pub mod seal;
 pub mod sealed_mail;
 pub mod secret_file;
 pub mod spool;
-mod text;
 pub mod trust;
 pub mod x509;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-pub use card::Card;
 pub use client::Client;
+pub use fairpost_proto::exchange_terms::Address;
 pub use fairpost_proto::ids::{Protocol, Span, Timestamp, Verdict};
-pub use fairpost_proto::posting::PostingProof;
 pub use fairpost_proto::proof::Proof;
-pub use fairpost_proto::terms::Address;
+pub use fairpost_proto::proof_of_posting::PostingProof;
 pub use fairpost_proto::{armor, verify};
 pub use identity::Identity;
+pub use public_key_card::Card;
 pub use sealed_mail::SealedMail;
 pub use trust::Trust;
+
+// The released names, which programs may use.
+#[doc(hidden)]
+pub use self::{delivery_certificate as certificate, public_key_card as card, saved_files as saved};
 
 /// The current time, from the system clock.
 pub fn now() -> Timestamp {

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use fairpost_api::tls::{ChannelOptions, ConnectError, Pin, Target, channel, client_config, connect_error};
+use fairpost_proto::cluster_view::Member;
 use fairpost_proto::trust::Trust;
-use fairpost_proto::view::Member;
 use rand::Rng as _;
 use tokio::time::{sleep, timeout};
 use tonic_health::pb::HealthCheckRequest;

@@ -3,27 +3,31 @@
 //!
 //! [`seal`] takes any bytes, and the recipient's card; [`seal_to_address`] works without a card. What people write goes
 //! through a [`Draft`](crate::draft::Draft) first, which leaves out what is private and has warnings for its sender;
-//! [`clock`] tells whether this machine has the right time, and [`wording`] customizes the text of the cover mail.
+//! [`clock`] tells whether this machine has the right time, and [`cover_text`] customizes the text of the cover mail.
 
 pub mod clock;
-pub mod wording;
+pub mod cover_text;
 
 use std::io::{self, Read, Seek, Write};
 
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, Nro};
+use fairpost_proto::exchange_terms::{self, Address, ExchangeTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Protocol, Span, Timestamp};
-use fairpost_proto::sealed::{self, DecryptionPolicy, Salt, SealParameters};
-use fairpost_proto::terms::{self, Address, ExchangeTerms, Fields, Recipient, Sender};
+use fairpost_proto::mail_sealing::{self, DecryptionPolicy, Salt, SealParameters};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::{cbor, letter};
+use fairpost_proto::{cbor, sealed_mail_header};
 use rand::RngCore as _;
 use rand::rngs::OsRng;
 use zeroize::Zeroizing;
 
-use crate::card::{self, Card};
 use crate::identity::{self, Identity};
+use crate::public_key_card::{self, Card};
 use crate::spool::Spool;
+
+// The released name, which programs may use.
+#[doc(hidden)]
+pub use self::cover_text as wording;
 
 /// Why a mail was not sealed. Nothing binding has left the caller.
 #[derive(Debug, thiserror::Error)]
@@ -33,10 +37,10 @@ pub enum Error {
     Identity(#[from] identity::Error),
     /// The recipient's card does not verify.
     #[error(transparent)]
-    Card(#[from] card::Error),
+    Card(#[from] public_key_card::Error),
     /// The terms are inconsistent.
     #[error(transparent)]
-    Terms(#[from] terms::Error),
+    Terms(#[from] exchange_terms::Error),
     /// The cluster would reject the terms.
     #[error("the cluster would refuse this mail: {0}")]
     Refused(#[from] evidence::Error),
@@ -50,7 +54,7 @@ pub enum Error {
     },
     /// The mail can't be sealed.
     #[error(transparent)]
-    Sealed(#[from] sealed::Error),
+    Sealed(#[from] mail_sealing::Error),
     /// The header can't be written.
     #[error(transparent)]
     Header(#[from] cbor::Error),
@@ -144,7 +148,7 @@ pub fn seal_to_address(
     Ok(sealed)
 }
 
-/// Seals as [`seal`] or [`seal_to_address`] does, and writes the mail's [opening](crate::opening) to `opening`.
+/// Seals as [`seal`] or [`seal_to_address`] does, and writes the mail's [opening](crate::content_proof) to `opening`.
 ///
 /// The opening can't be made later, and is for the sender alone. Reads the mail a third time.
 ///
@@ -163,8 +167,9 @@ pub fn seal_with_opening(
     let begin = mail.stream_position()?;
     let (sealed, salt) = seal_for(identity, to, trust, options, &mut mail, out)?;
     mail.seek(io::SeekFrom::Start(begin))?;
-    crate::opening::write_header(sealed.exchange, &salt, &mut opening)?;
-    let (first, (second, _)) = (sealed.terms.content, crate::opening::copy_committed(&*salt, mail, opening)?);
+    crate::content_proof::write_header(sealed.exchange, &salt, &mut opening)?;
+    let (first, (second, _)) =
+        (sealed.terms.content, crate::content_proof::copy_committed(&*salt, mail, opening)?);
     if first != second {
         return Err(Error::Changed { first, second });
     }
@@ -221,13 +226,13 @@ fn seal_for(
     OsRng.fill_bytes(&mut *salt_bytes);
     let salt = Salt::from_bytes(*salt_bytes);
     let begin = mail.stream_position()?;
-    let content = sealed::content_commitment(&salt, &mut mail)?;
+    let content = mail_sealing::content_commitment(&salt, &mut mail)?;
     mail.seek(io::SeekFrom::Start(begin))?;
 
     let mut nonce = [0; 16];
     OsRng.fill_bytes(&mut nonce);
     let created = Timestamp::from_seconds(now.seconds()).unwrap_or(now);
-    let terms = ExchangeTerms::new(Fields {
+    let terms = ExchangeTerms::new(UncheckedTerms {
         protocol,
         cluster: trust.cluster(),
         nonce,
@@ -241,14 +246,14 @@ fn seal_for(
     let exchange = terms.exchange();
     let sealing = SealParameters { cluster: trust.cluster(), key: trust.public_key(), exchange, access };
     let mut body = Spool::new()?;
-    let made = sealed::seal(&sealing, &salt, mail, io::BufWriter::new(&mut body))?;
+    let made = mail_sealing::seal(&sealing, &salt, mail, io::BufWriter::new(&mut body))?;
     if made.content != content {
         return Err(Error::Changed { first: content, second: made.content });
     }
 
     let nro = identity.sign(Nro { terms: terms.clone(), sealed: made.digest })?;
     evidence::check_nro(trust.view(), nro.bytes(), now)?;
-    sealed::write_header(&letter::write_header(&nro), &mut out)?;
+    mail_sealing::write_header(&sealed_mail_header::write_header(&nro), &mut out)?;
     body.rewind()?;
     io::copy(&mut body, &mut out)?;
     out.flush()?;

@@ -26,17 +26,17 @@ mod age_header;
 
 use std::io::{self, Read, Seek as _, SeekFrom, Write};
 
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence::{self, Nro};
+use fairpost_proto::exchange_terms::ExchangeTerms;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
-use fairpost_proto::letter;
-use fairpost_proto::lock::LockedKey;
+use fairpost_proto::key_encryption::LockedKey;
+use fairpost_proto::mail_sealing::{self, SealingKey};
 use fairpost_proto::request::WINDOW;
-use fairpost_proto::sealed::{self, SealingKey};
-use fairpost_proto::terms::ExchangeTerms;
-use fairpost_proto::threshold::Token;
+use fairpost_proto::sealed_mail_header;
+use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
-use fairpost_proto::view::View;
 
 use crate::mail;
 use crate::spool::Spool;
@@ -63,10 +63,10 @@ pub enum Error {
     Mail(#[from] mail::Error),
     /// The sealed part is malformed.
     #[error(transparent)]
-    Sealed(#[from] sealed::Error),
+    Sealed(#[from] mail_sealing::Error),
     /// Its header is malformed.
     #[error(transparent)]
-    Header(#[from] letter::Error),
+    Header(#[from] sealed_mail_header::Error),
     /// The NRO is not signed by the key that it names.
     #[error("the sender's signature: {0}")]
     Signature(#[from] cose::Error),
@@ -107,7 +107,7 @@ impl SealedMail {
         part.rewind()?;
         let nro = read_nro(&mut part)?;
         let body = part.stream_position()?;
-        let (expected, found) = (nro.payload().sealed, sealed::body_digest(&mut part)?);
+        let (expected, found) = (nro.payload().sealed, mail_sealing::body_digest(&mut part)?);
         if expected != found {
             return Err(Error::Body { expected, found });
         }
@@ -164,7 +164,7 @@ impl SealedMail {
     /// The header's bytes: the start of the sealed part, up to its content. Save them while waiting for the verdict,
     /// and pass them to [`SealedMail::read_header`] after a restart.
     pub fn header(&self) -> Vec<u8> {
-        let header = letter::write_header(&self.nro);
+        let header = sealed_mail_header::write_header(&self.nro);
         // It was read from such a container: so its length fits.
         let length = u32::try_from(header.len()).unwrap_or_default().to_be_bytes();
         let lock = self.lock.as_ref().map(|lock| lock.bytes.as_slice()).unwrap_or_default();
@@ -202,7 +202,7 @@ impl SealedMail {
     }
 
     /// The lock. In CMP2 it is decrypted from the copy for `key`.
-    pub fn lock_for(&self, key: &SealingKey) -> Result<LockedKey, sealed::Error> {
+    pub fn lock_for(&self, key: &SealingKey) -> Result<LockedKey, mail_sealing::Error> {
         match &self.lock {
             Some(lock) => lock.stanza.lock_for(key),
             None => Err(io::Error::other(CUT).into()),
@@ -240,10 +240,15 @@ impl SealedMail {
 
     /// Decrypts the mail with a verified token, and returns its length. What was written to `out` is valid only if this
     /// returns `Ok`.
-    pub fn unlock(&mut self, lock: &LockedKey, token: &Token, out: impl Write) -> Result<u64, sealed::Error> {
+    pub fn unlock(
+        &mut self,
+        lock: &LockedKey,
+        token: &Token,
+        out: impl Write,
+    ) -> Result<u64, mail_sealing::Error> {
         let content = self.nro.payload().terms.content;
         let body = self.part_from(self.body)?;
-        Ok(sealed::open(body, lock, token, content, out)?.bytes)
+        Ok(mail_sealing::open(body, lock, token, content, out)?.bytes)
     }
 
     fn part_from(&mut self, position: u64) -> io::Result<&mut Spool> {
@@ -265,7 +270,7 @@ fn find(input: impl Read, out: impl Write) -> Result<u64, Error> {
 
 /// The NRO of a sealed part, signed by the key that it names. The reader then stands at the body.
 fn read_nro(part: &mut impl Read) -> Result<Signed<Nro>, Error> {
-    let nro = letter::parse_header(&sealed::read_header(part)?)?;
+    let nro = sealed_mail_header::parse_header(&mail_sealing::read_header(part)?)?;
     nro.verify_by_chain()?;
     Ok(nro)
 }
@@ -275,7 +280,7 @@ fn read_nro(part: &mut impl Read) -> Result<Signed<Nro>, Error> {
 struct Beginning(Vec<u8>);
 
 impl Beginning {
-    const MOST: usize = 12 + sealed::MAX_HEADER as usize + sealed::MAX_AGE_HEADER as usize;
+    const MOST: usize = 12 + mail_sealing::MAX_HEADER as usize + mail_sealing::MAX_AGE_HEADER as usize;
 }
 
 impl Write for Beginning {

@@ -2,7 +2,7 @@
 
 use ed25519_dalek::pkcs8::{self, DecodePrivateKey as _, EncodePrivateKey as _, KeypairBytes};
 use ed25519_dalek::{Signer as _, SigningKey, VerifyingKey};
-use fairpost_proto::chain::{self, Chain};
+use fairpost_proto::cert_chain::{self, Chain};
 use fairpost_proto::ids::Timestamp;
 use rcgen::{PKCS_ED25519, PublicKeyData, SignatureAlgorithm};
 use time::OffsetDateTime;
@@ -18,7 +18,7 @@ pub enum Error {
     Pem(#[from] pem::Error),
     /// The certificates are malformed, or don't form a chain.
     #[error(transparent)]
-    Chain(#[from] chain::Error),
+    Chain(#[from] cert_chain::Error),
 }
 
 /// The certificates in a PEM text, leaf first.

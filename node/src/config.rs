@@ -129,7 +129,7 @@ pub struct Config {
     pub joins: Option<JoinFiles>,
 }
 
-/// The files by which a server joins in a change of the cluster ([`crate::epochs`]).
+/// The files by which a server joins in a change of the cluster ([`crate::reconfiguration`]).
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct JoinFiles {
@@ -183,7 +183,7 @@ impl Log {
     }
 }
 
-/// How much room a node keeps for itself on the disk with its data, so that it goes on giving proofs when that is full: see [`crate::space`].
+/// How much room a node keeps for itself on the disk with its data, so that it goes on giving proofs when that is full: see [`crate::disk_space`].
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields, default)]
 pub struct Disk {
@@ -270,7 +270,7 @@ impl Default for Limits {
 
 impl Limits {
     fn check(&self) -> Result<(), String> {
-        let (batch, most) = (self.batch, fairpost_proto::entry::MAX_COMMANDS);
+        let (batch, most) = (self.batch, fairpost_proto::log_entry::MAX_COMMANDS);
         if batch == 0 || batch > most {
             return Err(format!("limits.batch is {batch}; expected 1 to {most}"));
         }

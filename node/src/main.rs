@@ -1,6 +1,6 @@
 //! `fairpostd`: runs a server.
 
-mod shell;
+mod completions_and_man;
 
 use std::ffi::OsStr;
 use std::io::Write as _;
@@ -48,8 +48,8 @@ enum Command {
         #[arg(long, env = "FAIRPOSTD_LOG_FORMAT", value_enum, default_value_t = LogFormat::Text)]
         log_format: LogFormat,
     },
-    Completions(shell::Completions),
-    Man(shell::Man),
+    Completions(completions_and_man::Completions),
+    Man(completions_and_man::Man),
 }
 
 #[derive(Clone, Copy, ValueEnum)]

@@ -2,22 +2,22 @@
 //!
 //! | file | wires |
 //! |---|---|
-//! | `ceremony` | the key ceremony, before there is a cluster |
+//! | `key_ceremony` | the key ceremony, before there is a cluster |
 //! | `host` | what all epochs share: listeners, TLS, admission, history, and the services at the port |
 //! | `engine` | one epoch: its databases, Raft, witness and services |
 //! | `supervisor` | which engines run, and in which order everything stops |
-//! | `retirement` | when an engine stops permanently, and what is deleted then |
+//! | `epoch_retirement` | when an engine stops permanently, and what is deleted then |
 
-mod ceremony;
 mod databases;
 mod engine;
+mod epoch_retirement;
 mod error;
 mod files;
 mod host;
+mod key_ceremony;
 mod listeners;
 mod options;
 mod raft_log_access;
-mod retirement;
 mod supervisor;
 
 use std::future::Future;
@@ -26,14 +26,14 @@ use std::time::{Duration, Instant};
 use futures::future::{BoxFuture, LocalBoxFuture};
 use tokio::task::JoinSet;
 
-use crate::ceremony::Paths;
-use crate::ceremony::finish::complete;
 use crate::config::Config;
 use crate::host::systemd_notify::SystemdNotifier;
+use crate::key_ceremony::Paths;
+use crate::key_ceremony::install_results::complete;
 use crate::recovery::{fork, log_reset, retention};
+use crate::signing::{self, token_replication};
 use crate::telemetry::{self, Lifecycle};
-use crate::witness::{self, token_replication};
-use crate::{consensus, history, machine, space, store};
+use crate::{consensus, disk_space, history_replication, state_machine, store};
 pub use error::Error;
 use host::Host;
 use supervisor::Supervisor;
@@ -97,10 +97,10 @@ async fn serve(
     showing.spawn(service.run());
 
     let made = Paths::new(&config);
-    if made.is_due(&config) && !crate::epochs::epoch_files::Files::new(&config.data).is_retired() {
+    if made.is_due(&config) && !crate::reconfiguration::epoch_files::Files::new(&config.data).is_retired() {
         let listener = listeners::bind(config.listen)?;
         shown.is(Lifecycle::Ceremony);
-        if !Box::pin(ceremony::run(&config, &made, listener, &manager, stop.as_mut())).await? {
+        if !Box::pin(key_ceremony::run(&config, &made, listener, &manager, stop.as_mut())).await? {
             return Ok(StopReason::Asked);
         }
         shown.is(Lifecycle::Starting);
@@ -114,18 +114,18 @@ async fn serve(
 fn describe_metrics() {
     store::metrics::describe();
     consensus::metrics::describe();
-    machine::describe();
+    state_machine::describe();
     retention::describe();
     fork::describe();
     log_reset::describe();
-    history::metrics::describe();
+    history_replication::metrics::describe();
     crate::ledger::metrics::describe();
-    witness::metrics::describe();
+    signing::metrics::describe();
     token_replication::metrics::describe();
     crate::api::metrics::describe();
     telemetry::health::describe();
     telemetry::sampled_gauges::describe();
-    space::metrics::describe();
+    disk_space::metrics::describe();
 }
 
 #[cfg(test)]

@@ -8,21 +8,21 @@ use std::time::Duration;
 
 use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::EncodePrivateKey as _;
-use fairpost_proto::chain::{self, Anchor, Chain};
+use fairpost_proto::cert_chain::{self, Anchor, Chain};
+use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters, View};
 use fairpost_proto::cose::{Payload, Signed};
-use fairpost_proto::entry::{self, Command, Head, Opening, PartyCommand};
-use fairpost_proto::evidence::{Answer, Nro, Nrr, Refusal, Withdrawal};
+use fairpost_proto::evidence::{ExchangeReference, Nro, Nrr, Refusal, Withdrawal};
+use fairpost_proto::exchange_terms::{Address, ExchangeTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Protocol, Span, Timestamp, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
+use fairpost_proto::log_entry::{self, Command, EntryHeader, PartyCommand, RoundOpening};
 use fairpost_proto::merkle;
 use fairpost_proto::revocation::ApprovedRevocation;
-use fairpost_proto::round::{Acknowledgement, Statement};
-use fairpost_proto::terms::{Address, ExchangeTerms, Fields, Recipient, Sender};
-use fairpost_proto::threshold::{self, KeyShare, Message, Token};
+use fairpost_proto::threshold_signing::{self, KeyShare, Message, Token};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::upgrade::{ApprovedUpgrade, Upgrade};
-use fairpost_proto::view::{ClusterConfig, Member, Parameters, View};
-use fairpost_proto::vote::{Certificate, Vote};
+use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::vote::{QuorumCertificate, Vote};
+use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType};
@@ -30,8 +30,8 @@ use tonic::codegen::Bytes;
 
 use crate::ledger::{Block, State};
 use crate::messages::ReceivedVote;
+use crate::signing::vote_tally::{self, LeafSet};
 use crate::store::{DataDir, DataDirOwner, Ledger, LedgerLocation, MemoryBudget};
-use crate::witness::tally::{self, LeafSet};
 
 /// How long a test waits for what must come.
 pub(crate) const WAIT: Duration = Duration::from_secs(120);
@@ -135,7 +135,7 @@ impl World {
     pub(crate) fn with_recipient(change: impl FnOnce(&mut CertificateParams)) -> Self {
         let (anchor, issuer) = authority(|_| {});
         let mut rng = ChaCha20Rng::seed_from_u64(7);
-        let (commitment, shares) = threshold::deal(3, 4, &mut rng).unwrap();
+        let (commitment, shares) = threshold_signing::deal(3, 4, &mut rng).unwrap();
         let identities: Vec<SigningKey> = (1..=4).map(signing_key).collect();
         let members = identities.iter().zip(1..).map(|(key, number)| Member {
             name: format!("n{number}"),
@@ -163,7 +163,7 @@ impl World {
     pub(crate) fn trust(&self) -> Trust {
         let shares = self.shares.iter().zip(0_u16..).take(self.view.quorum().q());
         let shares: Vec<_> = shares.map(|(share, index)| (index, share.sign(&self.view.message()))).collect();
-        let token = threshold::combine(self.view.quorum().q(), &shares).unwrap();
+        let token = threshold_signing::combine(self.view.quorum().q(), &shares).unwrap();
         Trust::new(self.view.clone(), token).unwrap()
     }
 
@@ -177,12 +177,12 @@ impl World {
             .map(|(index, share)| (index, share.sign(&view.message())))
             .collect();
         let mut trust = self.trust();
-        trust.extend(view, fairpost_proto::threshold::combine(3, &shares).unwrap()).unwrap();
+        trust.extend(view, fairpost_proto::threshold_signing::combine(3, &shares).unwrap()).unwrap();
         trust
     }
 
     pub(crate) fn key(&self, member: usize) -> KeyId {
-        chain::key_id(&self.identities[member].verifying_key())
+        cert_chain::key_id(&self.identities[member].verifying_key())
     }
 
     /// What a member signs, whatever it has signed before.
@@ -208,7 +208,7 @@ impl World {
     pub(crate) fn ballot(&self, member: usize, block: &Block, leaves: &LeafSet, number: u64) -> ReceivedVote {
         let vote = self.vote(member, block.sequence, |vote| {
             (vote.log_size, vote.log_root) = (block.log_size, block.log_root);
-            (vote.ballot, vote.number) = (tally::root(block, leaves), number);
+            (vote.ballot, vote.number) = (vote_tally::root(block, leaves), number);
         });
         ReceivedVote { vote, leaves: leaves.as_bytes().to_vec() }
     }
@@ -217,11 +217,11 @@ impl World {
         &self,
         member: usize,
         leaf: &Leaf,
-        change: impl FnOnce(&mut Acknowledgement),
-    ) -> Signed<Acknowledgement> {
+        change: impl FnOnce(&mut CertificateAcknowledgement),
+    ) -> Signed<CertificateAcknowledgement> {
         let Leaf { exchange, round, .. } = *leaf;
         let (cluster, leaf) = (self.view.cluster(), leaf.hash());
-        let mut said = Acknowledgement { cluster, epoch: 0, exchange, round, leaf, number: 1 };
+        let mut said = CertificateAcknowledgement { cluster, epoch: 0, exchange, round, leaf, number: 1 };
         change(&mut said);
         self.sign(member, said)
     }
@@ -230,7 +230,7 @@ impl World {
     pub(crate) fn token(&self, exchange: &ExchangeId, verdict: Verdict) -> Token {
         let message = Message::Verdict { cluster: self.view.cluster(), verdict, exchange: *exchange };
         let share = |member: u16| (member, self.shares[usize::from(member)].sign(&message));
-        threshold::combine(3, &[0, 1, 2].map(share)).unwrap()
+        threshold_signing::combine(3, &[0, 1, 2].map(share)).unwrap()
     }
 
     /// The first member's ledger in this folder.
@@ -242,17 +242,17 @@ impl World {
     }
 
     pub(crate) fn nro(&self, number: u8) -> Signed<Nro> {
-        let terms = ExchangeTerms::new(Fields {
+        let terms = ExchangeTerms::new(UncheckedTerms {
             protocol: Protocol::Cmp2,
             cluster: self.view.cluster(),
             nonce: [number; 16],
             sender: Sender {
                 address: self.sender.address.clone(),
-                key: chain::key_id(&self.sender.key.verifying_key()),
+                key: cert_chain::key_id(&self.sender.key.verifying_key()),
             },
             recipient: Recipient {
                 address: self.recipient.address.clone(),
-                key: Some(chain::key_id(&self.recipient.key.verifying_key())),
+                key: Some(cert_chain::key_id(&self.recipient.key.verifying_key())),
             },
             content: Digest::of(b"salt and mail"),
             created: after(0),
@@ -299,7 +299,7 @@ impl World {
     /// The command for this verdict on exchange number `number`.
     pub(crate) fn command(&self, number: u8, verdict: Verdict) -> PartyCommand {
         let nro = self.nro(number);
-        let answer = Answer::to(&nro);
+        let answer = ExchangeReference::to(&nro);
         let evidence = match verdict {
             Verdict::Released => Some(self.recipient.sign(Nrr(answer))),
             Verdict::Withdrawn => Some(self.sender.sign(Withdrawal(answer))),
@@ -318,8 +318,8 @@ impl World {
         commands: &[impl Clone + Into<Command>],
     ) -> Vec<u8> {
         let commands: Vec<Command> = commands.iter().cloned().map(Into::into).collect();
-        let batch = entry::write_batch(&commands);
-        let head = Head {
+        let batch = log_entry::write_batch(&commands);
+        let head = EntryHeader {
             cluster: self.view.cluster(),
             epoch: 0,
             term: 1,
@@ -328,20 +328,20 @@ impl World {
             time,
             batch: Digest::of(&batch),
         };
-        entry::write(&self.sign(leader, head), &batch)
+        log_entry::write(&self.sign(leader, head), &batch)
     }
 }
 
 impl World {
     /// The certificate of a leaf that stands alone in its entry, by these members.
-    pub(crate) fn certificate(&self, leaf: Leaf, members: &[usize]) -> Certificate {
+    pub(crate) fn certificate(&self, leaf: Leaf, members: &[usize]) -> QuorumCertificate {
         let ballot = [leaf.hash()];
         let root = merkle::root(&ballot);
         let vote = |member: &usize| {
             let vote = self.vote(*member, 1, |vote| (vote.log_root, vote.ballot) = (root, root));
             (vote, merkle::inclusion(&ballot, 0).unwrap())
         };
-        Certificate::new(leaf, members.iter().map(vote).collect())
+        QuorumCertificate::new(leaf, members.iter().map(vote).collect())
     }
 
     /// A member's statement for a round of exchange number `number`: no certificate, no receipt, and the clock at
@@ -351,9 +351,9 @@ impl World {
         member: usize,
         (number, round): (u8, u32),
         clock: Timestamp,
-        change: impl FnOnce(&mut Statement),
-    ) -> Signed<Statement> {
-        let mut statement = Statement {
+        change: impl FnOnce(&mut RoundChangeStatement),
+    ) -> Signed<RoundChangeStatement> {
+        let mut statement = RoundChangeStatement {
             cluster: self.view.cluster(),
             epoch: 0,
             exchange: self.exchange(number),
@@ -372,16 +372,16 @@ impl World {
     pub(crate) fn opening(
         &self,
         number: u8,
-        statements: &[Signed<Statement>],
+        statements: &[Signed<RoundChangeStatement>],
         verdicts: &[Verdict],
-    ) -> Opening {
+    ) -> RoundOpening {
         let mut statements = statements.to_vec();
         statements.sort_by_key(|statement| *statement.signer());
         let evidence = |verdict| {
             let evidence = self.command(number, verdict).evidence;
             evidence.filter(|_| verdicts.contains(&verdict))
         };
-        Opening {
+        RoundOpening {
             nro: self.nro(number).bytes().to_vec(),
             statements: statements.iter().map(|statement| statement.bytes().to_vec()).collect(),
             receipt: evidence(Verdict::Released),

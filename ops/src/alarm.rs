@@ -7,9 +7,9 @@
 //! it ([`Acknowledgement`]).
 
 use fairpost_api::v1::AcknowledgeAlarmRequest;
-use fairpost_node::telemetry::assess::{Acknowledgement, Alarm, Kind, Report};
+use fairpost_node::telemetry::cluster_health::{Acknowledgement, Alarm, Kind, Report};
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::view::View;
 use serde::Serialize;
 
 use crate::cluster::{Cluster, MemberResponse, OperatorKeyRejected};
@@ -183,10 +183,10 @@ pub fn counts<T>(view: &View, said: &[MemberResponse<T>]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use fairpost_node::telemetry::assess::StatusQuery;
+    use fairpost_node::telemetry::cluster_health::StatusQuery;
 
     use super::*;
-    use crate::blame::tests::trust;
+    use crate::misbehavior::tests::trust;
 
     #[test]
     fn a_name_stands_for_a_whole_member() {

@@ -14,14 +14,14 @@ use fairpost_api::tls::{Credentials, CredentialsError, Target, TargetError};
 use fairpost_api::v1::ReloadTlsRequest;
 use fairpost_node::config::Config;
 use fairpost_node::keys::{self, write_private};
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::view::View;
 use serde::Serialize;
 
 use crate::cluster::admin;
+use crate::key_share::at_home;
 use crate::operator::{self, Operator};
 use crate::settings;
-use crate::share::at_home;
 use crate::status::{StatusQuery, explain};
 
 pub use show::{ShowError, ask, of_node};

@@ -4,10 +4,10 @@
 //! - [`audit`](mod@audit): verifies and compares the evidence logs of all members.
 //! - [`backup`](mod@backup): saves, verifies and restores backups.
 //! - [`bench`](mod@bench): benchmarks a cluster.
-//! - [`blame`]: accusations of Byzantine behaviour, and refusals to sign.
-//! - [`ceremony`]: drives distributed key generation.
+//! - [`misbehavior`]: accusations of Byzantine behaviour, and refusals to sign.
+//! - [`key_ceremony`]: drives distributed key generation.
 //! - [`cert`]: certificate expiry and renewal.
-//! - [`change`]: reconfiguration of members, parameters or key shares.
+//! - [`reconfiguration`]: reconfiguration of members, parameters or key shares.
 //! - [`cluster`]: an operator's client for a cluster.
 //! - [`doctor`](mod@doctor): diagnoses problems and suggests fixes.
 //! - [`evidence`]: exports and verifies an evidence log.
@@ -18,11 +18,11 @@
 //! - [`node`]: creates one server's keys, configuration and card.
 //! - [`operator`]: operator keys and authenticated connections.
 //! - [`preflight`]: checks whether a server would start.
-//! - [`proposal`]: the members and parameters of a new cluster, with their approvals.
-//! - [`retire`](mod@retire): retires an epoch manually.
+//! - [`cluster_proposal`]: the members and parameters of a new cluster, with their approvals.
+//! - [`retire_epoch`](mod@retire_epoch): retires an epoch manually.
 //! - [`revocation`]: revokes user certificates.
 //! - [`settings`]: each configuration value and its source.
-//! - [`share`]: encrypts, locks and unlocks a key share.
+//! - [`key_share`]: encrypts, locks and unlocks a key share.
 //! - [`status`]: the status of every member, and the cluster's health.
 //! - [`support_bundle`]: the redacted support bundle.
 //! - [`upgrade`]: rolling upgrades and the feature level.
@@ -33,26 +33,26 @@ pub mod alarm;
 pub mod audit;
 pub mod backup;
 pub mod bench;
-pub mod blame;
-pub mod ceremony;
 pub mod cert;
-pub mod change;
 pub mod cluster;
+pub mod cluster_proposal;
 pub mod doctor;
 pub mod evidence;
 pub mod exchange;
 pub mod init;
+pub mod key_ceremony;
+pub mod key_share;
 pub mod local_servers;
 mod log_filter;
 pub mod member;
+pub mod misbehavior;
 pub mod node;
 pub mod operator;
 pub mod preflight;
-pub mod proposal;
-pub mod retire;
+pub mod reconfiguration;
+pub mod retire_epoch;
 pub mod revocation;
 pub mod settings;
-pub mod share;
 pub mod status;
 pub mod support_bundle;
 mod table;

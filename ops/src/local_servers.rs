@@ -1,11 +1,11 @@
 //! Finds a member's servers of all epochs on this machine. The operator passes the one configuration file that the
-//! systemd unit uses, and commands find the [directories](layout) of later epochs from there.
+//! systemd unit uses, and commands find the [directories](directory_layout) of later epochs from there.
 
 use std::path::{Path, PathBuf};
 
 use fairpost_node::config::Config;
-use fairpost_node::epochs::epoch_files::Files;
-use fairpost_node::epochs::{joining, layout};
+use fairpost_node::reconfiguration::epoch_files::Files;
+use fairpost_node::reconfiguration::{directory_layout, joining};
 
 use crate::settings::Error;
 
@@ -32,9 +32,10 @@ pub struct LocalServer {
 /// The epoch with this configuration and the later ones, the oldest first. A configuration that can't be read is
 /// listed, for whoever uses it to explain.
 pub fn all(config: &Path) -> Vec<LocalServer> {
-    let later =
-        Config::load_from_outside(config).map(|first| layout::later_epochs(&first.data)).unwrap_or_default();
-    let later = later.into_iter().map(|(_, directory)| directory.join(layout::CONFIG));
+    let later = Config::load_from_outside(config)
+        .map(|first| directory_layout::later_epochs(&first.data))
+        .unwrap_or_default();
+    let later = later.into_iter().map(|(_, directory)| directory.join(directory_layout::CONFIG));
     let server = |path: PathBuf| {
         let stage = match Config::load_from_outside(&path) {
             Ok(config) if Files::new(&config.data).is_retired() => LifecycleStage::Retired,

@@ -2,7 +2,7 @@
 
 use fairpost_api::v1::{LogFilter, SetLogFilterRequest};
 
-use crate::share::{AdminConnection, Error};
+use crate::key_share::{AdminConnection, Error};
 
 impl AdminConnection {
     /// Has the node log what this filter lets through, until it is told otherwise or started again; with an empty one as it was started.

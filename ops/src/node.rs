@@ -26,23 +26,23 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use ed25519_dalek::SigningKey;
-use fairpost::saved;
+use fairpost::saved_files;
 use fairpost_api::tls::{Credentials, Target};
 use fairpost_node::config::{self, Config};
 use fairpost_node::keys::{BackupKey, ShareFile, read_passphrase, write_private};
 use fairpost_proto::armor;
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::cluster_view::Member;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::node_card::{self, NodeCard};
-use fairpost_proto::threshold::KeyShare;
+use fairpost_proto::node_identity_card::{self, NodeCard};
+use fairpost_proto::threshold_signing::KeyShare;
 use fairpost_proto::trust::Trust;
-use fairpost_proto::view::Member;
 use rand::rngs::OsRng;
 use serde::Serialize;
 
 use crate::init::{CreatedFiles, Error, METRICS_OFFSET};
-use crate::{operator, share};
+use crate::{key_share, operator};
 
 /// The name of a node's configuration.
 pub const CONFIG: &str = "fairpostd.toml";
@@ -192,10 +192,10 @@ impl PreviousEpoch {
                 let trust = fairpost::trust::load(trust)?;
                 let passphrase = passphrase.as_deref().map(read_passphrase).transpose()?;
                 let parts: Result<Vec<_>, _> =
-                    key_parts.iter().map(|path| share::read_key_part(path)).collect();
+                    key_parts.iter().map(|path| key_share::read_key_part(path)).collect();
                 let parts = parts.map_err(Box::new)?;
                 let key = passphrase.as_ref().map_or(BackupKey::Parts(&parts), BackupKey::Passphrase);
-                let (identity, share) = share::read_copy(copy, trust.view(), key).map_err(Box::new)?;
+                let (identity, share) = key_share::read_copy(copy, trust.view(), key).map_err(Box::new)?;
                 Ok(Self { trust, member: Some((identity, Share::Copied(share))) })
             }
         }
@@ -247,7 +247,7 @@ pub(crate) fn write(
     };
     let card = Signed::sign(NodeCard(member.clone()), key_id(&member.identity), &identity);
     // As others will read it: a name or an address that no card can have fails here.
-    node_card::check(card.bytes())?;
+    node_identity_card::check(card.bytes())?;
     CreatedFiles::public(&files.file(folder, CARD), &armor::encode(armor::NODE_CARD, card.bytes()))?;
     let joins = new.joins.as_ref().map(|joins| joins.write(files, folder)).transpose()?;
     CreatedFiles::public(&files.file(folder, CONFIG), &configuration(new, joins)?)?;
@@ -297,13 +297,13 @@ fn configuration(new: &NewServer<'_>, joins: Option<config::JoinFiles>) -> Resul
 /// Reads a card from its file, or from a mail that was saved there, and checks it.
 pub fn read_card(path: &Path) -> Result<Member, Error> {
     let io = |source| Error::Io { path: path.to_owned(), source };
-    let text = saved::text(File::open(path).map_err(io)?).map_err(|error| match error {
-        saved::Error::Io(source) => io(source),
+    let text = saved_files::text(File::open(path).map_err(io)?).map_err(|error| match error {
+        saved_files::Error::Io(source) => io(source),
         other => io(io::Error::new(io::ErrorKind::InvalidData, other)),
     })?;
     let bytes = armor::decode(armor::NODE_CARD, &text)
         .map_err(|source| Error::Armor { path: path.to_owned(), source })?;
-    node_card::check(&bytes).map_err(|source| Error::CardFile { path: path.to_owned(), source })
+    node_identity_card::check(&bytes).map_err(|source| Error::CardFile { path: path.to_owned(), source })
 }
 
 #[cfg(test)]

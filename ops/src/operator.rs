@@ -10,8 +10,8 @@ use ed25519_dalek::pkcs8::spki::der::pem::LineEnding;
 use ed25519_dalek::pkcs8::{self, DecodePrivateKey as _, EncodePrivateKey as _, KeypairBytes};
 use fairpost_api::tls::{self, ChannelOptions, Credentials, CredentialsError, Pin, Target, TargetError};
 use fairpost_node::keys::{self, read_private, write_private};
+use fairpost_proto::cluster_view::Member;
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::view::Member;
 use tonic::transport::Channel;
 use zeroize::Zeroize as _;
 

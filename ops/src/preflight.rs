@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use fairpost_node::ceremony::Paths;
 use fairpost_node::config::{Config, credential};
-use fairpost_node::epochs::joining;
+use fairpost_node::key_ceremony::Paths;
 use fairpost_node::keys::{self, KeySource as _, ShareAvailability, ShareFile, read_passphrase};
+use fairpost_node::reconfiguration::joining;
 
 use crate::settings;
 

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use fairpost::certificates::{self, CertificateBundle};
 use fairpost_api::v1::{ListRevocationsRequest, RevokeCertificateRequest};
 use fairpost_proto::armor;
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::ids::ClusterId;
 use fairpost_proto::revocation::{self, ApprovedRevocation};
-use fairpost_proto::view::View;
 use tonic::Code;
 
 use crate::cluster::{admin, in_epoch};

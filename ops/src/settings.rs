@@ -7,18 +7,18 @@ use std::path::{Path, PathBuf};
 use ed25519_dalek::SigningKey;
 use fairpost::trust::{self, Trust};
 use fairpost_api::tls::{Credentials, CredentialsError};
-use fairpost_node::ceremony::Paths;
 use fairpost_node::config::{self, Config};
-use fairpost_node::epochs::epoch_files;
-use fairpost_node::epochs::joining::{self, JoinStage};
+use fairpost_node::key_ceremony::Paths;
 use fairpost_node::keys::{self, ShareFile, read_private};
-use fairpost_proto::view::Member;
-use fairpost_proto::{armor, binding};
+use fairpost_node::reconfiguration::epoch_files;
+use fairpost_node::reconfiguration::joining::{self, JoinStage};
+use fairpost_proto::cluster_view::Member;
+use fairpost_proto::{armor, tls_binding};
 use serde::Serialize;
 use toml::{Table, Value};
 
 use crate::init::PROPOSAL;
-use crate::{operator, proposal};
+use crate::{cluster_proposal, operator};
 
 /// The beginning of every variable that a node reads.
 const PREFIX: &str = fairpost_node::config::ENVIRONMENT;
@@ -67,7 +67,7 @@ pub enum Error {
     Joining(#[from] joining::Error),
     /// The proposal is not one, or not approved.
     #[error(transparent)]
-    Proposal(#[from] proposal::Error),
+    Proposal(#[from] cluster_proposal::Error),
     /// The trust file is not one, is of several clusters, or not to be believed.
     #[error("{path}: {source}")]
     Trust { path: PathBuf, source: trust::Error },
@@ -101,7 +101,7 @@ pub enum Error {
     Credentials { path: PathBuf, source: CredentialsError },
     /// The TLS credentials speak for another.
     #[error("{path} is not a valid TLS certificate for this server's identity key: {source}")]
-    Binding { path: PathBuf, source: binding::Error },
+    Binding { path: PathBuf, source: tls_binding::Error },
     /// A secret file can't be read, or the share can't be used.
     #[error(transparent)]
     File(#[from] keys::Error),
@@ -240,8 +240,8 @@ pub fn validate(path: &Path) -> Result<Config, Error> {
             identify(&config, change.change().next().members(), &joins.change)?.0.identity
         }
         _ if due => {
-            let approved = proposal::read(&config.proposal)?;
-            let members = approved.agreed().map_err(proposal::Error::from)?.members();
+            let approved = cluster_proposal::read(&config.proposal)?;
+            let members = approved.agreed().map_err(cluster_proposal::Error::from)?.members();
             identify(&config, members, &config.proposal)?.0.identity
         }
         _ => identify(&config, own_trust(&config)?.view().members(), &config.trust)?.0.identity,
@@ -276,7 +276,7 @@ pub(crate) fn identify<'m>(
     let key = operator::read_key(&config.identity)?;
     let identity = key.verifying_key();
     if identity != member.identity {
-        let id = |key| fairpost_proto::chain::key_id(key).to_string();
+        let id = |key| fairpost_proto::cert_chain::key_id(key).to_string();
         let (expected, found) = (id(&member.identity), id(&identity));
         let (path, name) = (config.identity.clone(), config.name.clone());
         return Err(Error::Identity { path, name, expected, found });
@@ -315,7 +315,7 @@ fn to_be_made_in(trust: &Path) -> Option<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::blame::tests::trust;
+    use crate::misbehavior::tests::trust;
 
     const FILE: &str = "name = 'n1'\nlisten = '127.0.0.1:7401'\n[raft]\nheartbeat_millis = 90\n";
 

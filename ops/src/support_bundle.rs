@@ -36,7 +36,7 @@ use crate::cluster::OperatorKeyRejected;
 use crate::doctor::CheckTargets;
 use crate::settings::{self, Settings};
 use crate::status::{self, probe};
-use crate::{blame, cert, doctor};
+use crate::{cert, doctor, misbehavior};
 
 pub use redaction::Redaction;
 
@@ -125,10 +125,10 @@ pub async fn make(
         let probes = probe(cluster).await?;
         archive.json("status.json", &status::Report::of_cluster(&cluster.trust, &probes, &[], now))?;
         archive.json("certificates.json", &cert::Report::new(view, &probes, now, Duration::ZERO))?;
-        let blames = blame::ask(cluster, None).await?;
-        archive.json("blames.json", &blame::Report::new(view, &blames))?;
-        let refusals = blame::refusals(cluster).await?;
-        archive.json("refusals.json", &blame::SigningRefusalReport::new(view, &refusals))?;
+        let blames = misbehavior::ask(cluster, None).await?;
+        archive.json("blames.json", &misbehavior::Report::new(view, &blames))?;
+        let refusals = misbehavior::refusals(cluster).await?;
+        archive.json("refusals.json", &misbehavior::SigningRefusalReport::new(view, &refusals))?;
         let metrics = cluster.each(async |mut client| {
             client.get_metrics(GetMetricsRequest {}).await.map(|answer| answer.into_inner().prometheus)
         });

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{GetNodeStatusRequest, RaiseLevelRequest};
-use fairpost_proto::level::Level;
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::feature_level::Level;
 use fairpost_proto::upgrade::{self, ApprovedUpgrade, Upgrade};
-use fairpost_proto::view::View;
 use serde::Serialize;
 
 use crate::cluster::{Cluster, MemberResponse, OperatorKeyRejected};
@@ -216,7 +216,7 @@ pub async fn finish(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::blame::tests::trust;
+    use crate::misbehavior::tests::trust;
 
     /// Members that say so much of their programs, and of the cluster; none says nothing.
     fn report(said: [Option<(u16, u16)>; 4]) -> Report {

@@ -24,7 +24,7 @@ use std::sync::OnceLock;
 use ed25519_dalek::{Signature, Signer as _, SigningKey, VerifyingKey};
 
 use crate::cbor::{self, Map, Reader, Writer};
-use crate::chain::{self, Chain};
+use crate::cert_chain::{self, Chain};
 use crate::ids::{Digest, KeyId};
 use crate::verify_cache::VerifyCache;
 
@@ -70,7 +70,7 @@ pub enum Error {
     },
     /// Its certificate chain is malformed.
     #[error("certificate chain: {0}")]
-    Chain(#[from] chain::Error),
+    Chain(#[from] cert_chain::Error),
     /// A value in its payload is not valid.
     #[error("{0}")]
     Payload(String),
@@ -214,7 +214,7 @@ impl<P: Payload> Signed<P> {
     /// Checks the signature under `key`.
     pub fn verify(&self, key: &VerifyingKey) -> Result<(), Error> {
         key.verify_strict(&self.to_be_signed, &self.signature)
-            .map_err(|_| Error::Signature { typ: P::TYP, key: chain::key_id(key) })
+            .map_err(|_| Error::Signature { typ: P::TYP, key: cert_chain::key_id(key) })
     }
 
     /// What was signed.
@@ -252,7 +252,7 @@ impl<P: Payload> Signed<P> {
 impl<P: Payload<Signer = Chain>> Signed<P> {
     /// Signs `payload` with the key that `chain`'s first certificate is for.
     pub fn sign_as(payload: P, chain: Chain, key: &SigningKey) -> Result<Self, Error> {
-        let (certified, held) = (chain.leaf_key().key_id(), chain::key_id(&key.verifying_key()));
+        let (certified, held) = (chain.leaf_key().key_id(), cert_chain::key_id(&key.verifying_key()));
         if certified != held {
             return Err(Error::ForeignCertificate { certified, held });
         }

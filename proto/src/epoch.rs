@@ -11,7 +11,8 @@
 //! was created after this time. The time is later than all that the member can have voted for by then. The time that a
 //! quorum signs is when the next epoch begins ([`agreed`]).
 //!
-//! Where too few of its members are left, the approved [change] says so instead: [`begins`] takes either.
+//! Where too few of its members are left, the approved [change](config_change) says so instead: [`begins`] takes
+//! either.
 //!
 //! # Guarantees
 //!
@@ -21,12 +22,12 @@
 use std::collections::BTreeMap;
 
 use crate::cbor::{self, Map, Reader, Writer};
-use crate::change::{self, ApprovedChange};
+use crate::cluster_view::View;
+use crate::config_change::{self, ApprovedChange};
 use crate::cose::{self, Payload, Signed};
 use crate::ids::{ClusterId, Digest, KeyId, Timestamp};
 use crate::quorum::Quorum;
 use crate::trust::Trust;
-use crate::view::View;
 use crate::vote;
 
 /// Why the start of an epoch can't be established.
@@ -66,7 +67,7 @@ pub enum Error {
     First,
     /// What the operators have approved does not say it.
     #[error(transparent)]
-    Change(#[from] Box<change::Error>),
+    Change(#[from] Box<config_change::Error>),
     /// The operators have approved another change, or one after which the members before it say when the next epoch
     /// begins.
     #[error("the approved configuration change does not set the start time of this epoch")]

@@ -2,10 +2,10 @@
 //!
 //! # Specification
 //!
-//! A fresh key is [dealt](threshold::deal) to the view's operators, with the same threshold as is needed to agree on a
-//! change. Each one's [`KeyPart`] is sealed to that operator's identity key, taken as an X25519 key (RFC 7748 §4.1).
-//! The secret is sealed to the X25519 key `SHA-256(tag ‖ dealt key)`. Both is HPKE as in CMP2, with the `info`
-//! `tag ‖ the view's digest ‖ the member's index, 2 bytes ‖ the commitment`.
+//! A fresh key is [dealt](threshold_signing::deal) to the view's operators, with the same threshold as is needed to
+//! agree on a change. Each one's [`KeyPart`] is sealed to that operator's identity key, taken as an X25519 key (RFC
+//! 7748 §4.1). The secret is sealed to the X25519 key `SHA-256(tag ‖ dealt key)`. Both is HPKE as in CMP2, with the
+//! `info` `tag ‖ the view's digest ‖ the member's index, 2 bytes ‖ the commitment`.
 //!
 //! # Guarantees
 //!
@@ -19,12 +19,12 @@ use rand::{CryptoRng, RngCore};
 use zeroize::Zeroizing;
 
 use crate::cbor::{self, Reader, Writer};
-use crate::chain::key_id;
+use crate::cert_chain::key_id;
+use crate::cluster_view::View;
 use crate::ids::{Digest, KeyId};
+use crate::mail_sealing::{self, SealingKey, SealingPublicKey};
 use crate::quorum::Quorum;
-use crate::sealed::{self, SealingKey, SealingPublicKey};
-use crate::threshold::{self, Commitment, KeyShare, PublicKey};
-use crate::view::View;
+use crate::threshold_signing::{self, Commitment, KeyShare, PublicKey};
 
 const TAG: &str = "fairpost/escrow/v1";
 const PART_TAG: &str = "fairpost/key-part/v1";
@@ -42,10 +42,10 @@ pub enum Error {
     Cbor(#[from] cbor::Error),
     /// A key or the commitment is malformed.
     #[error("escrow: {0}")]
-    Key(#[from] threshold::Error),
+    Key(#[from] threshold_signing::Error),
     /// Nothing can be sealed to an operator's key.
     #[error("escrow: {0}")]
-    Sealing(#[from] sealed::Error),
+    Sealing(#[from] mail_sealing::Error),
     /// The view names no operators.
     #[error("the cluster has no operators")]
     NoOperators,
@@ -103,7 +103,7 @@ impl Escrow {
         let rules = view.constitution();
         let needed =
             usize::try_from(rules.agreeing).ok().filter(|needed| *needed > 0).ok_or(Error::NoOperators)?;
-        let (commitment, shares) = threshold::deal(needed, rules.operators.len(), rng)?;
+        let (commitment, shares) = threshold_signing::deal(needed, rules.operators.len(), rng)?;
         let mut escrow = Self { member, commitment, parts: Vec::new(), secret: Vec::new() };
         let info = escrow.info(view);
         for (operator, share) in rules.operators.iter().zip(&shares) {
@@ -236,6 +236,6 @@ fn read_index(reader: &mut Reader<'_>, what: &'static str) -> Result<u16, cbor::
 
 /// The key to which the secret is sealed, by enough operators' shares.
 fn sealing_key(shares: &BTreeMap<u16, &KeyShare>) -> Result<SealingKey, Error> {
-    let dealt = threshold::interpolate(shares)?.to_bytes();
+    let dealt = threshold_signing::interpolate(shares)?.to_bytes();
     Ok(SealingKey::from_bytes(Digest::of_parts(&[TAG.as_bytes(), &*dealt]).as_bytes()))
 }

@@ -19,18 +19,22 @@
 //!
 //! # Guarantees
 //!
-//! A [`Checked`] command was signed by the parties that its terms name, for this cluster, with certificates that an
-//! anchor of the view certifies, and its kind is the kind of its evidence ([`check`]; each fault has a variant of
-//! [`Error`], a vector in `evidence.json`, and a test in `tests/promises/evidence.rs`; test
+//! A [`VerifiedEvidence`] command was signed by the parties that its terms name, for this cluster, with certificates
+//! that an anchor of the view certifies, and its kind is the kind of its evidence ([`check`]; each fault has a variant
+//! of [`Error`], a vector in `evidence.json`, and a test in `tests/promises/evidence.rs`; test
 //! `no_flipped_bit_of_evidence_counts`).
 
 use crate::cbor::{Map, Reader, Writer};
-use crate::chain::{self, Chain};
+use crate::cert_chain::{self, Chain};
+use crate::cluster_view::View;
 use crate::cose::{self, Payload, Signed};
+use crate::exchange_terms::{self, Address, ExchangeTerms};
+use crate::feature_level::Level;
 use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
-use crate::level::Level;
-use crate::terms::{self, Address, ExchangeTerms};
-use crate::view::View;
+
+// The released names, which programs may use.
+#[doc(hidden)]
+pub use self::{ExchangeReference as Answer, VerifiedEvidence as Checked};
 
 /// Why evidence is rejected.
 #[derive(Debug, thiserror::Error)]
@@ -51,7 +55,7 @@ pub enum Error {
         /// Whose certificate it should be.
         address: Address,
         /// What is wrong with it.
-        source: chain::Error,
+        source: cert_chain::Error,
     },
     /// It is signed by another key than the terms name.
     #[error("{what}: signed by key {found}, but the terms of the mail name key {expected}")]
@@ -191,7 +195,7 @@ impl Payload for Nro {
     fn read(map: &mut Map, reader: &mut Reader<'_>) -> Result<Self, cose::Error> {
         map.key(reader, 1)?;
         let terms = ExchangeTerms::parse(reader.bytes()?).map_err(|error| match error {
-            terms::Error::Cbor(error) => error.into(),
+            exchange_terms::Error::Cbor(error) => error.into(),
             other => cose::Error::Payload(other.to_string()),
         })?;
         map.key(reader, 2)?;
@@ -205,14 +209,14 @@ impl Payload for Nro {
 
 /// What the three answers to an NRO have in common: the exchange, and which NRO.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct ExchangeReference {
     /// The exchange.
     pub exchange: ExchangeId,
     /// SHA-256 of the NRO, as it came.
     pub nro: Digest,
 }
 
-impl Answer {
+impl ExchangeReference {
     /// The answer to this NRO.
     pub fn to(nro: &Signed<Nro>) -> Self {
         Self { exchange: nro.payload().terms.exchange(), nro: nro.digest() }
@@ -225,7 +229,7 @@ macro_rules! answer {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub struct $name(
             /// Exchange and NRO.
-            pub Answer,
+            pub ExchangeReference,
         );
 
         impl Payload for $name {
@@ -238,7 +242,7 @@ macro_rules! answer {
                 map.key(reader, 1)?;
                 let exchange = ExchangeId::new(reader.bytes32("the exchange id")?);
                 map.key(reader, 2)?;
-                Ok(Self(Answer { exchange, nro: Digest::new(reader.bytes32("the NRO's digest")?) }))
+                Ok(Self(ExchangeReference { exchange, nro: Digest::new(reader.bytes32("the NRO's digest")?) }))
             }
 
             fn write(&self, writer: &mut Writer) {
@@ -246,8 +250,8 @@ macro_rules! answer {
             }
         }
 
-        impl AsRef<Answer> for $name {
-            fn as_ref(&self) -> &Answer {
+        impl AsRef<ExchangeReference> for $name {
+            fn as_ref(&self) -> &ExchangeReference {
                 &self.0
             }
         }
@@ -269,7 +273,7 @@ answer! {
 
 /// A command whose signatures and certificates are verified: the result of [`check`].
 #[derive(Clone, Debug)]
-pub struct Checked {
+pub struct VerifiedEvidence {
     /// What it asks for.
     pub verdict: Verdict,
     /// The exchange that it is about.
@@ -280,7 +284,7 @@ pub struct Checked {
     pub evidence: Option<Digest>,
 }
 
-impl Checked {
+impl VerifiedEvidence {
     /// The terms of the exchange.
     pub const fn terms(&self) -> &ExchangeTerms {
         &self.nro.payload().terms
@@ -296,7 +300,7 @@ pub fn check(
     nro: &[u8],
     evidence: Option<&[u8]>,
     at: Timestamp,
-) -> Result<Checked, Error> {
+) -> Result<VerifiedEvidence, Error> {
     check_at(Level::NEWEST, view, verdict, nro, evidence, at)
 }
 
@@ -308,11 +312,11 @@ pub fn check_at(
     nro: &[u8],
     evidence: Option<&[u8]>,
     at: Timestamp,
-) -> Result<Checked, Error> {
+) -> Result<VerifiedEvidence, Error> {
     let nro = check_nro_at(level, view, nro, at)?;
     let exchange = nro.payload().terms.exchange();
     let evidence = check_evidence_at(level, view, verdict, &nro, evidence, at)?;
-    Ok(Checked { verdict, exchange, nro, evidence })
+    Ok(VerifiedEvidence { verdict, exchange, nro, evidence })
 }
 
 /// The second half of [`check`]: checks the evidence for one verdict against an NRO that [`check_nro`] has verified for
@@ -399,7 +403,7 @@ pub fn check_nro_at(level: Level, view: &View, bytes: &[u8], at: Timestamp) -> R
     Ok(nro)
 }
 
-fn check_answer<P: Payload<Signer = Chain> + AsRef<Answer>>(
+fn check_answer<P: Payload<Signer = Chain> + AsRef<ExchangeReference>>(
     level: Level,
     view: &View,
     what: Kind,
@@ -408,7 +412,7 @@ fn check_answer<P: Payload<Signer = Chain> + AsRef<Answer>>(
     at: Timestamp,
 ) -> Result<Digest, Error> {
     let answer: Signed<P> = parse(level, what, bytes)?;
-    let (expected, found) = (Answer::to(nro), *answer.payload().as_ref());
+    let (expected, found) = (ExchangeReference::to(nro), *answer.payload().as_ref());
     if found.exchange != expected.exchange {
         return Err(Error::ForeignExchange { what, expected: expected.exchange, found: found.exchange });
     }

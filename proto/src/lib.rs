@@ -5,48 +5,59 @@
 
 #![deny(missing_docs)]
 
-pub mod approval;
 pub mod armor;
-pub mod binding;
-pub mod card;
 pub mod cbor;
-pub mod ceremony;
-pub mod chain;
-pub mod change;
+pub mod cert_chain;
+pub mod cluster_proposal;
+pub mod cluster_view;
+pub mod config_change;
 pub mod cose;
-pub mod entry;
+pub mod election_vote;
 pub mod epoch;
-pub mod era;
 pub mod escrow;
 pub mod evidence;
 pub mod evidence_log;
 mod excerpt;
-pub mod grant;
+pub mod exchange_terms;
+pub mod feature_level;
 pub mod ids;
-pub mod leaf;
-pub mod letter;
-pub mod level;
-pub mod lock;
+pub mod key_ceremony;
+pub mod key_encryption;
+pub mod leader_suspicion;
+pub mod leader_transfer;
+pub mod log_entry;
+pub mod log_reset;
+pub mod mail_sealing;
 pub mod merkle;
 pub mod misconduct;
-pub mod node_card;
-pub mod posting;
+pub mod node_identity_card;
 pub mod proof;
-pub mod proposal;
+pub mod proof_of_posting;
+pub mod proposal_approval;
+pub mod public_key_card;
 pub mod quorum;
 pub mod request;
 pub mod revocation;
-pub mod round;
-pub mod sealed;
-pub mod suspicion;
-pub mod terms;
-pub mod threshold;
-pub mod transfer;
+pub mod sealed_mail_header;
+pub mod threshold_signing;
+pub mod tls_binding;
 pub mod trust;
 pub mod upgrade;
 #[cfg(test)]
 mod vectors;
+pub mod verdict_leaf;
 pub mod verify;
 mod verify_cache;
-pub mod view;
 pub mod vote;
+pub mod voting_round;
+
+// The released names, which programs may use.
+#[doc(hidden)]
+pub use self::{
+    cert_chain as chain, cluster_proposal as proposal, cluster_view as view, config_change as change,
+    election_vote as grant, exchange_terms as terms, feature_level as level, key_ceremony as ceremony,
+    key_encryption as lock, leader_suspicion as suspicion, leader_transfer as transfer, log_entry as entry,
+    log_reset as era, mail_sealing as sealed, node_identity_card as node_card, proof_of_posting as posting,
+    proposal_approval as approval, public_key_card as card, sealed_mail_header as letter,
+    threshold_signing as threshold, tls_binding as binding, verdict_leaf as leaf, voting_round as round,
+};

@@ -20,15 +20,19 @@
 use core::fmt;
 
 use crate::cbor::{self, Reader, Writer};
+use crate::cluster_view::Member;
 use crate::cose::{self, Payload, Signed};
-use crate::entry::Head;
 use crate::ids::{ClusterId, ExchangeId, KeyId, Verdict};
-use crate::leaf::{self, Leaf};
+use crate::log_entry::EntryHeader;
 use crate::merkle::{self, InclusionProof};
-use crate::threshold::{self, Message, Token};
+use crate::threshold_signing::{self, Message, Token};
 use crate::trust::{self, Trust};
-use crate::view::Member;
+use crate::verdict_leaf::{self, Leaf};
 use crate::vote::{self, Vote};
+
+// The released name, which programs may use.
+#[doc(hidden)]
+pub use self::VerdictSignature as Signature;
 
 /// Key 0 of the file.
 pub const TAG: &str = "fairpost/misconduct/v1";
@@ -56,7 +60,7 @@ pub enum Error {
     Statement(#[from] cose::Error),
     /// A token is malformed, or not the cluster's.
     #[error("proof of misconduct: the token: {0}")]
-    Token(#[from] threshold::Error),
+    Token(#[from] threshold_signing::Error),
     /// A vote's ballot does not include the leaf.
     #[error("proof of misconduct: the vote does not cover this verdict record: {0}")]
     Ballot(#[from] merkle::Error),
@@ -125,7 +129,7 @@ pub struct LeafVote {
 
 /// The cluster's signature on an exchange's verdict.
 #[derive(Clone, Copy, Debug)]
-pub struct Signature {
+pub struct VerdictSignature {
     /// The exchange.
     pub exchange: ExchangeId,
     /// The verdict.
@@ -142,9 +146,9 @@ pub enum Equivocation {
     /// A member signed two roots for one size of the evidence log.
     Roots(Box<[Signed<Vote>; 2]>),
     /// A leader stamped two entries for one term and sequence.
-    Entries(Box<[Signed<Head>; 2]>),
+    Entries(Box<[Signed<EntryHeader>; 2]>),
     /// The cluster's key signed two verdicts on one exchange.
-    Tokens(Box<[Signature; 2]>),
+    Tokens(Box<[VerdictSignature; 2]>),
 }
 
 /// Who is convicted.
@@ -215,7 +219,7 @@ impl LeafVote {
     }
 }
 
-impl Signature {
+impl VerdictSignature {
     fn write(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.array(3).bytes(self.exchange.as_bytes()).uint(u64::from(self.verdict.code()));
@@ -226,7 +230,7 @@ impl Signature {
         let mut reader = Reader::new(bytes);
         reader.array_of("a verdict and its token", 3, "3")?;
         let exchange = ExchangeId::new(reader.bytes32("the exchange id")?);
-        let verdict = leaf::read_verdict(&mut reader)?;
+        let verdict = verdict_leaf::read_verdict(&mut reader)?;
         let token = Token::parse(reader.bytes()?)?;
         reader.finish()?;
         Ok(Self { exchange, verdict, token })
@@ -300,7 +304,10 @@ impl Misconduct {
             1 => Equivocation::Leaves(Box::new([LeafVote::parse(first)?, LeafVote::parse(second)?])),
             2 => Equivocation::Roots(Box::new([Signed::parse(first)?, Signed::parse(second)?])),
             3 => Equivocation::Entries(Box::new([Signed::parse(first)?, Signed::parse(second)?])),
-            4 => Equivocation::Tokens(Box::new([Signature::parse(first)?, Signature::parse(second)?])),
+            4 => Equivocation::Tokens(Box::new([
+                VerdictSignature::parse(first)?,
+                VerdictSignature::parse(second)?,
+            ])),
             found => {
                 let (what, expected) = ("the kind of misconduct", "1 to 4");
                 return Err(cbor::Error::Value { what, expected, found: found.to_string() }.into());
@@ -325,7 +332,7 @@ impl Equivocation {
             Self::Leaves(both) => both.each_ref().map(LeafVote::write),
             Self::Roots(both) => both.each_ref().map(|vote| vote.bytes().to_vec()),
             Self::Entries(both) => both.each_ref().map(|head| head.bytes().to_vec()),
-            Self::Tokens(both) => both.each_ref().map(Signature::write),
+            Self::Tokens(both) => both.each_ref().map(VerdictSignature::write),
         }
     }
 }
@@ -359,8 +366,8 @@ pub fn verify(misconduct: &Misconduct, trusted: &Trust) -> Result<VerifiedMiscon
             by_a_member(trust, both.each_ref(), both.each_ref().map(said))
         }
         Equivocation::Entries(both) => {
-            let said = |head: &Signed<Head>| {
-                let Head { epoch, term, sequence, .. } = head.payload();
+            let said = |head: &Signed<EntryHeader>| {
+                let EntryHeader { epoch, term, sequence, .. } = head.payload();
                 let subject = format!("entry {sequence} of term {term} in epoch {epoch}");
                 Ok((subject, format!("head {}", head.digest())))
             };
@@ -368,8 +375,8 @@ pub fn verify(misconduct: &Misconduct, trusted: &Trust) -> Result<VerifiedMiscon
         }
         Equivocation::Tokens(both) => {
             let cluster = trust.cluster();
-            let said = |signature: &Signature| {
-                let Signature { exchange, verdict, token } = *signature;
+            let said = |signature: &VerdictSignature| {
+                let VerdictSignature { exchange, verdict, token } = *signature;
                 let message = Message::Verdict { cluster, verdict, exchange };
                 trust.public_key().verify(&message, &token)?;
                 Ok((format!("exchange {exchange}"), verdict.to_string()))
@@ -399,7 +406,7 @@ impl Placed for Vote {
     }
 }
 
-impl Placed for Head {
+impl Placed for EntryHeader {
     fn cluster(&self) -> ClusterId {
         self.cluster
     }

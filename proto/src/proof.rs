@@ -10,10 +10,10 @@
 
 use crate::cbor::{self, Reader, Writer};
 use crate::ids::ClusterId;
-use crate::lock::{self, LockedKey};
-use crate::threshold::{self, Token};
+use crate::key_encryption::{self, LockedKey};
+use crate::threshold_signing::{self, Token};
 use crate::trust::{self, Trust};
-use crate::vote::{self, Certificate};
+use crate::vote::{self, QuorumCertificate};
 
 /// The largest proof that is read at all.
 pub const MAX_BYTES: usize = trust::MAX_BYTES + 1024 * 1024;
@@ -38,10 +38,10 @@ pub enum Error {
     Certificate(#[from] vote::Error),
     /// Its token is malformed.
     #[error("proof: the token: {0}")]
-    Token(#[from] threshold::Error),
+    Token(#[from] threshold_signing::Error),
     /// The lock that it discloses is malformed.
     #[error("proof: the disclosed lock: {0}")]
-    Disclosure(#[from] lock::Error),
+    Disclosure(#[from] key_encryption::Error),
 }
 
 /// What a proof is meant to show.
@@ -74,7 +74,7 @@ pub struct Proof {
     /// NRR, withdrawal or refusal, as it came; none for Expired.
     pub evidence: Option<Vec<u8>>,
     /// The votes of a quorum.
-    pub certificate: Certificate,
+    pub certificate: QuorumCertificate,
     /// The cluster's token.
     pub token: Token,
     /// CMP2: the lock out of a party's own copy.
@@ -127,7 +127,7 @@ impl Proof {
         map.key(&mut reader, 3)?;
         let evidence = reader.bytes_or_null()?.map(<[u8]>::to_vec);
         map.key(&mut reader, 4)?;
-        let certificate = Certificate::parse(reader.bytes()?)?;
+        let certificate = QuorumCertificate::parse(reader.bytes()?)?;
         map.key(&mut reader, 5)?;
         let token = Token::parse(reader.bytes()?)?;
         map.key(&mut reader, 6)?;

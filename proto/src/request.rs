@@ -18,12 +18,12 @@
 //! request can be replayed by whoever saw it: all methods are idempotent.
 
 use crate::cbor::{self, Map, Reader, Writer};
-use crate::chain::{self, Chain};
+use crate::cert_chain::{self, Chain};
+use crate::cluster_view::View;
 use crate::cose::{self, Payload, Signed};
 use crate::evidence::Nro;
+use crate::exchange_terms;
 use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Span, Timestamp};
-use crate::terms;
-use crate::view::View;
 
 /// How far a request's time may lie from the server's clock, either way.
 pub const WINDOW: Span = Span::from_seconds(300);
@@ -90,7 +90,7 @@ pub enum Error {
     },
     /// The terms name no key for the recipient, and the certificate offered does not convince.
     #[error("the recipient's certificate: {0}")]
-    Certificate(chain::Error),
+    Certificate(cert_chain::Error),
 }
 
 /// What a request asks for.
@@ -246,7 +246,7 @@ impl Payload for Request {
         map.key(reader, 4)?;
         let body = Digest::new(reader.bytes32("the body's digest")?);
         map.key(reader, 5)?;
-        let time = terms::read_millis(reader, "the request's time")?;
+        let time = exchange_terms::read_millis(reader, "the request's time")?;
         map.key(reader, 6)?;
         let nonce = reader.fixed("the nonce", "16 bytes")?;
         Ok(Self { cluster, method, exchange, body, time, nonce })

@@ -18,11 +18,11 @@ use std::collections::BTreeMap;
 use ed25519_dalek::{SigningKey, VerifyingKey};
 
 use crate::cbor::{self, Map, Reader, Writer};
-use crate::chain::{self, Chain, CrlError, key_id};
+use crate::cert_chain::{self, Chain, CrlError, key_id};
+use crate::cluster_view::View;
 use crate::cose::{self, Payload, Signed};
 use crate::ids::{ClusterId, Digest, KeyId};
 use crate::upgrade;
-use crate::view::View;
 
 /// At least as many as a view has operators, or members, and a CA.
 const MOST: u64 = 65;
@@ -36,7 +36,7 @@ pub enum Error {
     Cbor(#[from] cbor::Error),
     /// The certificate to revoke is malformed.
     #[error("revocation: {0}")]
-    Certificate(#[from] chain::Error),
+    Certificate(#[from] cert_chain::Error),
     /// An approval is not well-formed, or its signature does not verify.
     #[error("approval of a revocation: {0}")]
     Cose(#[from] cose::Error),

@@ -8,9 +8,9 @@
 //! come from a source that its holder trusts, or match a cluster id that does.
 
 use crate::cbor::{self, Reader, Writer};
+use crate::cluster_view::{self, View};
 use crate::ids::{ClusterId, Digest};
-use crate::threshold::{self, PublicKey, Token};
-use crate::view::{self, View};
+use crate::threshold_signing::{self, PublicKey, Token};
 
 const TAG: &str = "fairpost/trust/v1";
 const MAX_VIEWS: u64 = 4096;
@@ -36,7 +36,7 @@ pub enum Error {
         /// Which view; 0 is the genesis.
         epoch: u64,
         /// What is wrong with it.
-        source: view::Error,
+        source: cluster_view::Error,
     },
     /// A token is malformed, or is not the cluster key's signature on this view.
     #[error("the token over epoch {epoch}: {source}")]
@@ -44,7 +44,7 @@ pub enum Error {
         /// Which view.
         epoch: u64,
         /// What is wrong with it.
-        source: threshold::Error,
+        source: threshold_signing::Error,
     },
     /// A view does not have the epoch of its place.
     #[error("the trust file has the configuration of epoch {found} where that of epoch {expected} should be")]

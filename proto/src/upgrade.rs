@@ -16,11 +16,11 @@ use std::collections::BTreeMap;
 use ed25519_dalek::{SigningKey, VerifyingKey};
 
 use crate::cbor::{self, Map, Reader, Writer};
-use crate::chain::key_id;
+use crate::cert_chain::key_id;
+use crate::cluster_view::View;
 use crate::cose::{self, Payload, Signed};
+use crate::feature_level::Level;
 use crate::ids::{ClusterId, KeyId};
-use crate::level::Level;
-use crate::view::View;
 use crate::vote;
 
 /// At least as many as a view has operators, or members.

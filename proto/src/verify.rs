@@ -27,20 +27,21 @@
 
 use std::io::{Read, Seek, SeekFrom, Write};
 
-use crate::evidence::{self, Checked};
+use crate::cluster_view::View;
+use crate::evidence::{self, VerifiedEvidence};
+use crate::exchange_terms::ExchangeTerms;
 use crate::ids::{ClusterId, Digest, ExchangeId, Protocol, Timestamp, Verdict};
-use crate::leaf::Leaf;
-use crate::lock::LockedKey;
+use crate::key_encryption::LockedKey;
+use crate::mail_sealing::{self, MalformedContent};
 use crate::proof::{Claim, Proof};
-use crate::sealed::{self, MalformedContent};
-use crate::terms::ExchangeTerms;
-use crate::threshold::{self, Message, PublicKey, Token};
+use crate::threshold_signing::{self, Message, PublicKey, Token};
 use crate::trust::Trust;
-use crate::view::View;
+use crate::verdict_leaf::Leaf;
 use crate::vote;
 
-/// The preferred name of [`Opening`].
-pub type ContentCheck = Opening;
+// The released name, which programs may use.
+#[doc(hidden)]
+pub use self::ContentCheck as Opening;
 
 /// The step that failed, and how.
 #[derive(Debug, thiserror::Error)]
@@ -128,7 +129,7 @@ pub enum Error {
         /// The exchange.
         exchange: ExchangeId,
         /// What is wrong.
-        source: threshold::Error,
+        source: threshold_signing::Error,
     },
     /// Step 6: the mail at hand is not the one that the NRO is about.
     #[error("opening: the sealed mail has digest {found}, but the sender signed {expected}")]
@@ -153,7 +154,7 @@ pub enum Error {
     },
     /// Step 6: the mail can't be read, or its outside is malformed.
     #[error("opening: {0}")]
-    Sealed(#[from] sealed::Error),
+    Sealed(#[from] mail_sealing::Error),
     /// Step 6: the mail does not open to what the sender signed. Against the sender, that is a proof of fraud.
     #[error("opening: {0}; the sender encrypted something other than what it signed")]
     Garbage(MalformedContent),
@@ -175,7 +176,7 @@ pub enum Error {
 
 /// What the judge has seen of the content.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Opening {
+pub enum ContentCheck {
     /// The sealed mail opens under the token, and is what the terms commit to.
     Shown {
         /// The mail's length in bytes.
@@ -205,7 +206,7 @@ pub struct Report {
     /// The names of the members that voted.
     pub voters: Vec<String>,
     /// What was seen of the content.
-    pub opening: Opening,
+    pub opening: ContentCheck,
 }
 
 /// Steps 1 to 5: everything but the content.
@@ -231,12 +232,12 @@ pub fn verify(proof: &Proof, trusted: &Trust) -> Result<Report, Error> {
         time: leaf.time,
         epoch: view.epoch(),
         voters: voters.map(|(_, member)| member.name.clone()).collect(),
-        opening: Opening::NotShown,
+        opening: ContentCheck::NotShown,
     })
 }
 
 /// All steps. `container` is the sealed part of the mail, starting with its magic bytes; the opened mail goes to `out`,
-/// and must be discarded unless the result is `Ok` and [`Opening::Shown`].
+/// and must be discarded unless the result is `Ok` and [`ContentCheck::Shown`].
 pub fn verify_with_mail<R: Read + Seek, W: Write>(
     proof: &Proof,
     trusted: &Trust,
@@ -261,11 +262,11 @@ pub fn verify_with_mail<R: Read + Seek, W: Write>(
         out,
     );
     report.opening = match (proof.claim, opened) {
-        (Claim::Verdict, Ok(bytes)) => Opening::Shown { bytes },
+        (Claim::Verdict, Ok(bytes)) => ContentCheck::Shown { bytes },
         // It was made to prove acceptance alone. That this is the mail has been seen by then.
-        (Claim::Verdict, Err(Error::Disclosure { found: None, .. })) => Opening::NotShown,
+        (Claim::Verdict, Err(Error::Disclosure { found: None, .. })) => ContentCheck::NotShown,
         (Claim::Fraud, Ok(_)) => return Err(Error::NoFraud { found: report.terms.content }),
-        (Claim::Fraud, Err(Error::Garbage(garbage))) => Opening::Fraud(garbage),
+        (Claim::Fraud, Err(Error::Garbage(garbage))) => ContentCheck::Fraud(garbage),
         (_, Err(error)) => return Err(error),
     };
     Ok(report)
@@ -282,8 +283,8 @@ pub fn open<R: Read + Seek, W: Write>(
     out: W,
 ) -> Result<u64, Error> {
     let start = find_body(&mut container, sealed_digest)?;
-    container.seek(SeekFrom::Start(start)).map_err(sealed::Error::from)?;
-    let stanza = sealed::inspect(&mut container, terms.protocol, terms.exchange())?;
+    container.seek(SeekFrom::Start(start)).map_err(mail_sealing::Error::from)?;
+    let stanza = mail_sealing::inspect(&mut container, terms.protocol, terms.exchange())?;
     let locked = match terms.protocol {
         Protocol::Cmp1 => stanza.lock_in_the_open()?,
         Protocol::Cmp2 => {
@@ -294,19 +295,19 @@ pub fn open<R: Read + Seek, W: Write>(
             }
         }
     };
-    container.seek(SeekFrom::Start(start)).map_err(sealed::Error::from)?;
-    match sealed::open(container, &locked, token, terms.content, out) {
+    container.seek(SeekFrom::Start(start)).map_err(mail_sealing::Error::from)?;
+    match mail_sealing::open(container, &locked, token, terms.content, out) {
         Ok(opened) => Ok(opened.bytes),
-        Err(sealed::Error::Garbage(garbage)) => Err(Error::Garbage(garbage)),
+        Err(mail_sealing::Error::Garbage(garbage)) => Err(Error::Garbage(garbage)),
         Err(other) => Err(other.into()),
     }
 }
 
 /// Where the body begins, which must be the one that the NRO is about.
 pub(crate) fn find_body<R: Read + Seek>(container: &mut R, expected: Digest) -> Result<u64, Error> {
-    sealed::read_header(&mut *container)?;
-    let start = container.stream_position().map_err(sealed::Error::from)?;
-    let found = sealed::body_digest(container)?;
+    mail_sealing::read_header(&mut *container)?;
+    let start = container.stream_position().map_err(mail_sealing::Error::from)?;
+    let found = mail_sealing::body_digest(container)?;
     if found != expected {
         return Err(Error::OtherMail { expected, found });
     }
@@ -339,13 +340,13 @@ fn deciding_view(proof: &Proof) -> Result<&View, Error> {
     proof.trust.view_of(found).ok_or(Error::Epoch { newest: proof.trust.view().epoch(), found })
 }
 
-fn step_certificate(proof: &Proof, view: &View, checked: &Checked) -> Result<(), Error> {
+fn step_certificate(proof: &Proof, view: &View, checked: &VerifiedEvidence) -> Result<(), Error> {
     check_leaf(view, proof.certificate.leaf(), checked)?;
     Ok(proof.certificate.check(view)?)
 }
 
 /// That the leaf is about what was checked, and that its time suits its verdict.
-pub(crate) fn check_leaf(view: &View, leaf: &Leaf, checked: &Checked) -> Result<(), Error> {
+pub(crate) fn check_leaf(view: &View, leaf: &Leaf, checked: &VerifiedEvidence) -> Result<(), Error> {
     let (expected, found) = (checked.exchange, leaf.exchange);
     if expected != found {
         return Err(Error::LeafExchange { expected, found });

@@ -20,8 +20,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use hashlink::LruCache;
 
+use crate::feature_level::Level;
 use crate::ids::Digest;
-use crate::level::Level;
 
 /// How many signatures are cached: those of several thousand exchanges, about 1 MiB.
 const SIGNATURES: usize = 16_384;
@@ -32,12 +32,12 @@ const PATHS: usize = 16_384;
 #[derive(Debug)]
 pub(crate) struct VerifyCache {
     signatures: Mutex<LruCache<Digest, ()>>,
-    paths: Mutex<LruCache<(Level, Digest), Path>>,
+    paths: Mutex<LruCache<(Level, Digest), VerifiedCertificatePath>>,
 }
 
 /// A path of certificates whose signatures hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Path {
+pub(crate) struct VerifiedCertificatePath {
     /// The anchor's place in the view.
     pub(crate) anchor: usize,
     /// How many CAs stand between it and the signer.
@@ -62,12 +62,12 @@ impl VerifyCache {
     }
 
     /// The path that is known for the certificates with this digest, by the rules of this level.
-    pub(crate) fn path(&self, level: Level, certificates: Digest) -> Option<Path> {
+    pub(crate) fn path(&self, level: Level, certificates: Digest) -> Option<VerifiedCertificatePath> {
         locked(&self.paths).get(&(level, certificates)).copied()
     }
 
     /// The certificates with this digest have this path, by the rules of this level.
-    pub(crate) fn leads(&self, level: Level, certificates: Digest, path: Path) {
+    pub(crate) fn leads(&self, level: Level, certificates: Digest, path: VerifiedCertificatePath) {
         locked(&self.paths).insert((level, certificates), path);
     }
 }

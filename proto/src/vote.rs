@@ -13,19 +13,23 @@
 //!
 //! # Guarantees
 //!
-//! [`Certificate::check`] gives `Ok` only for `q` distinct members of the view, each of whom signed a ballot with this
-//! very leaf (vectors `certificate.json`; `tests/promises/certificate.rs`, above all
+//! [`QuorumCertificate::check`] gives `Ok` only for `q` distinct members of the view, each of whom signed a ballot with
+//! this very leaf (vectors `certificate.json`; `tests/promises/certificate.rs`, above all
 //! `a_member_counts_once_however_often_it_votes` and `a_leaf_in_the_log_alone_is_an_abstention`). A certificate says
 //! that a quorum voted; only the token says that it was released: votes without a token prove nothing (test
 //! `step_5_votes_without_the_token_prove_nothing`).
 
 use crate::cbor::{self, Map, Reader, Writer};
+use crate::cluster_view::View;
 use crate::cose::{self, Payload, Signed};
 use crate::ids::{ClusterId, Digest, KeyId};
-use crate::leaf::Leaf;
 use crate::merkle::{self, InclusionProof};
 use crate::quorum::Quorum;
-use crate::view::View;
+use crate::verdict_leaf::Leaf;
+
+// The released name, which programs may use.
+#[doc(hidden)]
+pub use self::QuorumCertificate as Certificate;
 
 /// Why votes make no certificate.
 #[derive(Debug, thiserror::Error)]
@@ -165,14 +169,14 @@ pub fn read_epoch(reader: &mut Reader<'_>) -> Result<u32, cbor::Error> {
     })
 }
 
-/// Well-formed votes for a leaf. [`Certificate::check`] verifies that they form a quorum.
+/// Well-formed votes for a leaf. [`QuorumCertificate::check`] verifies that they form a quorum.
 #[derive(Clone, Debug)]
-pub struct Certificate {
+pub struct QuorumCertificate {
     leaf: Leaf,
     votes: Vec<(Signed<Vote>, InclusionProof)>,
 }
 
-impl Certificate {
+impl QuorumCertificate {
     /// The certificate of `leaf` with these votes and the proofs that their ballots include it.
     pub fn new(leaf: Leaf, mut votes: Vec<(Signed<Vote>, InclusionProof)>) -> Self {
         votes.sort_by_key(|(vote, _)| *vote.signer());

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use fairpost::{Card, Identity, Span, Timestamp, seal, trust};
 use fairpost_proto::evidence::Nro;
-use fairpost_proto::letter;
-use fairpost_proto::sealed::{self, Access, Salt, Sealing};
+use fairpost_proto::sealed_mail_header;
+use fairpost_proto::mail_sealing::{self, Access, Salt, Sealing};
 
 fn main() -> anyhow::Result<()> {
     let trust = trust::load(Path::new("cluster/cluster.trust"))?;
@@ -27,8 +27,8 @@ fn main() -> anyhow::Result<()> {
     let (cluster, key, exchange) = (trust.cluster(), trust.public_key(), honest.exchange);
     let (sealing, salt) = (Sealing { cluster, key, exchange, access }, Salt::from_bytes([0; Salt::SIZE]));
     let (mut header, mut body) = (Vec::new(), Vec::new());
-    let made = sealed::seal(&sealing, &salt, &b"something else"[..], &mut body)?;
+    let made = mail_sealing::seal(&sealing, &salt, &b"something else"[..], &mut body)?;
     let nro = sender.sign(Nro { terms: honest.terms, sealed: made.digest })?;
-    sealed::write_header(&letter::write_header(&nro), &mut header)?;
+    mail_sealing::write_header(&sealed_mail_header::write_header(&nro), &mut header)?;
     Ok(fs::write("fraud.fairpost", [header, body].concat())?)
 }

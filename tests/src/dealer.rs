@@ -5,12 +5,12 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use fairpost_node::ceremony;
 use fairpost_node::config::Config;
+use fairpost_node::key_ceremony;
 use fairpost_node::keys::ShareFile;
 use fairpost_ops::init;
 use fairpost_proto::armor;
-use fairpost_proto::threshold::{self, KeyShare};
+use fairpost_proto::threshold_signing::{self, KeyShare};
 use fairpost_proto::trust::Trust;
 use rand::rngs::OsRng;
 use threshold_crypto::Fr;
@@ -31,14 +31,14 @@ pub fn deal(folder: &Path) -> anyhow::Result<Trust> {
 
 /// A key for the proposal in this folder, which is written nowhere.
 pub fn key(folder: &Path) -> anyhow::Result<(Trust, Vec<KeyShare>)> {
-    let approved = ceremony::read_proposal(&folder.join(init::PROPOSAL)).map_err(anyhow::Error::msg)?;
+    let approved = key_ceremony::read_proposal(&folder.join(init::PROPOSAL)).map_err(anyhow::Error::msg)?;
     let proposal = approved.agreed()?;
     let quorum = proposal.quorum();
-    let (commitment, shares) = threshold::deal(quorum.q(), quorum.n(), &mut OsRng)?;
+    let (commitment, shares) = threshold_signing::deal(quorum.q(), quorum.n(), &mut OsRng)?;
     let genesis = proposal.genesis(commitment)?;
     let message = genesis.message();
     let signed: Vec<_> = (0..).zip(&shares).map(|(index, share)| (index, share.sign(&message))).collect();
-    Ok((Trust::new(genesis, threshold::combine(quorum.q(), &signed)?)?, shares))
+    Ok((Trust::new(genesis, threshold_signing::combine(quorum.q(), &signed)?)?, shares))
 }
 
 /// The whole secret key of the cluster in this folder, from its members' share files: it makes a token with one

@@ -20,19 +20,21 @@ use fairpost_node::consensus::LogStore;
 use fairpost_node::host::clock;
 use fairpost_node::keys::ShareFile;
 use fairpost_node::ledger::{self, AppliedEntry, Block, Exchange, ExchangeStatus, Exchanges, State};
-use fairpost_node::store::{self, DataDir, Database, Ledger, LedgerLocation, MemoryBudget, Store, Writer};
-use fairpost_node::witness::store::Store as WitnessStore;
-use fairpost_node::witness::tally::{self, CountedVote, LeafSet, Tally};
+use fairpost_node::signing::store::Store as WitnessStore;
+use fairpost_node::signing::vote_tally::{self, CountedVote, LeafSet, Tally};
+use fairpost_node::store::{
+    self, DataDir, Database, DatabaseKind, Ledger, LedgerLocation, MemoryBudget, Writer,
+};
 use fairpost_ops::operator;
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{self, Command, Entry, Head, PartyCommand};
-use fairpost_proto::evidence::{Answer, Nro, Nrr};
+use fairpost_proto::evidence::{ExchangeReference, Nro, Nrr};
+use fairpost_proto::exchange_terms::{Address, ExchangeTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::ids::{Digest, ExchangeId, Protocol, Span, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
-use fairpost_proto::terms::{Address, ExchangeTerms, Fields, Recipient, Sender};
-use fairpost_proto::threshold::{self, KeyShare, Message, Token};
+use fairpost_proto::log_entry::{self, Command, Entry, EntryHeader, PartyCommand};
+use fairpost_proto::threshold_signing::{self, KeyShare, Message, Token};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::view::View;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::vote::Vote;
 use rand::RngCore as _;
 use rand::rngs::OsRng;
@@ -140,7 +142,7 @@ async fn fill_all(cluster: &Path, filling: Filling, with_tokens: bool) -> anyhow
         witness.close().await?;
     }
     drop((ledger, folder));
-    let (ledger, witness) = (Store::Ledger.name(), Store::Witness.name());
+    let (ledger, witness) = (DatabaseKind::Ledger.name(), DatabaseKind::Witness.name());
     for member in members.iter().skip(1) {
         copy(&first.config.data.join(ledger), &member.config.data.join(ledger))?;
     }
@@ -194,7 +196,7 @@ fn in_parallel<T: Sync, U: Send>(
 
 fn token(trust: &Trust, key: &KeyShare, leaf: &Leaf) -> anyhow::Result<(ExchangeId, Verdict, Token)> {
     let signature = key.sign(&Message::released(trust.cluster(), leaf.exchange));
-    Ok((leaf.exchange, leaf.verdict, threshold::combine(1, &[(0, signature)])?))
+    Ok((leaf.exchange, leaf.verdict, threshold_signing::combine(1, &[(0, signature)])?))
 }
 
 /// A command that releases a new exchange.
@@ -205,7 +207,7 @@ fn command(trust: &Trust, people: &[Identity]) -> anyhow::Result<PartyCommand> {
     OsRng.fill_bytes(&mut nonce);
     OsRng.fill_bytes(&mut content);
     let created = fairpost::now();
-    let terms = ExchangeTerms::new(Fields {
+    let terms = ExchangeTerms::new(UncheckedTerms {
         protocol: Protocol::Cmp2,
         cluster: trust.cluster(),
         nonce,
@@ -216,7 +218,7 @@ fn command(trust: &Trust, people: &[Identity]) -> anyhow::Result<PartyCommand> {
         expires: created.plus(LIFETIME.min(trust.view().parameters().longest_lifetime)),
     })?;
     let nro = sender.sign(Nro { terms, sealed: Digest::of(&content) })?;
-    let nrr = recipient.sign(Nrr(Answer::to(&nro)))?;
+    let nrr = recipient.sign(Nrr(ExchangeReference::to(&nro)))?;
     let (nro, evidence) = (nro.bytes().to_vec(), Some(nrr.bytes().to_vec()));
     Ok(PartyCommand { verdict: Verdict::Released, nro, evidence })
 }
@@ -229,9 +231,9 @@ fn apply(
     commands: &[PartyCommand],
 ) -> anyhow::Result<AppliedEntry> {
     let batch: Vec<Command> = commands.iter().cloned().map(Command::Party).collect();
-    let batch = entry::write_batch(&batch);
+    let batch = log_entry::write_batch(&batch);
     let time = fairpost::now().max(state.time);
-    let head = Head {
+    let head = EntryHeader {
         cluster: view.cluster(),
         epoch: view.epoch(),
         term: 1,
@@ -240,7 +242,7 @@ fn apply(
         time,
         batch: Digest::of(&batch),
     };
-    let head = Signed::sign(head, fairpost_proto::chain::key_id(&leader.verifying_key()), leader);
+    let head = Signed::sign(head, fairpost_proto::cert_chain::key_id(&leader.verifying_key()), leader);
     let mut next = State { sequence: state.sequence + 1, head: head.digest(), time, ..state.clone() };
     let (mut exchanges, mut nodes) = (Vec::new(), Vec::new());
     for (command, place) in commands.iter().zip(0..) {
@@ -259,7 +261,7 @@ fn apply(
     }
     let block = next.close(next.sequence, exchanges.iter().map(|exchange| exchange.leaf).collect());
     if state.sequence.is_multiple_of(CHECKED as u64) {
-        let entry = Entry::parse(&entry::write(&head, &batch))?;
+        let entry = Entry::parse(&log_entry::write(&head, &batch))?;
         let Ok(applied) = ledger::apply(view, state, &entry, next.sequence, &Nothing);
         let applied = applied?;
         ensure!(applied.block == block && applied.exchanges == exchanges && applied.nodes == nodes);
@@ -308,8 +310,8 @@ fn membership(view: &View) -> Vec<u8> {
 
 /// Makes an empty log, for a node that has signed much and has none is taken for one that lost it.
 async fn begin_log(config: &Config, folder: &Arc<DataDir>) -> anyhow::Result<()> {
-    let database = folder.database(Store::Log, LogStore::COLUMNS, &MemoryBudget::default())?;
-    let (writer, thread) = Writer::start(database.clone(), Store::Log, |error| eprintln!("{error}"))?;
+    let database = folder.database(DatabaseKind::Log, LogStore::COLUMNS, &MemoryBudget::default())?;
+    let (writer, thread) = Writer::start(database.clone(), DatabaseKind::Log, |error| eprintln!("{error}"))?;
     LogStore::open(database, writer.clone(), Arc::new(clock::now), config.log.keep())?.begin().await?;
     writer.close().await;
     thread.join().map_err(|_| anyhow::anyhow!("the writer panicked"))??;
@@ -327,8 +329,9 @@ struct Witness {
 impl Witness {
     async fn open(member: &Member, trust: &Trust, folder: Arc<DataDir>) -> anyhow::Result<Self> {
         let database: Database =
-            folder.database(Store::Witness, WitnessStore::COLUMNS, &MemoryBudget::default())?;
-        let (writer, thread) = Writer::start(database.clone(), Store::Witness, |error| eprintln!("{error}"))?;
+            folder.database(DatabaseKind::Witness, WitnessStore::COLUMNS, &MemoryBudget::default())?;
+        let (writer, thread) =
+            Writer::start(database.clone(), DatabaseKind::Witness, |error| eprintln!("{error}"))?;
         let mut share = ShareFile::open(&member.config.share, trust.view(), &member.config.name)?;
         let (store, _) = WitnessStore::open(database, writer.clone(), &mut share).await?;
         Ok(Self { store, writer, thread, _folder: folder })
@@ -353,11 +356,11 @@ impl Witness {
                 sequence: block.sequence,
                 log_size: block.log_size,
                 log_root: block.log_root,
-                ballot: tally::root(block, leaves),
+                ballot: vote_tally::root(block, leaves),
                 number: block.sequence,
             };
             let sign = |member: &Member| {
-                let signer = fairpost_proto::chain::key_id(&member.identity.verifying_key());
+                let signer = fairpost_proto::cert_chain::key_id(&member.identity.verifying_key());
                 let vote = Signed::sign(vote, signer, &member.identity);
                 CountedVote { vote, leaves: leaves.clone() }
             };

@@ -26,7 +26,7 @@ use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::request::Method;
-use fairpost_proto::threshold::{self, Share};
+use fairpost_proto::threshold_signing::{self, SignatureShare};
 use futures::future::join_all;
 use serde_json::Value;
 
@@ -325,17 +325,18 @@ fn verdict(state: State) -> Option<Verdict> {
 async fn all_tokens(stage: &Stage, sealed: &SealedMail) -> anyhow::Result<BTreeSet<Verdict>> {
     let mut tokens = stage.tokens(sealed).await?;
     let (view, cluster) = (stage.cluster.trust.view(), stage.cluster.trust.cluster());
-    let mut shares: Vec<(usize, Verdict, Share)> = Vec::new();
+    let mut shares: Vec<(usize, Verdict, SignatureShare)> = Vec::new();
     for party in [&stage.people.sender, &stage.people.recipient] {
         let asked = stage.honest.iter().map(|node| async move {
             let asked = request(cluster, Method::Proof, sealed.nro(), None);
             let message = envelope(party, asked, sealed.nro().bytes(), None).ok()?;
             let channel = stage.cluster.channel(*node).ok()?;
             let given = tokio::time::timeout(SOON, get_share(&channel, message)).await.ok()?.ok()?;
-            Some((*node, verdict(given.state())?, Share::parse(&given.share).ok()?))
+            Some((*node, verdict(given.state())?, SignatureShare::parse(&given.share).ok()?))
         });
         for (node, verdict, share) in join_all(asked).await.into_iter().flatten() {
-            let message = threshold::Message::Verdict { cluster, verdict, exchange: sealed.exchange() };
+            let message =
+                threshold_signing::Message::Verdict { cluster, verdict, exchange: sealed.exchange() };
             let key = view.share_keys().get(node).cloned();
             anyhow::ensure!(
                 key.is_some_and(|key| key.verify(&message, &share).is_ok()),

@@ -18,11 +18,11 @@ use anyhow::{Context as _, ensure};
 use fairpost::client::{Client, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::{Outcome, State};
+use fairpost_node::consensus::log_reset_numbering;
 use fairpost_node::consensus::message::Vote as RaftVote;
-use fairpost_node::consensus::reset_numbering;
-use fairpost_proto::entry::Command;
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
+use fairpost_proto::log_entry::Command;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::vote::Vote;
 use futures::future::join_all;
 use rand::seq::SliceRandom as _;
@@ -241,7 +241,8 @@ impl Mix {
             cluster.ready(follower).await?;
             // Exchanges that are contested from before may have gone on.
             let status = cluster.status(leads).await?;
-            if status.role == "leader" && status.last_log_index == reset_numbering::within(branch.last.index)
+            if status.role == "leader"
+                && status.last_log_index == log_reset_numbering::within(branch.last.index)
             {
                 return Ok((leads, branch));
             }

@@ -5,19 +5,19 @@ use std::path::Path;
 
 use anyhow::bail;
 use fairpost::ca;
-use fairpost::card::Card;
 use fairpost::client::{Client, Disclosure, Opening};
 use fairpost::identity::Identity;
+use fairpost::public_key_card::Card;
 use fairpost::seal;
 use fairpost::sealed_mail::SealedMail;
 use fairpost::trust::Trust;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
+use fairpost_proto::exchange_terms::{Address, ExchangeTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::ids::{Digest, Protocol, Span, Timestamp, Verdict};
-use fairpost_proto::letter;
+use fairpost_proto::mail_sealing::{self, DecryptionPolicy, Salt, SealParameters};
 use fairpost_proto::proof::Proof;
-use fairpost_proto::sealed::{self, DecryptionPolicy, Salt, SealParameters};
-use fairpost_proto::terms::{Address, ExchangeTerms, Fields, Recipient, Sender};
+use fairpost_proto::sealed_mail_header;
 use fairpost_proto::verify::{self, Report};
 use rand::RngCore as _;
 use rand::rngs::OsRng;
@@ -84,12 +84,12 @@ impl People {
     }
 
     /// The terms of an exchange from the sender to the recipient that begins now and lasts an hour.
-    pub fn terms(&self, cluster: &Cluster, protocol: Protocol, content: Digest) -> Fields {
+    pub fn terms(&self, cluster: &Cluster, protocol: Protocol, content: Digest) -> UncheckedTerms {
         let mut nonce = [0; 16];
         OsRng.fill_bytes(&mut nonce);
         let (sender, recipient) = (&self.sender, &self.recipient);
         let created = fairpost::now();
-        Fields {
+        UncheckedTerms {
             protocol,
             cluster: cluster.trust.cluster(),
             nonce,
@@ -105,7 +105,7 @@ impl People {
     pub fn invent(
         &self,
         cluster: &Cluster,
-        change: impl FnOnce(&mut Fields),
+        change: impl FnOnce(&mut UncheckedTerms),
     ) -> anyhow::Result<(Identity, Signed<Nro>)> {
         let (folder, now) = (tempfile::tempdir()?, fairpost::now());
         ca::init(folder.path(), "Nobody's CA", now)?;
@@ -120,7 +120,7 @@ impl People {
     /// Seals `garbage` under terms that promise [`mail`]: all that can be checked before the release is in order.
     pub fn defraud(&self, cluster: &Cluster, protocol: Protocol, garbage: &[u8]) -> anyhow::Result<Fraud> {
         let salt = Salt::generate(&mut OsRng);
-        let promised = sealed::content_commitment(&salt, &mail()[..])?;
+        let promised = mail_sealing::content_commitment(&salt, &mail()[..])?;
         let terms = ExchangeTerms::new(self.terms(cluster, protocol, promised))?;
         let recipient = self.recipient.sealing_key().public();
         let access = match protocol {
@@ -132,10 +132,10 @@ impl People {
         let (trust, exchange) = (&cluster.trust, terms.exchange());
         let sealing = SealParameters { cluster: trust.cluster(), key: trust.public_key(), exchange, access };
         let mut body = Vec::new();
-        let made = sealed::seal(&sealing, &salt, garbage, &mut body)?;
+        let made = mail_sealing::seal(&sealing, &salt, garbage, &mut body)?;
         let nro = self.sender.sign(Nro { terms, sealed: made.digest })?;
         let mut part = Vec::new();
-        sealed::write_header(&letter::write_header(&nro), &mut part)?;
+        mail_sealing::write_header(&sealed_mail_header::write_header(&nro), &mut part)?;
         part.extend(body);
         Ok(Fraud { mail: SealedMail::read(&part[..])?, part })
     }

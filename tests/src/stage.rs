@@ -8,9 +8,9 @@ use bytes::Bytes;
 use fairpost::client::{Client, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
-use fairpost_proto::entry::{Command, PartyCommand};
 use fairpost_proto::evidence::{self, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
+use fairpost_proto::log_entry::{Command, PartyCommand};
 use fairpost_proto::request::Method;
 
 use crate::rogue::{Branch, LEASE, Page, Reign, Rogue};
@@ -130,19 +130,19 @@ impl Stage {
 
     /// The recipient's receipt, for the leader.
     pub fn receipt(&self, sealed: &SealedMail) -> anyhow::Result<Command> {
-        let signed = self.people.recipient.sign(Nrr(evidence::Answer::to(sealed.nro())))?;
+        let signed = self.people.recipient.sign(Nrr(evidence::ExchangeReference::to(sealed.nro())))?;
         Ok(demand(Verdict::Released, sealed, Some(signed.bytes())))
     }
 
     /// The sender's withdrawal, for the leader.
     pub fn withdrawal(&self, sealed: &SealedMail) -> anyhow::Result<Command> {
-        let signed = self.people.sender.sign(Withdrawal(evidence::Answer::to(sealed.nro())))?;
+        let signed = self.people.sender.sign(Withdrawal(evidence::ExchangeReference::to(sealed.nro())))?;
         Ok(demand(Verdict::Withdrawn, sealed, Some(signed.bytes())))
     }
 
     /// The recipient's refusal, for the leader.
     pub fn refusal(&self, sealed: &SealedMail) -> anyhow::Result<Command> {
-        let signed = self.people.recipient.sign(Refusal(evidence::Answer::to(sealed.nro())))?;
+        let signed = self.people.recipient.sign(Refusal(evidence::ExchangeReference::to(sealed.nro())))?;
         Ok(demand(Verdict::Refused, sealed, Some(signed.bytes())))
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
 use fairpost::Address;
-use fairpost::certificate::{self, Logo};
+use fairpost::delivery_certificate::{self, Logo};
 use jiff::tz::TimeZone;
 use url::Url;
 
@@ -36,7 +36,7 @@ pub struct Brand {
     privacy_url: Option<String>,
     legal_url: Option<String>,
     pub(crate) zone: TimeZone,
-    pub(crate) certificate_zone: certificate::TimeZone,
+    pub(crate) certificate_zone: delivery_certificate::TimeZone,
 }
 
 #[derive(Clone)]
@@ -60,7 +60,7 @@ impl Brands {
             privacy_url: None,
             legal_url: None,
             zone: TimeZone::UTC,
-            certificate_zone: certificate::TimeZone::default(),
+            certificate_zone: delivery_certificate::TimeZone::default(),
         };
         let provider = || {
             let own = Organization::read(&config.provider, &config.domain)?;
@@ -105,7 +105,7 @@ impl Brand {
         };
         let (zone, certificate_zone) = match &profile.time_zone {
             Some(name) => {
-                let certificate_zone = certificate::TimeZone::new(name).context("time_zone")?;
+                let certificate_zone = delivery_certificate::TimeZone::new(name).context("time_zone")?;
                 (TimeZone::get(name).context("time_zone")?, certificate_zone)
             }
             None => (self.zone.clone(), self.certificate_zone.clone()),
@@ -153,10 +153,13 @@ impl Brand {
     }
 
     /// The provider and the customer, as the certificate takes them.
-    pub(crate) fn for_certificate(&self, texts: &Texts) -> (certificate::Brand, Option<certificate::Brand>) {
+    pub(crate) fn for_certificate(
+        &self,
+        texts: &Texts,
+    ) -> (delivery_certificate::Brand, Option<delivery_certificate::Brand>) {
         let brand = |Organization { name, logo }: &Organization| {
-            let brand = certificate::Brand::new(name).with_color(self.color);
-            logo.iter().cloned().fold(brand, certificate::Brand::with_logo)
+            let brand = delivery_certificate::Brand::new(name).with_color(self.color);
+            logo.iter().cloned().fold(brand, delivery_certificate::Brand::with_logo)
         };
         let provider = brand(&self.provider).with_help(&self.help);
         let provider =

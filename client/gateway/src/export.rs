@@ -123,7 +123,7 @@ async fn files(
         files.push(("posting.pdf", certificate.map(|certificate| Some(certificate?.pdf.into()))));
     }
     if has_content {
-        files.push((fairpost::opening::FILE_NAME, store.files().read(&mail.opening_file()).await));
+        files.push((fairpost::content_proof::FILE_NAME, store.files().read(&mail.opening_file()).await));
     }
     files
 }

@@ -8,13 +8,13 @@ use fairpost::Address;
 use tokio::sync::watch;
 
 use crate::brand::{Brand, Brands};
-use crate::cards::Cards;
 use crate::clusters::Clusters;
 use crate::config::Config;
 use crate::customers::Customers;
 use crate::i18n::{Catalog, Texts};
 use crate::oidc::OpenIdProvider;
 use crate::pdf_seal::PdfSealer;
+use crate::recipient_keys::Cards;
 use crate::sms::SmsService;
 use crate::smtp::Relay;
 use crate::store::Store;

@@ -14,11 +14,11 @@
 //! |---|---|
 //! | [`check`], [`demo`], [`init`] | checks the set-up; runs a demo on one machine; writes a first configuration |
 //! | [`run`], [`backup`], [`export`] | starts and stops the parts; backs up and restores; exports a customer's evidence |
-//! | [`lmtp`], [`api`], [`pickup`], [`well_known`], [`monitor`] | front ends: Postfix, programs, recipients, other providers, Prometheus |
+//! | [`lmtp`], [`api`], [`pickup_pages`], [`well_known`], [`monitor`] | front ends: Postfix, programs, recipients, other providers, Prometheus |
 //! | [`queue`] | runs tasks: deliver, post, remind, poll, withdraw, notify, clean up |
 //! | [`certify`], [`evidence`] | seals and stores a mail; writes its delivery certificates |
 //! | [`gateway`] | the shared context |
-//! | [`smtp`], [`webhooks`], [`cards`], [`customers`], [`clusters`], [`provider_ca`], [`pdf_seal`], [`sms`], [`oidc`] | outgoing adapters |
+//! | [`smtp`], [`webhooks`], [`recipient_keys`], [`customers`], [`clusters`], [`provider_ca`], [`pdf_seal`], [`sms`], [`oidc`] | outgoing adapters |
 //! | [`brand`], `message` | names and logos; the layout of the gateway's own mails |
 //! | [`store`], [`files`], [`vault`] | all SQL; directories and buckets; encryption |
 //! | [`config`], [`model`], [`i18n`], [`metrics`], `dsn`, `mime` | the bottom layer |
@@ -33,7 +33,6 @@
 pub mod api;
 pub mod backup;
 pub mod brand;
-pub mod cards;
 pub mod certify;
 pub mod check;
 mod circuit_breaker;
@@ -49,7 +48,7 @@ pub mod gateway;
 pub mod i18n;
 pub mod init;
 pub mod lmtp;
-mod localhost;
+mod local_access;
 mod message;
 pub mod metrics;
 mod mime;
@@ -57,13 +56,14 @@ pub mod model;
 pub mod monitor;
 pub mod oidc;
 pub mod pdf_seal;
-pub mod pickup;
+pub mod pickup_pages;
 pub mod provider_ca;
 pub mod queue;
+pub mod recipient_keys;
 pub mod run;
 pub mod sms;
 pub mod smtp;
-mod ssrf;
+mod ssrf_guard;
 pub mod store;
 #[cfg(test)]
 mod testing;

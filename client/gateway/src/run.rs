@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use crate::{Config, Gateway, api, lmtp, monitor, pickup, queue, well_known};
+use crate::{Config, Gateway, api, lmtp, monitor, pickup_pages, queue, well_known};
 
 /// How long parts may take to finish what they have begun.
 const GRACE: Duration = Duration::from_secs(20);
@@ -82,7 +82,7 @@ impl Component {
         match self {
             Self::Submission => lmtp::serve(gateway, listener).await,
             Self::Inbound => lmtp::serve_inbound(gateway, listener).await,
-            Self::Pickup => pickup::serve(gateway, listener).await,
+            Self::Pickup => pickup_pages::serve(gateway, listener).await,
             Self::Directory => well_known::serve(gateway, listener).await,
             Self::Api => api::serve(gateway, listener).await,
             Self::Metrics => monitor::serve(gateway, listener).await,

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use age::secrecy::ExposeSecret as _;
 use fairpost::{Address, Identity, Trust, ca, trust};
-use fairpost_proto::chain::Anchor;
-use fairpost_proto::threshold::{self, KeyShare, Message, Token};
-use fairpost_proto::view::{ClusterConfig, Member, Parameters, View};
+use fairpost_proto::cert_chain::Anchor;
+use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters, View};
+use fairpost_proto::threshold_signing::{self, KeyShare, Message, Token};
 use sqlx::any::install_default_drivers;
 use sqlx::{AnyConnection, Connection as _};
 
@@ -106,7 +106,7 @@ impl Provider {
 }
 
 fn cluster(authority: Vec<u8>) -> (Trust, Vec<KeyShare>) {
-    let (commitment, shares) = threshold::deal(3, 4, &mut rand::rngs::OsRng).unwrap();
+    let (commitment, shares) = threshold_signing::deal(3, 4, &mut rand::rngs::OsRng).unwrap();
     let members = (1..=4).map(|number| Member {
         name: format!("n{number}"),
         address: format!("127.0.0.1:{number}"),
@@ -129,7 +129,7 @@ fn cluster(authority: Vec<u8>) -> (Trust, Vec<KeyShare>) {
 
 fn combine(shares: &[KeyShare], message: &Message) -> Token {
     let signed: Vec<_> = (0..).zip(shares).map(|(index, share)| (index, share.sign(message))).collect();
-    threshold::combine(3, &signed).unwrap()
+    threshold_signing::combine(3, &signed).unwrap()
 }
 
 /// A vault with a new key.

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 
 use fairpost::client::{self, Reason};
 use fairpost::{
-    Verdict, address, ca, card, certificate, certificates, draft, identity, mail, opening, saved, seal,
-    sealed_mail, secret_file, trust, verify,
+    Verdict, address, ca, certificates, content_proof, delivery_certificate, draft, identity, mail,
+    public_key_card, saved_files, seal, sealed_mail, secret_file, trust, verify,
 };
-use fairpost_proto::{evidence, posting, proof, request, sealed};
+use fairpost_proto::{evidence, mail_sealing, proof, proof_of_posting, request};
 use pyo3::exceptions::{PyOSError, PyRuntimeError, PyTimeoutError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
@@ -151,7 +151,7 @@ impl From<client::Error> for Error {
             _ => ("Error", "OTHER"),
         };
         let is_overloaded = |failures: &[client::Failure]| {
-            failures.iter().any(|failure| failure.fault == client::Fault::Overloaded)
+            failures.iter().any(|failure| failure.fault == client::FailureKind::Overloaded)
         };
         let pause = match &error {
             E::CreatedLater { created, now } => {
@@ -200,9 +200,9 @@ macro_rules! invalid {
 invalid! {
     address::Error: "ADDRESS" {};
     ca::Error: "CERTIFICATE" {};
-    card::Error: "CARD" {};
-    certificate::Error: "PROOF" { certificate::Error::Io(error) => error.into() };
-    certificate::ReadError: "PROOF" { certificate::ReadError::Io(error) => error.into() };
+    public_key_card::Error: "CARD" {};
+    delivery_certificate::Error: "PROOF" { delivery_certificate::Error::Io(error) => error.into() };
+    delivery_certificate::ReadError: "PROOF" { delivery_certificate::ReadError::Io(error) => error.into() };
     certificates::Error: "CERTIFICATE" {};
     draft::Error: "MAIL" { draft::Error::Io(error) => error.into() };
     identity::CertifyError: "CERTIFICATE" {};
@@ -214,8 +214,8 @@ invalid! {
         )
     };
     mail::Error: "MAIL" { mail::Error::Io(error) => error.into() };
-    opening::Error: "PROOF" { opening::Error::Io(error) => error.into() };
-    posting::Error: "PROOF" {};
+    content_proof::Error: "PROOF" { content_proof::Error::Io(error) => error.into() };
+    proof_of_posting::Error: "PROOF" {};
     proof::Error: "PROOF" {};
     seal::Error: "MAIL" {
         seal::Error::Io(error) => error.into(),
@@ -225,7 +225,7 @@ invalid! {
         error @ seal::Error::Refused(evidence::Error::Lifetime { .. }) => Error::invalid("LIFETIME", error),
         error @ seal::Error::Refused(_) => Error::invalid("EVIDENCE", error)
     };
-    sealed::Error: "MAIL" { sealed::Error::Read(error) | sealed::Error::Write(error) => error.into() };
+    mail_sealing::Error: "MAIL" { mail_sealing::Error::Read(error) | mail_sealing::Error::Write(error) => error.into() };
     sealed_mail::Error: "MAIL" {
         sealed_mail::Error::Io(error) => error.into(),
         sealed_mail::Error::Mail(error) => error.into(),
@@ -236,14 +236,14 @@ invalid! {
     };
     trust::Error: "TRUST" {};
     verify::Error: "PROOF" {
-        verify::Error::Sealed(sealed::Error::Read(error) | sealed::Error::Write(error)) => error.into()
+        verify::Error::Sealed(mail_sealing::Error::Read(error) | mail_sealing::Error::Write(error)) => error.into()
     };
 }
 
 /// The PEM blocks in a file as people save it. `reason` says what the file should be.
 pub(crate) fn saved_text(input: impl io::Read, reason: &str) -> Result<String> {
-    saved::text(input).map_err(|error| match error {
-        saved::Error::Io(error) => error.into(),
+    saved_files::text(input).map_err(|error| match error {
+        saved_files::Error::Io(error) => error.into(),
         other => Error::invalid(reason, other),
     })
 }

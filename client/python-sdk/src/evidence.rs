@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::io::{self, BufReader, BufWriter, Read as _, Seek as _};
 use std::path::PathBuf;
 
-use fairpost::certificate::{self, Brand, Certificate, Language, TimeZone};
+use fairpost::delivery_certificate::{self, Brand, Certificate, Language, TimeZone};
 use fairpost::pades::{self, Status, TrustedCas};
-use fairpost::saved::{self, Kind};
+use fairpost::saved_files::{self, Kind};
 use fairpost::secret_file::Destination;
 use fairpost::spool::Spool;
-use fairpost::verify::{self, Opening};
-use fairpost::{PostingProof, Proof, Trust, mail, opening};
+use fairpost::verify::{self, ContentCheck};
+use fairpost::{PostingProof, Proof, Trust, content_proof, mail};
 use fairpost_proto::proof::{self, Claim};
 use pyo3::prelude::*;
 
@@ -33,16 +33,18 @@ impl Evidence {
     fn read(source: Source, cancel: &Cancel) -> Result<Self> {
         let (mut input, mut head) = (source.open_until(cancel)?, Vec::new());
         input.by_ref().take(proof::MAX_BYTES as u64 + 1).read_to_end(&mut head)?;
-        let untagged = head.strip_prefix(certificate::SELF_DESCRIBED).unwrap_or(&head);
+        let untagged = head.strip_prefix(delivery_certificate::SELF_DESCRIBED).unwrap_or(&head);
         if Kind::of(untagged) == Some(Kind::Proof) {
             return Ok(Self { proof: untagged.to_vec(), ..Self::default() });
         }
-        let mut file = Spool::of(head.as_slice().chain(input.take(saved::MAX_MAIL)))?;
+        let mut file = Spool::of(head.as_slice().chain(input.take(saved_files::MAX_MAIL)))?;
         let mut attached = BTreeSet::new();
         // Its other errors mean that this is no mail, and it may still be a PDF.
-        if let Err(saved::Error::Io(error)) = saved::pieces(Cancellable(&mut file, cancel), |piece| {
-            attached.extend((Kind::of(&piece.bytes) == Some(Kind::Proof)).then(|| piece.bytes.clone()));
-        }) {
+        if let Err(saved_files::Error::Io(error)) =
+            saved_files::pieces(Cancellable(&mut file, cancel), |piece| {
+                attached.extend((Kind::of(&piece.bytes) == Some(Kind::Proof)).then(|| piece.bytes.clone()));
+            })
+        {
             return Err(error.into());
         }
         if attached.len() > 1 {
@@ -52,7 +54,7 @@ impl Evidence {
             return Ok(Self { proof, ..Self::default() });
         }
         file.rewind()?;
-        let Some((contents, pdf)) = certificate::read_with_pdf(Cancellable(file, cancel))? else {
+        let Some((contents, pdf)) = delivery_certificate::read_with_pdf(Cancellable(file, cancel))? else {
             let found = Kind::of(&head).map(|kind| format!(", and this is {kind}")).unwrap_or_default();
             return Err(Error::invalid(
                 "PROOF",
@@ -64,7 +66,7 @@ impl Evidence {
             let problem = seal.problem.unwrap_or_default();
             return Err(Error::invalid("PROOF", format!("the certificate's seal is broken: {problem}")));
         }
-        let certificate::Contents { proof, sealed, posting, opening, .. } = contents;
+        let delivery_certificate::Contents { proof, sealed, posting, opening, .. } = contents;
         Ok(Self { proof, sealed, posting, opening })
     }
 }
@@ -118,7 +120,7 @@ pub(crate) fn verify(
             (None, _) => verify::verify(&proof, trust),
         }?;
         // Its verdict is Released, which nobody must mistake for a delivery.
-        if let Opening::Fraud(garbage) = &report.opening {
+        if let ContentCheck::Fraud(garbage) = &report.opening {
             return Err(Error::fraud(garbage));
         }
         (report.terms.clone(), Some(report), None)
@@ -126,7 +128,7 @@ pub(crate) fn verify(
     if let Some(bytes) = &evidence.posting {
         let posting = PostingProof::parse_for(bytes, trust.cluster())?.verify(trust)?;
         if posting.exchange != terms.exchange() {
-            return Err(certificate::Error::OtherPosting {
+            return Err(delivery_certificate::Error::OtherPosting {
                 expected: terms.exchange(),
                 found: posting.exchange,
             }
@@ -135,11 +137,11 @@ pub(crate) fn verify(
         posted = Some(posting.time);
     }
     if let Some(bytes) = &evidence.opening {
-        opening::check(&terms, bytes.as_slice(), io::sink())?;
+        content_proof::check(&terms, bytes.as_slice(), io::sink())?;
     }
 
     let content_verified =
-        decision.as_ref().is_some_and(|report| matches!(report.opening, Opening::Shown { .. }));
+        decision.as_ref().is_some_and(|report| matches!(report.opening, ContentCheck::Shown { .. }));
     if wants_content && !content_verified {
         let message =
             "there is no content to write: that requires a released mail and a proof that discloses it";

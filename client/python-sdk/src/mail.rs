@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use fairpost::draft::{Draft, Warning};
 use fairpost::mail::{self, Cover};
-use fairpost::seal::wording::Wording;
+use fairpost::seal::cover_text::CoverText;
 use fairpost::secret_file::Destination;
 use fairpost::spool::Spool;
 use fairpost::{Card, Identity, Protocol, SealedMail, Span, Trust, address, seal};
@@ -27,7 +27,7 @@ pub(crate) struct Terms {
 }
 
 impl Terms {
-    pub(crate) fn of(terms: &fairpost_proto::terms::ExchangeTerms) -> Self {
+    pub(crate) fn of(terms: &fairpost_proto::exchange_terms::ExchangeTerms) -> Self {
         Self {
             exchange: terms.exchange().to_string(),
             sender: terms.sender.address.to_string(),
@@ -99,7 +99,7 @@ impl Sealing {
         part.rewind()?;
         let header = SealedMail::read_header(&mut part)?;
         if !self.bare {
-            let wording = self.cover.map(|(subject, text)| Wording::new(subject, text));
+            let wording = self.cover.map(|(subject, text)| CoverText::new(subject, text));
             part = pack(&header, part, wording, cancel)?;
             warnings.extend(Warning::of_length(part.size()?));
         }
@@ -108,7 +108,7 @@ impl Sealing {
 }
 
 /// Writes the e-mail around the sealed part.
-fn pack(header: &SealedMail, mut part: Spool, wording: Option<Wording>, cancel: &Cancel) -> Result<Spool> {
+fn pack(header: &SealedMail, mut part: Spool, wording: Option<CoverText>, cancel: &Cancel) -> Result<Spool> {
     let (terms, exchange) = (header.terms(), header.exchange());
     let domain = terms.sender.address.as_str().rsplit_once('@').map(|(_, domain)| domain);
     // A Message-ID has at most 250 characters.

@@ -1,5 +1,5 @@
 //! Just enough of ASN.1 to tell what a file contains, and which certificate issued which. Whether a certificate is
-//! valid is for [`fairpost_proto::chain`] to say.
+//! valid is for [`fairpost_proto::cert_chain`] to say.
 //!
 //! BER is read as well as DER: many CAs write PKCS #7 with indefinite lengths (X.690 §8.1.3.6).
 

@@ -12,7 +12,7 @@ const PKCS7: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07];
 /// What a file contains instead of the expected content. Its `Display` text tells the user what to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum Content {
+pub enum UnexpectedContent {
     /// A certificate, where a request was expected.
     #[error(
         "this is a certificate, which a CA has issued already: give the request that `fairpost identity request` \
@@ -72,7 +72,7 @@ pub(super) struct FileContents {
     pub(super) requests: Vec<Vec<u8>>,
     pub(super) revocation_lists: Vec<Vec<u8>>,
     /// What else there is.
-    pub(super) others: Vec<Content>,
+    pub(super) others: Vec<UnexpectedContent>,
 }
 
 impl FileContents {
@@ -86,18 +86,18 @@ impl FileContents {
         // Texts are no BER, but may look so for a while.
         for element in elements(bytes).take_while(|element| element.is(Tag::Sequence)) {
             match kind(element) {
-                Some(Content::Certificate) => self.certificates.push(element.whole.to_vec()),
-                Some(Content::Request) => self.requests.push(element.whole.to_vec()),
-                Some(Content::RevocationList) => {
+                Some(UnexpectedContent::Certificate) => self.certificates.push(element.whole.to_vec()),
+                Some(UnexpectedContent::Request) => self.requests.push(element.whole.to_vec()),
+                Some(UnexpectedContent::RevocationList) => {
                     self.revocation_lists.push(element.whole.to_vec());
-                    self.others.push(Content::RevocationList);
+                    self.others.push(UnexpectedContent::RevocationList);
                 }
-                Some(Content::NoCertificates) => {
+                Some(UnexpectedContent::NoCertificates) => {
                     let before = self.certificates.len();
                     self.certificates
                         .extend(signed_data(element).map(|certificate| certificate.whole.to_vec()));
                     if self.certificates.len() == before {
-                        self.others.push(Content::NoCertificates);
+                        self.others.push(UnexpectedContent::NoCertificates);
                     }
                 }
                 other => self.others.extend(other),
@@ -107,39 +107,43 @@ impl FileContents {
 }
 
 /// What a value is, by the values in it.
-fn kind(value: Element<'_>) -> Option<Content> {
+fn kind(value: Element<'_>) -> Option<UnexpectedContent> {
     let parts: Vec<Element<'_>> = value.elements().take(4).collect();
     let begins = |element: &Element<'_>, with: &[u8]| {
         element.elements().next().is_some_and(|first| first.is(Tag::Oid) && first.content.starts_with(with))
     };
     match parts.as_slice() {
-        [oid, _] if oid.is(Tag::Oid) && oid.content == SIGNED_DATA => Some(Content::NoCertificates),
+        [oid, _] if oid.is(Tag::Oid) && oid.content == SIGNED_DATA => Some(UnexpectedContent::NoCertificates),
         [signed, algorithm, signature]
             if signed.is(Tag::Sequence) && algorithm.is(Tag::Sequence) && signature.is(Tag::BitString) =>
         {
             Some(signed_kind(*signed))
         }
-        [version, data, ..] if version.is(Tag::Integer) && begins(data, PKCS7) => Some(Content::Pkcs12),
-        // PKCS #8, and the older forms for RSA and curves.
-        [version, _, ..] if version.is(Tag::Integer) => Some(Content::PrivateKey),
-        [algorithm, key] if algorithm.is(Tag::Sequence) && key.is(Tag::OctetString) => {
-            Some(Content::PrivateKey)
+        [version, data, ..] if version.is(Tag::Integer) && begins(data, PKCS7) => {
+            Some(UnexpectedContent::Pkcs12)
         }
-        [algorithm, key] if algorithm.is(Tag::Sequence) && key.is(Tag::BitString) => Some(Content::PublicKey),
+        // PKCS #8, and the older forms for RSA and curves.
+        [version, _, ..] if version.is(Tag::Integer) => Some(UnexpectedContent::PrivateKey),
+        [algorithm, key] if algorithm.is(Tag::Sequence) && key.is(Tag::OctetString) => {
+            Some(UnexpectedContent::PrivateKey)
+        }
+        [algorithm, key] if algorithm.is(Tag::Sequence) && key.is(Tag::BitString) => {
+            Some(UnexpectedContent::PublicKey)
+        }
         _ => None,
     }
 }
 
 /// Of what has a signature below it: a certificate has six fields at least, a request four at most, and a list of
 /// revoked certificates a time among them.
-fn signed_kind(signed: Element<'_>) -> Content {
+fn signed_kind(signed: Element<'_>) -> UnexpectedContent {
     let fields: Vec<Element<'_>> = signed.elements().take(6).collect();
     if fields.iter().any(|field| field.is(Tag::UtcTime) || field.is(Tag::GeneralizedTime)) {
-        Content::RevocationList
+        UnexpectedContent::RevocationList
     } else if fields.len() < 6 {
-        Content::Request
+        UnexpectedContent::Request
     } else {
-        Content::Certificate
+        UnexpectedContent::Certificate
     }
 }
 

@@ -13,9 +13,9 @@
 //! However many certificates of one name there are, a bounded number of them is tried ([`MAX_VISITS`],
 //! [`MAX_NAMESAKES`]).
 
-use fairpost_proto::chain::{self, Anchor, Chain};
+use fairpost_proto::cert_chain::{self, Anchor, Chain};
+use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::level::Level;
 
 use super::asn1::Certificate;
 
@@ -45,16 +45,16 @@ pub(crate) struct Path {
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// A certificate is none, or not for this.
-    Certificate(chain::Error),
+    Certificate(cert_chain::Error),
     /// The issuer's certificate is at hand, and the one below does not hold under it.
-    Link { issuer: String, problem: chain::Error },
+    Link { issuer: String, problem: cert_chain::Error },
     /// The certificates hold, and no CA of the cluster certifies them.
-    NotBelieved { problem: chain::Error },
+    NotBelieved { problem: cert_chain::Error },
 }
 
 /// The best path from `person` upwards through `others`.
 pub(crate) fn find(person: &[u8], others: &[&[u8]], purpose: Purpose<'_>) -> Result<Path, Failure> {
-    let empty = || Failure::Certificate(chain::Error::Empty);
+    let empty = || Failure::Certificate(cert_chain::Error::Empty);
     let person = Certificate::parse(person).ok_or_else(empty)?;
     let authorities = others.iter().filter_map(|der| Certificate::parse(der)).collect();
     let mut search = Search {
@@ -162,15 +162,16 @@ impl<'s> Search<'s> {
 
 /// Whether a certificate that is not as it was issued gives this error under its issuer's: a signature does not verify,
 /// or a name is another one.
-pub(crate) const fn is_damage(problem: &chain::Error) -> bool {
-    matches!(problem, chain::Error::Path { .. } | chain::Error::NoAnchor { .. }) && !problem.is_forbidden()
+pub(crate) const fn is_damage(problem: &cert_chain::Error) -> bool {
+    matches!(problem, cert_chain::Error::Path { .. } | cert_chain::Error::NoAnchor { .. })
+        && !problem.is_forbidden()
 }
 
 /// The name of the last certificate's issuer, if each certificate by itself is for this purpose.
-pub(crate) fn issuer(chain: &Chain, address: &str, at: Timestamp) -> Result<String, chain::Error> {
+pub(crate) fn issuer(chain: &Chain, address: &str, at: Timestamp) -> Result<String, cert_chain::Error> {
     // Without any anchor, this is the one error that may be left.
     match chain.verify(&[], address, at) {
-        Err(chain::Error::NoAnchor { issuer, .. }) => Ok(issuer),
+        Err(cert_chain::Error::NoAnchor { issuer, .. }) => Ok(issuer),
         other => other.map(|()| String::new()),
     }
 }
@@ -191,9 +192,9 @@ pub(crate) fn check_links(
     chain: &Chain,
     address: &str,
     at: Timestamp,
-) -> Result<(), chain::Error> {
+) -> Result<(), cert_chain::Error> {
     match chain.verify_at(level, &[], address, at) {
-        Ok(()) | Err(chain::Error::NoAnchor { .. }) => {}
+        Ok(()) | Err(cert_chain::Error::NoAnchor { .. }) => {}
         other => return other,
     }
     for (place, authority) in chain.certificates().iter().enumerate().skip(1) {

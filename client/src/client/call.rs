@@ -21,12 +21,12 @@ use tonic::{Code, Request, Response, Status};
 use tonic_types::StatusExt as _;
 
 use super::collect_shares::ShareCollector;
-use super::error::{Error, Fault, Rejection};
+use super::error::{Error, FailureKind, Rejection};
 use super::nodes::Node;
 use super::reason::Reason;
 use super::response::CheckedResponse;
 use super::schedule::Schedule;
-use super::shares::FromShares;
+use super::signature_shares::FromShares;
 use super::tally::{AgreedResponse, ResponseTally, UnprovenResponse};
 use super::{Client, FRESH, collect_shares};
 use crate::identity::Identity;
@@ -200,7 +200,7 @@ impl Client {
                     Err(lie) => {
                         self.lied(place, &lie);
                         UnprovenResponse::Failed(
-                            Fault::Lied,
+                            FailureKind::Lied,
                             format!("the server's answer does not verify: {lie}"),
                         )
                     }
@@ -212,22 +212,22 @@ impl Client {
                 Err(limit) => silent(limit),
             };
             // The call's time is over, and not the node's: it is still under way.
-            if matches!(said, UnprovenResponse::Failed(Fault::Silent, _)) && Instant::now() >= end {
+            if matches!(said, UnprovenResponse::Failed(FailureKind::Silent, _)) && Instant::now() >= end {
                 continue;
             }
             if let UnprovenResponse::Failed(fault, message) = &said {
-                if *fault != Fault::Lied {
+                if *fault != FailureKind::Lied {
                     tracing::debug!(place, message, "a server failed; trying the next");
                     self.roster.failed(place);
                 }
-                if matches!(fault, Fault::Lied | Fault::Silent | Fault::Unavailable) {
-                    has_lost_node |= *fault != Fault::Unavailable;
+                if matches!(fault, FailureKind::Lied | FailureKind::Silent | FailureKind::Unavailable) {
+                    has_lost_node |= *fault != FailureKind::Unavailable;
                     collecting.hurry(Instant::now());
                 }
             }
             let now = Instant::now();
             schedule.failed(place, now, told, share());
-            if matches!(said, UnprovenResponse::Failed(Fault::Overloaded, _)) {
+            if matches!(said, UnprovenResponse::Failed(FailureKind::Overloaded, _)) {
                 let mut throttle = self.roster.throttle();
                 throttle.shed(place, told, now);
                 if !is_hasty {
@@ -315,7 +315,7 @@ impl Client {
         for (place, alive) in silent.iter().zip(join_all(alive).await) {
             if alive {
                 let message = "is reachable, but did not answer in time".to_owned();
-                tally.hear(*place, UnprovenResponse::Failed(Fault::Unavailable, message));
+                tally.hear(*place, UnprovenResponse::Failed(FailureKind::Unavailable, message));
             }
         }
         let names: Vec<&str> = self.roster.nodes.iter().map(|node| node.name.as_str()).collect();
@@ -329,20 +329,20 @@ async fn is_alive(node: &Node) -> bool {
 }
 
 pub(super) fn silent(limit: Duration) -> UnprovenResponse {
-    UnprovenResponse::Failed(Fault::Silent, format!("no answer within {} ms", limit.as_millis()))
+    UnprovenResponse::Failed(FailureKind::Silent, format!("no answer within {} ms", limit.as_millis()))
 }
 
 /// What an error status means for the one who asked.
 pub(super) fn interpret(status: &Status) -> UnprovenResponse {
     if let Some(error) = connect_error(status) {
-        return UnprovenResponse::Failed(Fault::Unreachable, error.to_string());
+        return UnprovenResponse::Failed(FailureKind::Unreachable, error.to_string());
     }
     let message = plain(status.message());
     // What has a source was made on this side.
     if status.source().is_some() {
         let fault = match status.code() {
-            Code::DeadlineExceeded | Code::Cancelled => Fault::Silent,
-            _ => Fault::Unreachable,
+            Code::DeadlineExceeded | Code::Cancelled => FailureKind::Silent,
+            _ => FailureKind::Unreachable,
         };
         return UnprovenResponse::Failed(fault, message);
     }
@@ -357,9 +357,11 @@ pub(super) fn interpret(status: &Status) -> UnprovenResponse {
             tracing::debug!(%reason, said = message.as_str(), "a server rejected the request");
             UnprovenResponse::Rejected(Rejection { code: status.code(), reason, message })
         }
-        Code::Unavailable | Code::DeadlineExceeded => UnprovenResponse::Failed(Fault::Unavailable, message),
-        Code::ResourceExhausted => UnprovenResponse::Failed(Fault::Overloaded, message),
-        code => UnprovenResponse::Failed(Fault::Broken, format!("{code:?}: {message}")),
+        Code::Unavailable | Code::DeadlineExceeded => {
+            UnprovenResponse::Failed(FailureKind::Unavailable, message)
+        }
+        Code::ResourceExhausted => UnprovenResponse::Failed(FailureKind::Overloaded, message),
+        code => UnprovenResponse::Failed(FailureKind::Broken, format!("{code:?}: {message}")),
     }
 }
 

@@ -27,9 +27,9 @@ use tonic::Status;
 
 use super::Client;
 use super::call::{self, LONGEST_PAUSE};
-use super::error::{Error, Failure, Fault};
+use super::error::{Error, Failure, FailureKind};
 use super::schedule::Schedule;
-use super::shares::{CombinedToken, Shares};
+use super::signature_shares::{CombinedToken, Shares};
 use super::tally::UnprovenResponse;
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
@@ -65,7 +65,7 @@ pub(super) struct ShareCollector<'c> {
     under_way: FuturesUnordered<BoxFuture<'static, (usize, ShareResponse)>>,
     shares: Shares,
     /// Why each of the others has given none.
-    refusals: BTreeMap<usize, (Fault, String)>,
+    refusals: BTreeMap<usize, (FailureKind, String)>,
 }
 
 impl<'c> ShareCollector<'c> {
@@ -166,8 +166,8 @@ impl<'c> ShareCollector<'c> {
             }
         };
         let refusal = match said {
-            UnprovenResponse::Undecided => (Fault::Undecided, "knows no verdict".to_owned()),
-            UnprovenResponse::Rejected(rejection) => (Fault::Rejected, rejection.to_string()),
+            UnprovenResponse::Undecided => (FailureKind::Undecided, "knows no verdict".to_owned()),
+            UnprovenResponse::Rejected(rejection) => (FailureKind::Rejected, rejection.to_string()),
             UnprovenResponse::Failed(fault, message) => (fault, message),
         };
         self.refusals.insert(place, refusal);
@@ -186,8 +186,10 @@ impl<'c> ShareCollector<'c> {
 
     fn lied(&mut self, place: usize, lie: &str) {
         self.client.lied(place, lie);
-        self.refusals
-            .insert(place, (Fault::Lied, format!("the server's signature share does not verify: {lie}")));
+        self.refusals.insert(
+            place,
+            (FailureKind::Lied, format!("the server's signature share does not verify: {lie}")),
+        );
     }
 
     /// The error when time has run out; none if nobody gave a share that may be right: then the call's own error says
@@ -204,12 +206,19 @@ impl<'c> ShareCollector<'c> {
 }
 
 /// All servers at once, but those that have lied before: without them first.
-fn all_but_liars(client: &Client, refusals: &mut BTreeMap<usize, (Fault, String)>, now: Instant) -> Schedule {
+fn all_but_liars(
+    client: &Client,
+    refusals: &mut BTreeMap<usize, (FailureKind, String)>,
+    now: Instant,
+) -> Schedule {
     let nodes = client.roster.nodes.len();
     let mut schedule = Schedule::new(nodes, nodes, Duration::ZERO, now);
     for place in (0..nodes).filter(|place| client.roster.has_lied(*place)) {
         schedule.failed(place, now, LONGEST_PAUSE, call::share());
-        refusals.insert(place, (Fault::Lied, "gave an invalid answer before, and is asked later".to_owned()));
+        refusals.insert(
+            place,
+            (FailureKind::Lied, "gave an invalid answer before, and is asked later".to_owned()),
+        );
     }
     schedule
 }

@@ -4,12 +4,12 @@ use core::fmt;
 use std::io;
 
 use fairpost_api::tls::TargetError;
-use fairpost_proto::chain::Chain;
+use fairpost_proto::cert_chain::Chain;
 use fairpost_proto::evidence;
+use fairpost_proto::exchange_terms::{Address, ExchangeTerms};
 use fairpost_proto::ids::{ClusterId, Digest, KeyId, Timestamp};
+use fairpost_proto::mail_sealing::{self, MalformedContent};
 use fairpost_proto::proof::Proof;
-use fairpost_proto::sealed::{self, MalformedContent};
-use fairpost_proto::terms::{Address, ExchangeTerms};
 use tonic::Code;
 
 use super::reason::Reason;
@@ -127,7 +127,7 @@ pub enum Error {
     Evidence(#[source] evidence::Error),
     /// The lock is invalid, or not for this identity. Nothing was signed.
     #[error(transparent)]
-    Sealed(#[from] sealed::Error),
+    Sealed(#[from] mail_sealing::Error),
     /// The identity can't sign: it has no certificate. With an expired one it can sign, but the cluster rejects the
     /// request ([`Reason::Certificate`]).
     #[error(transparent)]
@@ -201,7 +201,7 @@ impl Error {
     pub fn may_have_arrived(&self) -> bool {
         match self {
             Self::NotReached { failures } => {
-                failures.iter().any(|failure| failure.fault != Fault::Unreachable)
+                failures.iter().any(|failure| failure.fault != FailureKind::Unreachable)
             }
             Self::NoQuorum { .. }
             | Self::NotBelieved { .. }
@@ -239,14 +239,14 @@ pub struct Failure {
     /// The server's name in the view.
     pub node: String,
     /// The kind of failure.
-    pub fault: Fault,
+    pub fault: FailureKind,
     /// The details.
     pub message: String,
 }
 
 /// The kind of a server's failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum FailureKind {
     /// There is no connection.
     Unreachable,
     /// It did not answer in time.

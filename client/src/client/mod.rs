@@ -12,8 +12,8 @@
 //!
 //! When no verified answer arrives within twice the hedge delay, or a server times out, makes no progress or gives an
 //! invalid answer, all servers are also asked for their signature shares, and the client combines the token itself
-//! (`collect_shares`, `shares`). It then submits the token to the servers (`publish_token`). From then on, queries for
-//! an existing verdict go to all servers at once, since any surviving one may have the answer.
+//! (`collect_shares`, `signature_shares`). It then submits the token to the servers (`publish_token`). From then on,
+//! queries for an existing verdict go to all servers at once, since any surviving one may have the answer.
 //!
 //! A client that servers reject as overloaded neither hedges nor asks for shares, and has a retry budget (`throttle`).
 //! Receipts near their deadline are exempt.
@@ -25,7 +25,7 @@
 //! and the call fails.
 //!
 //! The members are those of the cluster's newest view, whichever of its trust files the client was given
-//! (`view_refresh`).
+//! (`membership_refresh`).
 //!
 //! # Relies on
 //!
@@ -50,48 +50,52 @@
 mod call;
 mod collect_shares;
 mod error;
+mod membership_refresh;
 mod nodes;
-mod post;
+mod proof_of_posting;
 mod publish_token;
 mod reason;
 mod response;
 mod revocation;
 mod schedule;
-mod shares;
+mod signature_shares;
 mod tally;
 mod throttle;
-mod view_refresh;
 mod watch;
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_proto::evidence::{Answer, Nrr, Refusal, Withdrawal};
+use fairpost_proto::evidence::{ExchangeReference, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Protocol, Verdict};
-use fairpost_proto::lock::LockedKey;
+use fairpost_proto::key_encryption::LockedKey;
+use fairpost_proto::mail_sealing;
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::request::Method;
-use fairpost_proto::sealed;
-use fairpost_proto::threshold::Token;
+use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify::Report;
 
 #[doc(hidden)]
 pub use call::retry_delay;
-pub use error::{Error, Failure, Fault, Fraud, Party, Rejection};
+pub use error::{Error, Failure, FailureKind, Fraud, Party, Rejection};
+pub(crate) use membership_refresh::FRESH;
 pub use reason::Reason;
 pub use revocation::Revoked;
-pub(crate) use view_refresh::FRESH;
 pub use watch::{Event, Watch};
 
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 use crate::spool::Spool;
+use membership_refresh::LatestView;
 use nodes::NodeList;
 use response::CheckedResponse;
 use tally::ResponseTally;
-use view_refresh::LatestView;
+
+// The released name, which programs may use.
+#[doc(hidden)]
+pub use self::FailureKind as Fault;
 
 /// The preferred name of [`Opening`].
 pub type OpenOutcome = Opening;
@@ -228,7 +232,7 @@ impl Client {
     /// is signed.
     pub async fn redeem(&self, identity: &Identity, mail: &SealedMail) -> Result<Outcome, Error> {
         self.check_for_receipt(identity, mail).await?;
-        let receipt = identity.sign(Nrr(Answer::to(mail.nro())))?;
+        let receipt = identity.sign(Nrr(ExchangeReference::to(mail.nro())))?;
         self.submit(Method::Redeem, identity, mail, receipt.bytes().to_vec()).await
     }
 
@@ -256,12 +260,12 @@ impl Client {
                 io::Seek::rewind(&mut content)?;
                 Ok(Opening::Opened { mail: content, length, outcome })
             }
-            Err(sealed::Error::Garbage(garbage)) => {
+            Err(mail_sealing::Error::Garbage(garbage)) => {
                 let proof = Box::pin(self.prove(identity, mail, Claim::Fraud, Disclosure::Content)).await;
                 let proof = proof.map(|(proof, _)| proof);
                 Err(Error::Fraud(Box::new(Fraud { garbage, proof })))
             }
-            Err(sealed::Error::Read(error) | sealed::Error::Write(error)) => {
+            Err(mail_sealing::Error::Read(error) | mail_sealing::Error::Write(error)) => {
                 let message = format!(
                     "the receipt is recorded, but the mail could not be opened here: {error}. Free some disk \
                      space, and open it again"
@@ -282,7 +286,7 @@ impl Client {
     pub async fn refuse(&self, identity: &Identity, mail: &SealedMail) -> Result<Outcome, Error> {
         self.check_mail(mail).await?;
         check_party(identity, mail, Party::Recipient)?;
-        let refusal = identity.sign(Refusal(Answer::to(mail.nro())))?;
+        let refusal = identity.sign(Refusal(ExchangeReference::to(mail.nro())))?;
         self.submit(Method::Refuse, identity, mail, refusal.bytes().to_vec()).await
     }
 
@@ -296,7 +300,7 @@ impl Client {
     pub async fn withdraw(&self, identity: &Identity, mail: &SealedMail) -> Result<Outcome, Error> {
         self.check_mail(mail).await?;
         check_party(identity, mail, Party::Sender)?;
-        let withdrawal = identity.sign(Withdrawal(Answer::to(mail.nro())))?;
+        let withdrawal = identity.sign(Withdrawal(ExchangeReference::to(mail.nro())))?;
         self.submit(Method::Withdraw, identity, mail, withdrawal.bytes().to_vec()).await
     }
 
@@ -368,7 +372,7 @@ impl Client {
         let call: call::Call<_> = |mut node, request| Box::pin(async move { node.get_proof(request).await });
         let judged = |trust: &Trust, given| response::proof(trust, mail.exchange(), claim, disclosed, given);
         let judge = |trust: &Trust, given| {
-            let is_beyond = view_refresh::is_beyond(trust, &given);
+            let is_beyond = membership_refresh::is_beyond(trust, &given);
             if is_beyond { Ok(None) } else { judged(trust, given).map(Some) }.map(CheckedResponse::Proven)
         };
         let proven = self.ask(Method::Proof, identity, mail, None, call, judge).await?;

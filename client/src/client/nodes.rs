@@ -5,8 +5,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fairpost_api::tls::{self, ChannelOptions, Pin, Target};
+use fairpost_proto::cluster_view::{Member, View};
 use fairpost_proto::request::Method;
-use fairpost_proto::view::{Member, View};
 use rand::Rng as _;
 use tonic::transport::Channel;
 

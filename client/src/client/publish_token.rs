@@ -6,7 +6,7 @@ use std::time::Duration;
 use fairpost_api::v1::tokens_client::TokensClient;
 use fairpost_api::v1::{HandInTokensRequest, VerdictToken};
 use fairpost_proto::ids::ExchangeId;
-use fairpost_proto::threshold::Token;
+use fairpost_proto::threshold_signing::Token;
 use futures::future::{BoxFuture, join_all};
 use tokio::time::timeout;
 

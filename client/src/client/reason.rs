@@ -2,8 +2,8 @@
 
 use core::fmt;
 
+use fairpost_proto::exchange_terms::ExchangeTerms;
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::terms::ExchangeTerms;
 
 /// Why a cluster rejects a call.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -165,8 +165,8 @@ impl fmt::Display for Reason {
 
 #[cfg(test)]
 mod tests {
+    use fairpost_proto::exchange_terms::{Address, Recipient, Sender, UncheckedTerms};
     use fairpost_proto::ids::{ClusterId, Digest, KeyId, Protocol};
-    use fairpost_proto::terms::{Address, Fields, Recipient, Sender};
 
     use super::*;
 
@@ -174,7 +174,7 @@ mod tests {
     fn every_reason_in_the_api_has_a_sentence() {
         let (address, now) =
             (Address::parse("anna@example.org").unwrap(), Timestamp::from_seconds(1).unwrap());
-        let terms = ExchangeTerms::new(Fields {
+        let terms = ExchangeTerms::new(UncheckedTerms {
             protocol: Protocol::Cmp2,
             cluster: ClusterId::new([1; 32]),
             nonce: [2; 16],

@@ -1,17 +1,17 @@
 //! Verifies a server's response. No I/O.
 
 use fairpost_api::v1::{self, ProofParts, State};
-use fairpost_proto::chain::Chain;
+use fairpost_proto::cert_chain::Chain;
 use fairpost_proto::cose::{Payload, Signed};
-use fairpost_proto::evidence::{Answer, Nro, Nrr, Refusal, Withdrawal};
+use fairpost_proto::evidence::{ExchangeReference, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
-use fairpost_proto::lock::LockedKey;
+use fairpost_proto::key_encryption::LockedKey;
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::request::WINDOW;
-use fairpost_proto::threshold::Token;
+use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify::{self, Report};
-use fairpost_proto::vote::Certificate;
+use fairpost_proto::vote::QuorumCertificate;
 
 use super::Outcome;
 
@@ -99,7 +99,7 @@ pub(super) fn proof(
         trust: trust.clone(),
         nro: given.nro,
         evidence: Some(given.evidence).filter(|bytes| !bytes.is_empty()),
-        certificate: Certificate::parse(&given.certificate).map_err(|error| error.to_string())?,
+        certificate: QuorumCertificate::parse(&given.certificate).map_err(|error| error.to_string())?,
         token: Token::parse(&given.token).map_err(|error| error.to_string())?,
         disclosure: lock.filter(|_| expected == Verdict::Released).cloned(),
     };
@@ -128,10 +128,10 @@ pub(super) fn verdict(state: State) -> Result<Verdict, String> {
 /// recorded is in the proof.
 fn check<P>(bytes: &[u8], expected: ExchangeId, key: Option<KeyId>) -> Result<Digest, String>
 where
-    P: Payload<Signer = Chain> + AsRef<Answer>,
+    P: Payload<Signer = Chain> + AsRef<ExchangeReference>,
 {
     let evidence = Signed::<P>::parse(bytes).map_err(|error| error.to_string())?;
-    let Answer { exchange: found, nro } = *evidence.payload().as_ref();
+    let ExchangeReference { exchange: found, nro } = *evidence.payload().as_ref();
     if found != expected {
         return Err(format!("the server's evidence is for exchange {found}, not {expected}"));
     }

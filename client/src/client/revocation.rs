@@ -7,7 +7,7 @@ use core::fmt;
 
 use fairpost_api::v1::GetRevokedRequest;
 use fairpost_api::v1::revocations_client::RevocationsClient;
-use fairpost_proto::chain::Chain;
+use fairpost_proto::cert_chain::Chain;
 use fairpost_proto::ids::{Digest, Timestamp};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, timeout};

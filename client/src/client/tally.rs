@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fairpost_proto::quorum::Quorum;
 use tonic::Code;
 
-use super::error::{Error, Failure, Fault, Rejection};
+use super::error::{Error, Failure, FailureKind, Rejection};
 use super::reason::Reason;
 
 /// What a server said.
@@ -13,7 +13,7 @@ use super::reason::Reason;
 pub(super) enum UnprovenResponse {
     Undecided,
     Rejected(Rejection),
-    Failed(Fault, String),
+    Failed(FailureKind, String),
 }
 
 /// What can be trusted although it does not prove itself.
@@ -80,7 +80,8 @@ impl ResponseTally {
 
     /// The places of the servers that were silent.
     pub(super) fn silent(&self) -> Vec<usize> {
-        let silent = |said: &UnprovenResponse| matches!(said, UnprovenResponse::Failed(Fault::Silent, _));
+        let silent =
+            |said: &UnprovenResponse| matches!(said, UnprovenResponse::Failed(FailureKind::Silent, _));
         self.said.iter().filter(|(_, said)| silent(said)).map(|(place, _)| *place).collect()
     }
 
@@ -95,25 +96,32 @@ impl ResponseTally {
             .map(|(place, said)| {
                 let node = names.get(place).map_or_else(|| place.to_string(), |name| (*name).to_owned());
                 let (fault, message) = match said {
-                    UnprovenResponse::Undecided => (Fault::Undecided, "reports undecided".to_owned()),
+                    UnprovenResponse::Undecided => (FailureKind::Undecided, "reports undecided".to_owned()),
                     UnprovenResponse::Rejected(rejection) => (
-                        Fault::Rejected,
+                        FailureKind::Rejected,
                         format!("rejects the request, but too few other servers agree: {rejection}"),
                     ),
-                    UnprovenResponse::Failed(Fault::Unreachable, message) if self.sent.contains(&place) => {
-                        (Fault::Silent, format!("{message}; an earlier request to it got no answer"))
+                    UnprovenResponse::Failed(FailureKind::Unreachable, message)
+                        if self.sent.contains(&place) =>
+                    {
+                        (FailureKind::Silent, format!("{message}; an earlier request to it got no answer"))
                     }
                     UnprovenResponse::Failed(fault, message) => (fault, message),
                 };
                 Failure { node, fault, message }
             })
             .collect();
-        let any = |faults: &[Fault]| failures.iter().any(|failure| faults.contains(&failure.fault));
+        let any = |faults: &[FailureKind]| failures.iter().any(|failure| faults.contains(&failure.fault));
         if found > 0 {
             Error::NotEnough { needed, found, failures }
-        } else if any(&[Fault::Unavailable, Fault::Overloaded, Fault::Broken, Fault::Rejected]) {
+        } else if any(&[
+            FailureKind::Unavailable,
+            FailureKind::Overloaded,
+            FailureKind::Broken,
+            FailureKind::Rejected,
+        ]) {
             Error::NoQuorum { failures }
-        } else if any(&[Fault::Lied]) {
+        } else if any(&[FailureKind::Lied]) {
             Error::NotBelieved { failures }
         } else {
             Error::NotReached { failures }
@@ -186,7 +194,7 @@ mod tests {
     fn who_takes_its_word_back_counts_no_more() {
         let mut tally = tally();
         assert!(tally.hear(0, UnprovenResponse::Undecided).is_none());
-        assert!(tally.hear(0, UnprovenResponse::Failed(Fault::Silent, "silent".into())).is_none());
+        assert!(tally.hear(0, UnprovenResponse::Failed(FailureKind::Silent, "silent".into())).is_none());
         assert!(tally.hear(1, UnprovenResponse::Undecided).is_none());
         assert!(tally.hear(2, UnprovenResponse::Undecided).is_none());
     }
@@ -196,7 +204,7 @@ mod tests {
         let mut tally = tally();
         tally.hear(0, UnprovenResponse::Undecided);
         for place in [0, 1] {
-            tally.cut_off(place, UnprovenResponse::Failed(Fault::Silent, "silent".into()));
+            tally.cut_off(place, UnprovenResponse::Failed(FailureKind::Silent, "silent".into()));
         }
         assert_eq!(tally.silent(), [1]);
     }
@@ -205,16 +213,19 @@ mod tests {
     fn the_error_tells_nobody_there_from_no_quorum_and_from_liars() {
         let failed = |fault| {
             let mut tally = tally();
-            tally.hear(0, UnprovenResponse::Failed(Fault::Unreachable, "refused".into()));
+            tally.hear(0, UnprovenResponse::Failed(FailureKind::Unreachable, "refused".into()));
             tally.hear(1, UnprovenResponse::Failed(fault, "why".into()));
             tally.give_up(&["n1", "n2"])
         };
-        assert!(matches!(failed(Fault::Silent), Error::NotReached { .. }));
-        assert!(matches!(failed(Fault::Unavailable), Error::NoQuorum { .. }));
-        assert!(matches!(failed(Fault::Lied), Error::NotBelieved { .. }));
+        assert!(matches!(failed(FailureKind::Silent), Error::NotReached { .. }));
+        assert!(matches!(failed(FailureKind::Unavailable), Error::NoQuorum { .. }));
+        assert!(matches!(failed(FailureKind::Lied), Error::NotBelieved { .. }));
         let mut tally = tally();
         tally.hear(2, UnprovenResponse::Undecided);
         assert!(matches!(tally.give_up(&["n1"]), Error::NotEnough { needed: 3, found: 1, .. }));
-        assert_eq!(failed(Fault::Silent).to_string(), "no server could be reached: n1: refused; n2: why");
+        assert_eq!(
+            failed(FailureKind::Silent).to_string(),
+            "no server could be reached: n1: refused; n2: why"
+        );
     }
 }

@@ -24,7 +24,7 @@
 //! after twice and four times as long: a watch that lasts for days asks each server every two minutes. The first valid
 //! share shows that there is a quorum certificate: from then on the others are asked as a call asks them.
 //!
-//! When the cluster has a newer view, the watch starts over with its members (`view_refresh`).
+//! When the cluster has a newer view, the watch starts over with its members (`membership_refresh`).
 //!
 //! # Guarantees
 //!
@@ -55,12 +55,12 @@ use tonic::{Response, Status, Streaming};
 
 use super::call;
 use super::collect_shares::{self, ShareBackoff, ShareCollector};
-use super::error::{Error, Fault};
+use super::error::{Error, FailureKind};
+use super::membership_refresh::{self, POLL};
 use super::response::{self, CheckedResponse};
 use super::schedule::Schedule;
-use super::shares::FromShares as _;
+use super::signature_shares::FromShares as _;
 use super::tally::{AgreedResponse, ResponseTally, UnprovenResponse};
-use super::view_refresh::{self, POLL};
 use super::{Client, FRESH, Outcome, Party, check_party};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
@@ -236,7 +236,7 @@ impl Client {
     /// could accept the sender's certificate, [`Error::Evidence`] comes from [`Watch::next`], which asks for one.
     pub fn watch<'w>(&'w self, identity: &'w Identity, mail: &'w SealedMail) -> Result<Watch<'w>, Error> {
         let is_checked = match self.check_mail_offline(mail) {
-            Err(error) if view_refresh::depends_on_view(&error) => false,
+            Err(error) if membership_refresh::depends_on_view(&error) => false,
             checked => checked.map(|()| true)?,
         };
         check_party(identity, mail, Party::Either)?;
@@ -434,7 +434,7 @@ impl Watch<'_> {
             Word::Status(status) => {
                 told = call::retry_delay(&status);
                 let said = call::interpret(&status);
-                if let UnprovenResponse::Failed(Fault::Overloaded, message) = &said
+                if let UnprovenResponse::Failed(FailureKind::Overloaded, message) = &said
                     && !mem::replace(&mut self.turned_away, true)
                 {
                     tracing::debug!(
@@ -494,7 +494,9 @@ impl Watch<'_> {
                 if self.line.is_flood() {
                     self.hang_up(place, self.alone, Duration::ZERO);
                     let message = "floods the stream with undecided messages".to_owned();
-                    return self.take(place, UnprovenResponse::Failed(Fault::Broken, message)).map(|()| None);
+                    return self
+                        .take(place, UnprovenResponse::Failed(FailureKind::Broken, message))
+                        .map(|()| None);
                 }
                 self.tally.hear(place, UnprovenResponse::Undecided);
                 Ok(tells.then_some(Event::Undecided))
@@ -505,7 +507,7 @@ impl Watch<'_> {
                     self.hang_up(place, Instant::now(), Duration::ZERO);
                 }
                 let message = format!("the server's answer does not verify: {lie}");
-                self.take(place, UnprovenResponse::Failed(Fault::Lied, message)).map(|()| None)
+                self.take(place, UnprovenResponse::Failed(FailureKind::Lied, message)).map(|()| None)
             }
         }
     }
@@ -539,10 +541,10 @@ impl Watch<'_> {
     /// Takes down what does not prove itself.
     fn take(&mut self, place: usize, said: UnprovenResponse) -> Result<(), Error> {
         if let UnprovenResponse::Failed(fault, _) = &said {
-            if *fault != Fault::Lied {
+            if *fault != FailureKind::Lied {
                 self.client.roster.failed(place);
             }
-            if matches!(fault, Fault::Lied | Fault::Silent | Fault::Unavailable) {
+            if matches!(fault, FailureKind::Lied | FailureKind::Silent | FailureKind::Unavailable) {
                 self.shares.hurry(Instant::now());
             }
         }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use fairpost_proto::terms::Address;
+use fairpost_proto::exchange_terms::Address;
 
 use super::scan::Findings;
 

@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::mem;
 
-use fairpost_proto::chain::{self, Anchor, Chain};
+use fairpost_proto::cert_chain::{self, Anchor, Chain};
+use fairpost_proto::exchange_terms::Address;
 use fairpost_proto::ids::{KeyId, Timestamp};
-use fairpost_proto::terms::Address;
 use fairpost_proto::trust::Trust;
 
-use super::{Identity, advice};
+use super::{Identity, trust_advice};
 use crate::certificates::path::{self, Failure, Path, Purpose};
 use crate::certificates::{self, CertificateBundle};
 
@@ -54,12 +54,12 @@ pub enum CertifyError {
         not_after: Timestamp,
     },
     /// The certificate is not for this address, not valid now, or not for signing mail.
-    #[error("the certificate is not valid for {address}: {source}. {}", advice::for_problem(source))]
+    #[error("the certificate is not valid for {address}: {source}. {}", trust_advice::for_problem(source))]
     Unsuitable {
         /// The identity's address.
         address: Address,
         /// What is wrong.
-        source: chain::Error,
+        source: cert_chain::Error,
     },
     /// The issuer's certificate is present, and shows that one of the two was altered after it was issued.
     #[error(
@@ -70,7 +70,7 @@ pub enum CertifyError {
         /// The claimed issuer.
         issuer: String,
         /// What is wrong.
-        source: chain::Error,
+        source: cert_chain::Error,
     },
     /// No cluster can trust this CA.
     #[error(
@@ -82,20 +82,20 @@ pub enum CertifyError {
         /// The issuer.
         issuer: String,
         /// What is wrong with its certificate; `None` if the problem is evident from the signature alone.
-        source: Option<chain::Error>,
+        source: Option<cert_chain::Error>,
     },
     /// The certificate does not chain to any of the cluster's CAs.
-    #[error("the cluster does not trust this certificate: {source}. {}", advice::for_problem(source))]
+    #[error("the cluster does not trust this certificate: {source}. {}", trust_advice::for_problem(source))]
     NotBelieved {
         /// Why not.
-        source: chain::Error,
+        source: cert_chain::Error,
     },
 }
 
 /// The result of installing a certificate.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Certified {
+pub struct CertifyOutcome {
     /// The previous spelling of the address, if the certificate's differs in letter case. Older cards still have it.
     pub address_before: Option<Address>,
     /// The issuer of the last certificate, if the issuer's own certificate was missing and no cluster was given. In
@@ -117,13 +117,13 @@ impl Identity {
         certificates: &CertificateBundle,
         cluster: Option<&Trust>,
         now: Timestamp,
-    ) -> Result<Certified, CertifyError> {
+    ) -> Result<CertifyOutcome, CertifyError> {
         let anchors = cluster.map(|cluster| cluster.view().anchors());
         let (address, path) = self.find_path(certificates, anchors, now)?;
         self.chain = Some(path.chain);
         let before = mem::replace(&mut self.address, address);
         let address_before = Some(before).filter(|before| *before != self.address);
-        Ok(Certified { address_before, unproven_issuer: path.unproven })
+        Ok(CertifyOutcome { address_before, unproven_issuer: path.unproven })
     }
 
     /// The certificates to take, and how they write the address.
@@ -184,7 +184,7 @@ impl Identity {
         let is_person = |der: &Vec<u8>| {
             matches!(
                 Anchor::parse(der.clone()),
-                Err(chain::Error::NotAuthority { .. } | chain::Error::Der { .. })
+                Err(cert_chain::Error::NotAuthority { .. } | cert_chain::Error::Der { .. })
             )
         };
         if bundle.certificates().iter().any(is_person) {

@@ -1,17 +1,17 @@
 //! Whether an identity is valid at a given time, and trusted by a cluster.
 
-use fairpost_proto::chain::{self, Chain};
+use fairpost_proto::cert_chain::{self, Chain};
+use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::level::Level;
 use fairpost_proto::trust::Trust;
 
-use super::{Identity, advice};
+use super::{Identity, trust_advice};
 use crate::certificates::{is_signed_with_rsa, path};
 
 /// Whether an identity is valid and trusted, and if not, how its owner can fix that.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Standing {
+pub struct Validity {
     /// Its certificate; `None` if it has none yet.
     pub certificate: Option<Summary>,
     /// Whether the cluster trusts it; `None` if no cluster was given.
@@ -46,7 +46,7 @@ pub struct Problem {
 
 impl Identity {
     /// Checks whether this identity is valid at `now`, and whether `cluster` trusts it, if one is given.
-    pub fn standing(&self, cluster: Option<&Trust>, now: Timestamp) -> Standing {
+    pub fn standing(&self, cluster: Option<&Trust>, now: Timestamp) -> Validity {
         let Some(chain) = &self.chain else {
             let problem = Problem {
                 found: "it has no certificate yet".to_owned(),
@@ -55,7 +55,7 @@ impl Identity {
                     .to_owned(),
             };
             let believed = cluster.map(|_| false);
-            return Standing {
+            return Validity {
                 certificate: None,
                 believed,
                 problem: Some(problem),
@@ -85,13 +85,13 @@ impl Identity {
         let believed = cluster.map(|_| judged.is_ok());
         let problem = judged.err().map(|problem| Problem {
             found: problem.to_string(),
-            advice: advice::for_problem(&problem).to_owned(),
+            advice: trust_advice::for_problem(&problem).to_owned(),
         });
-        Standing { certificate: Some(certificate), believed, problem, refused_at_level_1 }
+        Validity { certificate: Some(certificate), believed, problem, refused_at_level_1 }
     }
 }
 
 /// The identity's certificate alone.
-fn own(chain: &Chain) -> Result<Chain, chain::Error> {
+fn own(chain: &Chain) -> Result<Chain, cert_chain::Error> {
     Chain::parse(chain.certificates().iter().take(1).cloned().collect())
 }

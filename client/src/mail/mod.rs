@@ -26,7 +26,7 @@
 //!   [`MAX_FIELD`] (`any_bytes_are_survived`, and a test for each limit).
 
 mod body;
-mod cover;
+mod cover_mail;
 mod fields;
 mod lines;
 #[cfg(test)]
@@ -43,14 +43,12 @@ use std::io;
 
 use fairpost_proto::ids::Timestamp;
 
-pub use cover::{Cover, pack};
-pub use search::{Found, Mark, find};
+pub use cover_mail::{Cover, pack};
+pub use search::{MatchedBy, SealedPart, find};
 
-/// The preferred name of [`Found`].
-pub type SealedPart = Found;
-
-/// The preferred name of [`Mark`].
-pub type MatchedBy = Mark;
+// The released names, which programs may use.
+#[doc(hidden)]
+pub use self::{MatchedBy as Mark, SealedPart as Found};
 
 /// The media type of a sealed part.
 pub const MEDIA_TYPE: &str = "application/vnd.fairpost.sealed+cose";
@@ -59,7 +57,7 @@ pub const MEDIA_TYPE: &str = "application/vnd.fairpost.sealed+cose";
 pub const EXTENSION: &str = ".fairpost";
 
 /// How a sealed part begins.
-pub const MAGIC: &[u8] = &fairpost_proto::sealed::MAGIC;
+pub const MAGIC: &[u8] = &fairpost_proto::mail_sealing::MAGIC;
 
 /// How many levels of mails forwarded in mails [`find`] follows.
 pub const MAX_FORWARDED: usize = 8;

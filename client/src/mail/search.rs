@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Seek as _, SeekFrom, Write};
 
 use fairpost_proto::ids::Digest;
-use fairpost_proto::sealed;
+use fairpost_proto::mail_sealing;
 
 use super::normalize::peek;
 use super::walk::{Leaf, VisitResult, Visitor, walk};
 use super::{Error, MAGIC, MEDIA_TYPE};
-use crate::saved::Kind;
+use crate::saved_files::Kind;
 use crate::spool::Spool;
 
 /// How a sealed part was recognized. The first variant is the strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Mark {
+pub enum MatchedBy {
     /// Its media type.
     MediaType,
     /// The extension of its file name.
@@ -25,9 +25,9 @@ pub enum Mark {
 
 /// A sealed part that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct SealedPart {
     /// How it was recognized.
-    pub mark: Mark,
+    pub mark: MatchedBy,
     /// The media type in its header; `None` if the input was the bare attachment.
     pub media_type: Option<String>,
     /// Its file name, without control characters.
@@ -40,20 +40,26 @@ pub struct Found {
 
 /// Finds the sealed part in `input`, a mail, an mbox file or the bare attachment, and writes its bytes to `out`.
 ///
-/// Reads `input` once, to its end. Exactly one part must have the strongest [`Mark`], or else exactly one of those must
-/// also begin with [`MAGIC`]. Identical parts count as one. The caller must check that the bytes are a complete sealed
-/// mail.
+/// Reads `input` once, to its end. Exactly one part must have the strongest [`MatchedBy`], or else exactly one of those
+/// must also begin with [`MAGIC`]. Identical parts count as one. The caller must check that the bytes are a complete
+/// sealed mail.
 ///
 /// # Errors
 ///
 /// [`Error::NoSealedPart`] and [`Error::MoreThanOne`]; an error of its own for each limit; [`Error::Io`]. Nothing has
 /// been written then, except with [`Error::Io`].
-pub fn find(mut input: impl Read, mut out: impl Write) -> Result<Found, Error> {
+pub fn find(mut input: impl Read, mut out: impl Write) -> Result<SealedPart, Error> {
     let head = peek(&mut input)?;
     if head.starts_with(MAGIC) {
         let size = io::copy(&mut head.as_slice().chain(input), &mut out)?;
         out.flush()?;
-        return Ok(Found { mark: Mark::FirstBytes, media_type: None, name: None, forwarded: 0, size });
+        return Ok(SealedPart {
+            mark: MatchedBy::FirstBytes,
+            media_type: None,
+            name: None,
+            forwarded: 0,
+            size,
+        });
     }
     let kind = Kind::of(&head);
     if let Some(kind) = kind.filter(Kind::is_closed) {
@@ -68,7 +74,7 @@ pub fn find(mut input: impl Read, mut out: impl Write) -> Result<Found, Error> {
 /// Parts with equal claims, and the last of them that was new.
 struct Claim {
     start: u64,
-    found: Found,
+    found: SealedPart,
     /// The digest of each that differs from the others; none as long as there is only one part.
     different: BTreeSet<Digest>,
 }
@@ -78,7 +84,7 @@ struct Search {
     spool: Spool,
     spooled: u64,
     /// By mark, and whether it begins with the magic: at most six.
-    claims: BTreeMap<(Mark, bool), Claim>,
+    claims: BTreeMap<(MatchedBy, bool), Claim>,
     /// The first thing in which a sealed part may be, and that can't be looked into.
     closed: Option<Kind>,
 }
@@ -88,11 +94,11 @@ impl Visitor for Search {
     fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<VisitResult, Error> {
         let has_magic = leaf.head.starts_with(MAGIC);
         let mark = if leaf.media_type.as_deref() == Some(MEDIA_TYPE) {
-            Mark::MediaType
+            MatchedBy::MediaType
         } else if leaf.has_extension {
-            Mark::Extension
+            MatchedBy::Extension
         } else if has_magic {
-            Mark::FirstBytes
+            MatchedBy::FirstBytes
         } else {
             self.closed = self
                 .closed
@@ -103,7 +109,7 @@ impl Visitor for Search {
         let size = io::copy(content, &mut self.spool)?;
         let mut claim = Claim {
             start: self.spooled,
-            found: Found {
+            found: SealedPart {
                 mark,
                 media_type: leaf.media_type.clone(),
                 name: leaf.name.clone(),
@@ -133,10 +139,10 @@ impl Search {
     fn digest(&mut self, claim: &Claim) -> Result<Digest, Error> {
         self.spool.seek(SeekFrom::Start(claim.start))?;
         let part = (&mut self.spool).take(claim.found.size);
-        Ok(sealed::body_digest(part).map_err(io::Error::other)?)
+        Ok(mail_sealing::body_digest(part).map_err(io::Error::other)?)
     }
 
-    fn choose(mut self, out: &mut impl Write, seen: impl FnOnce() -> String) -> Result<Found, Error> {
+    fn choose(mut self, out: &mut impl Write, seen: impl FnOnce() -> String) -> Result<SealedPart, Error> {
         let strongest = self.claims.keys().next().map(|(mark, _)| *mark);
         let Some(mark) = strongest else {
             return Err(Error::NoSealedPart { seen: seen() });

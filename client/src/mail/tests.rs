@@ -2,8 +2,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use fairpost_proto::exchange_terms::Address;
 use fairpost_proto::ids::{ExchangeId, Protocol, Timestamp};
-use fairpost_proto::terms::Address;
 use mail_parser::{MessageParser, MimeHeaders as _};
 use proptest::prelude::*;
 
@@ -30,7 +30,7 @@ fn packed(sealed: &[u8]) -> Vec<u8> {
     packed_as("one@example.org", sealed).unwrap()
 }
 
-fn found(mail: &[u8]) -> Result<(Found, Vec<u8>), Error> {
+fn found(mail: &[u8]) -> Result<(SealedPart, Vec<u8>), Error> {
     let mut out = Vec::new();
     find(mail, &mut out).map(|found| (found, out))
 }
@@ -45,7 +45,7 @@ proptest! {
     #[test]
     fn any_bytes_come_back_from_the_mail_as_they_went_in(bytes in prop::collection::vec(any::<u8>(), 0..70_000)) {
         let (found, out) = found(&packed(&bytes)).unwrap();
-        prop_assert_eq!(found.mark, Mark::MediaType);
+        prop_assert_eq!(found.mark, MatchedBy::MediaType);
         prop_assert!(out == bytes);
     }
 
@@ -154,7 +154,10 @@ fn a_message_id_cannot_add_a_header() {
 #[test]
 fn the_bare_attachment_is_known_by_its_first_bytes() {
     let (found, out) = found(&sealed()).unwrap();
-    assert_eq!((found.mark, found.media_type, found.size), (Mark::FirstBytes, None, sealed().len() as u64));
+    assert_eq!(
+        (found.mark, found.media_type, found.size),
+        (MatchedBy::FirstBytes, None, sealed().len() as u64)
+    );
     assert!(out == sealed());
 }
 
@@ -183,8 +186,11 @@ fn the_media_type_goes_before_the_extension_and_the_extension_before_the_first_b
         "Content-Type: application/octet-stream; name=\"x.fairpost\"\r\n\r\nFPSEAL1\nextension",
         "Content-Type: Application/Vnd.Fairpost.Sealed+COSE\r\n\r\nFPSEAL1\nmedia type",
     ];
-    let marks =
-        [(Mark::FirstBytes, "bytes"), (Mark::Extension, "extension"), (Mark::MediaType, "media type")];
+    let marks = [
+        (MatchedBy::FirstBytes, "bytes"),
+        (MatchedBy::Extension, "extension"),
+        (MatchedBy::MediaType, "media type"),
+    ];
     for (count, (mark, content)) in (1..).zip(marks) {
         let (found, out) = found(&multipart(&parts[..count])).unwrap();
         assert_eq!(found.mark, mark);
@@ -432,7 +438,7 @@ fn a_mail_that_a_library_forwards_is_found() {
         .write_to(&mut mail)
         .unwrap();
     let (found, out) = found(&mail).unwrap();
-    assert_eq!((found.forwarded, found.mark), (1, Mark::MediaType));
+    assert_eq!((found.forwarded, found.mark), (1, MatchedBy::MediaType));
     assert!(out == sealed());
 }
 

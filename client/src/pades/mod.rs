@@ -170,7 +170,7 @@ impl Sealer {
         self.sign(&[0; 32]).await.map(drop)
     }
 
-    /// Seals a PDF that has no form fields, such as a [`Certificate`](crate::certificate::Certificate).
+    /// Seals a PDF that has no form fields, such as a [`Certificate`](crate::delivery_certificate::Certificate).
     ///
     /// # Errors
     ///

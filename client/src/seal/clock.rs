@@ -16,17 +16,18 @@ use std::time::Duration;
 use fairpost_api::tls::{self, ChannelOptions, Pin, Target};
 use fairpost_api::v1::GetNodeRequest;
 use fairpost_api::v1::cluster_client::ClusterClient;
+use fairpost_proto::cluster_view::{Member, View};
 use fairpost_proto::ids::{Span, Timestamp};
 use fairpost_proto::request::WINDOW;
 use fairpost_proto::trust::Trust;
-use fairpost_proto::view::{Member, View};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, timeout_at};
 
 use crate::client::{Client, FRESH, Options};
 
-/// The preferred name of [`Clock`].
-pub type ClockSkew = Clock;
+// The released name, which programs may use.
+#[doc(hidden)]
+pub use self::ClockSkew as Clock;
 
 /// An answer may be on its way for so long: less than this is no difference.
 const UNCERTAIN: Span = Span::from_seconds(2);
@@ -34,7 +35,7 @@ const UNCERTAIN: Span = Span::from_seconds(2);
 /// How this machine's clock compares with the cluster's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Clock {
+pub enum ClockSkew {
     /// Too few servers answered in time to tell.
     Unknown,
     /// It agrees, within the cluster's tolerance.
@@ -45,7 +46,7 @@ pub enum Clock {
     Slow(Span),
 }
 
-impl Clock {
+impl ClockSkew {
     /// Asks the members of the newest view for their time, and waits at most `limit`. Call this within a Tokio runtime.
     pub async fn compare(trust: &Trust, limit: Duration) -> Self {
         let end = Instant::now() + limit;
@@ -92,7 +93,7 @@ impl Clock {
     }
 }
 
-impl fmt::Display for Clock {
+impl fmt::Display for ClockSkew {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (by, way) = match self {
             Self::Unknown => return f.write_str("it is not known whether this machine's clock is right"),
@@ -126,18 +127,18 @@ async fn ahead_of(node: &Member, limit: Duration) -> Option<i64> {
 }
 
 /// What the answers say when `faults` of them may be lies: how far the clock is ahead, in milliseconds.
-fn judge(ahead: &mut [i64], faults: usize, most: Span) -> Clock {
+fn judge(ahead: &mut [i64], faults: usize, most: Span) -> ClockSkew {
     let by = |millis: i64| Span::from_millis(millis.unsigned_abs());
     let is_right = |millis: &&i64| by(**millis) <= most;
     ahead.sort_unstable_by_key(|millis| Reverse(*millis));
     if let Some(least) = ahead.get(faults).filter(|millis| **millis > 0 && by(**millis) > most) {
-        return Clock::Fast(by(*least));
+        return ClockSkew::Fast(by(*least));
     }
     ahead.sort_unstable();
     if let Some(least) = ahead.get(faults).filter(|millis| **millis < 0 && by(**millis) > most) {
-        return Clock::Slow(by(*least));
+        return ClockSkew::Slow(by(*least));
     }
-    if ahead.iter().filter(is_right).count() > faults { Clock::Right } else { Clock::Unknown }
+    if ahead.iter().filter(is_right).count() > faults { ClockSkew::Right } else { ClockSkew::Unknown }
 }
 
 #[cfg(test)]
@@ -150,15 +151,15 @@ mod tests {
     fn one_lying_node_moves_no_clock() {
         let hour = 3_600_000;
         for (mut answers, expected) in [
-            (vec![], Clock::Unknown),
-            (vec![0], Clock::Unknown),
-            (vec![hour], Clock::Unknown),
-            (vec![hour, 0], Clock::Unknown),
-            (vec![0, hour, 5], Clock::Right),
-            (vec![-hour, 7, 0], Clock::Right),
-            (vec![hour, 9 * hour], Clock::Fast(Span::from_seconds(3600))),
-            (vec![-hour, -9 * hour], Clock::Slow(Span::from_seconds(3600))),
-            (vec![i64::MIN, i64::MAX], Clock::Unknown),
+            (vec![], ClockSkew::Unknown),
+            (vec![0], ClockSkew::Unknown),
+            (vec![hour], ClockSkew::Unknown),
+            (vec![hour, 0], ClockSkew::Unknown),
+            (vec![0, hour, 5], ClockSkew::Right),
+            (vec![-hour, 7, 0], ClockSkew::Right),
+            (vec![hour, 9 * hour], ClockSkew::Fast(Span::from_seconds(3600))),
+            (vec![-hour, -9 * hour], ClockSkew::Slow(Span::from_seconds(3600))),
+            (vec![i64::MIN, i64::MAX], ClockSkew::Unknown),
         ] {
             assert_eq!(judge(&mut answers, 1, MOST), expected, "{answers:?}");
         }
@@ -166,7 +167,7 @@ mod tests {
 
     #[test]
     fn differences_are_said_in_useful_units() {
-        let said = |seconds| Clock::Fast(Span::from_seconds(seconds)).to_string();
+        let said = |seconds| ClockSkew::Fast(Span::from_seconds(seconds)).to_string();
         assert_eq!(said(60), "this machine's clock is 60 seconds fast");
         assert_eq!(said(3600), "this machine's clock is 60 minutes fast");
         assert_eq!(said(7200), "this machine's clock is 2 hours fast");

@@ -2,8 +2,8 @@
 
 use std::io::{self, BufRead as _, BufReader, Read};
 
-use fairpost_proto::sealed::{self, MAX_AGE_HEADER, Stanza};
-use fairpost_proto::terms::ExchangeTerms;
+use fairpost_proto::exchange_terms::ExchangeTerms;
+use fairpost_proto::mail_sealing::{self, MAX_AGE_HEADER, Stanza};
 
 /// How its last line begins.
 const MAC: &[u8] = b"---";
@@ -18,8 +18,8 @@ pub(super) struct AgeHeader {
 
 impl AgeHeader {
     /// Takes bytes as [`read`] gives them, if they are the header of a mail with these terms.
-    pub(super) fn parse(bytes: Vec<u8>, terms: &ExchangeTerms) -> Result<Self, sealed::Error> {
-        let stanza = sealed::inspect(bytes.as_slice(), terms.protocol, terms.exchange())?;
+    pub(super) fn parse(bytes: Vec<u8>, terms: &ExchangeTerms) -> Result<Self, mail_sealing::Error> {
+        let stanza = mail_sealing::inspect(bytes.as_slice(), terms.protocol, terms.exchange())?;
         Ok(Self { bytes, stanza })
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use fairpost::certificate::{self, Certificate, Contents, Language, ReadError};
+use fairpost::delivery_certificate::{self, Certificate, Contents, Language, ReadError};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::proof::{Claim, Proof};
@@ -81,7 +81,7 @@ impl Case {
     }
 
     fn contents(&self) -> Contents {
-        certificate::read(self.pdf().as_slice()).unwrap().unwrap()
+        delivery_certificate::read(self.pdf().as_slice()).unwrap().unwrap()
     }
 }
 
@@ -174,7 +174,10 @@ fn invalid_proofs_get_no_certificate() {
     assert!(Certificate::new(&case.proof, &other.world.trust).write().is_err());
     assert!(case.certificate().write_with_mail(Cursor::new(&other.sealed)).is_err());
     let fraud = Proof { claim: Claim::Fraud, ..case.proof.clone() };
-    assert!(matches!(Certificate::new(&fraud, &case.world.trust).write(), Err(certificate::Error::Fraud)));
+    assert!(matches!(
+        Certificate::new(&fraud, &case.world.trust).write(),
+        Err(delivery_certificate::Error::Fraud)
+    ));
 }
 
 #[test]
@@ -299,7 +302,7 @@ fn it_holds_after_it_was_saved_again() {
     assert!(expected.proof == case.proof.to_bytes());
     assert!(expected.sealed.as_ref() == Some(&case.sealed));
     for (how, pdf) in saved_again(&case.pdf()) {
-        let found = certificate::read(pdf.as_slice());
+        let found = delivery_certificate::read(pdf.as_slice());
         assert!(matches!(&found, Ok(Some(found)) if *found == expected), "{how}: {:?}", found.err());
     }
 }
@@ -377,7 +380,7 @@ fn a_pdf_that_unpacks_for_ever_is_refused() {
         many.bytes()
     };
     for pdf in [bomb, many] {
-        let read = certificate::read(pdf.as_slice());
+        let read = delivery_certificate::read(pdf.as_slice());
         assert!(matches!(read, Err(ReadError::TooLarge)), "{:?}", read.err());
     }
 }

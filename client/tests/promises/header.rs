@@ -12,7 +12,7 @@ use fairpost::client::{Client, Disclosure, Error, Event, Options};
 use fairpost::mail::{self, Cover};
 use fairpost::sealed_mail::{self, SealedMail};
 use fairpost_proto::ids::{Protocol, Verdict};
-use fairpost_proto::verify::{self, Opening};
+use fairpost_proto::verify::{self, ContentCheck};
 
 use crate::support::Behaviour::Honest;
 use crate::support::{MAIL, World};
@@ -51,7 +51,7 @@ async fn a_saved_header_does_for_asking_and_proving() {
         assert!(matches!(seen, Some(Event::Decided(outcome)) if outcome.verdict == Verdict::Released));
         let (proof, _) = client.proof(&world.sender, &pending, Disclosure::Content).await.unwrap();
         let shown = verify::verify_with_mail(&proof, &world.trust, Cursor::new(&sealed), io::sink()).unwrap();
-        assert!(matches!(shown.opening, Opening::Shown { .. }), "{protocol}: {:?}", shown.opening);
+        assert!(matches!(shown.opening, ContentCheck::Shown { .. }), "{protocol}: {:?}", shown.opening);
 
         let withdrawn = restored(&self::sealed(&world, protocol));
         let outcome = client.withdraw(&world.sender, &withdrawn).await.unwrap();

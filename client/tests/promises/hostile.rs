@@ -8,8 +8,8 @@ use std::path::Path;
 use fairpost::mail::{self, Cover, MAGIC};
 use fairpost::{Card, Identity, SealedMail, ca, trust};
 use fairpost_hostile::{Target, run};
+use fairpost_proto::exchange_terms::Address;
 use fairpost_proto::ids::{ExchangeId, Protocol, Timestamp};
-use fairpost_proto::terms::Address;
 
 use crate::support::World;
 

@@ -8,13 +8,13 @@ use std::process::{Command, Output};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use fairpost::certificates::{self, CertificateBundle, Content, read_request};
+use fairpost::certificates::{self, CertificateBundle, UnexpectedContent, read_request};
 use fairpost::identity::{CertifyError, Identity};
 use fairpost::trust::{self, Trust};
 use fairpost::{Address, armor};
-use fairpost_proto::chain::{Anchor, Chain};
-use fairpost_proto::threshold;
-use fairpost_proto::view::{ClusterConfig, Member, Parameters, View};
+use fairpost_proto::cert_chain::{Anchor, Chain};
+use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters, View};
+use fairpost_proto::threshold_signing;
 use rand::rngs::OsRng;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, CertifiedIssuer, DistinguishedName,
@@ -83,7 +83,7 @@ impl Office {
 
     /// A cluster that believes this authority.
     fn cluster(anchor: &Authority) -> Trust {
-        let (commitment, shares) = threshold::deal(1, 1, &mut OsRng).unwrap();
+        let (commitment, shares) = threshold_signing::deal(1, 1, &mut OsRng).unwrap();
         let identity = identity("node@example.org").verifying_key();
         let member = Member { name: "n1".to_owned(), address: "127.0.0.1:1".to_owned(), identity };
         let constitution = ClusterConfig {
@@ -99,7 +99,7 @@ impl Office {
         let genesis = View::genesis("test", constitution).unwrap();
         let shares: Vec<_> =
             (0..).zip(&shares).map(|(place, share)| (place, share.sign(&genesis.message()))).collect();
-        Trust::new(genesis, threshold::combine(1, &shares).unwrap()).unwrap()
+        Trust::new(genesis, threshold_signing::combine(1, &shares).unwrap()).unwrap()
     }
 }
 
@@ -324,15 +324,15 @@ fn what_is_no_certificate_is_named() {
     let card = card_holder.card(fairpost::now()).unwrap();
     let request_der = armor_bytes(&request);
     for (file, content) in [
-        (request.clone().into_bytes(), Content::Request),
-        (request_der.clone(), Content::Request),
-        (key.serialize_pem().into_bytes(), Content::PrivateKey),
-        (key.serialize_der(), Content::PrivateKey),
-        (include_bytes!("identity/anna.p12").to_vec(), Content::Pkcs12),
-        (pkcs7(&[], true), Content::NoCertificates),
-        (card.into_bytes(), Content::Card),
-        (b"Dear Anna, your certificate comes tomorrow.".to_vec(), Content::Unknown),
-        (vec![], Content::Unknown),
+        (request.clone().into_bytes(), UnexpectedContent::Request),
+        (request_der.clone(), UnexpectedContent::Request),
+        (key.serialize_pem().into_bytes(), UnexpectedContent::PrivateKey),
+        (key.serialize_der(), UnexpectedContent::PrivateKey),
+        (include_bytes!("identity/anna.p12").to_vec(), UnexpectedContent::Pkcs12),
+        (pkcs7(&[], true), UnexpectedContent::NoCertificates),
+        (card.into_bytes(), UnexpectedContent::Card),
+        (b"Dear Anna, your certificate comes tomorrow.".to_vec(), UnexpectedContent::Unknown),
+        (vec![], UnexpectedContent::Unknown),
     ] {
         let found = CertificateBundle::read(&file).unwrap_err();
         assert_eq!(found, certificates::Error::NoCertificate { found: content });
@@ -343,7 +343,7 @@ fn what_is_no_certificate_is_named() {
         assert_eq!(armor_bytes(&read_request(&file).unwrap()), armor_bytes(&request));
     }
     let refused = read_request(&certificate);
-    assert_eq!(refused, Err(certificates::Error::NoRequest { found: Content::Certificate }));
+    assert_eq!(refused, Err(certificates::Error::NoRequest { found: UnexpectedContent::Certificate }));
 }
 
 /// What the first block holds.

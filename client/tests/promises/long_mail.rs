@@ -4,8 +4,8 @@
 use std::io::{self, BufReader, Read, Write};
 
 use fairpost::mail::{self, Cover, MAGIC};
+use fairpost_proto::exchange_terms::Address;
 use fairpost_proto::ids::{ExchangeId, Protocol, Timestamp};
-use fairpost_proto::terms::Address;
 
 use crate::own_process::{in_own_process, peak_memory};
 

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost::client::{Client, Disclosure, Error, Fault, Opening, Options, Reason};
+use fairpost::client::{Client, Disclosure, Error, FailureKind, Opening, Options, Reason};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::proof::Claim;
 use fairpost_proto::request::Method;
-use fairpost_proto::verify::{self, Opening as Seen};
+use fairpost_proto::verify::{self, ContentCheck as Seen};
 use futures::future::join_all;
 use std::io::Read as _;
 use tokio::task::JoinSet;
@@ -100,7 +100,8 @@ async fn a_node_with_a_wrong_token_is_not_believed() {
         let failed = client(world, options).redeem(&world.recipient, mail).await;
         let Err(Error::NotBelieved { failures }) = failed else { panic!("{liar:?}: {failed:?}") };
         let faults: Vec<_> = failures.iter().map(|failure| failure.fault).collect();
-        let expected = [Fault::Lied, Fault::Unreachable, Fault::Unreachable, Fault::Unreachable];
+        let expected =
+            [FailureKind::Lied, FailureKind::Unreachable, FailureKind::Unreachable, FailureKind::Unreachable];
         assert_eq!(faults, expected, "{liar:?}");
     }))
     .await;

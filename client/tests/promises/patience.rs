@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use fairpost::client::{Client, Disclosure, Error, Event, Fault, Options};
+use fairpost::client::{Client, Disclosure, Error, Event, FailureKind, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
@@ -187,7 +187,15 @@ async fn nodes_are_asked_again_when_they_say() {
     assert!(error.is_retryable());
     let Error::NoQuorum { failures } = error else { panic!("{error:?}") };
     let faults: Vec<_> = failures.iter().map(|failure| failure.fault).collect();
-    assert_eq!(faults, [Fault::Overloaded, Fault::Unavailable, Fault::Unreachable, Fault::Unreachable]);
+    assert_eq!(
+        faults,
+        [
+            FailureKind::Overloaded,
+            FailureKind::Unavailable,
+            FailureKind::Unreachable,
+            FailureKind::Unreachable
+        ]
+    );
 
     // Who told to come back soon is asked again within one call, if that has time enough.
     let (patient, before) = (client(&world, options()), asked(1));

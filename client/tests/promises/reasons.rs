@@ -18,16 +18,19 @@ fn root() -> PathBuf {
 
 /// The services that clients ask, and the sources below node/src/api that reject their calls.
 const SERVICES: [(&str, &[&str]); 6] = [
-    ("exchange", &["admission", "../contact", "../members/error.rs", "exchange.rs", "watch.rs", "exchange"]),
+    (
+        "exchange",
+        &["admission", "../coordinator", "../members/error.rs", "exchange.rs", "watch.rs", "exchange"],
+    ),
     ("cluster", &["cluster.rs"]),
     ("revocations", &["revocation_status.rs"]),
-    ("admin", &["admin.rs", "alarms.rs", "blame.rs", "feature_level.rs", "revocation.rs"]),
+    ("admin", &["admin.rs", "alarms.rs", "misbehavior.rs", "feature_level.rs", "revocation.rs"]),
     ("audit", &["audit"]),
-    ("epoch", &["epochs.rs"]),
+    ("epoch", &["reconfiguration.rs"]),
 ];
 
 /// What members hear of each other, and of tokens that are handed in.
-const MEMBERS: [&str; 5] = ["epoch_engines.rs", "peer.rs", "peers.rs", "raft.rs", "tokens.rs"];
+const MEMBERS: [&str; 5] = ["epoch_engines.rs", "peer.rs", "peers.rs", "raft.rs", "verdict_tokens.rs"];
 
 /// The reasons that the Rust sources at this path put into an ErrorInfo.
 fn given(path: &Path) -> BTreeSet<String> {

@@ -12,15 +12,15 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use ed25519_dalek::SigningKey;
 use fairpost::identity::Identity;
-use fairpost::seal::clock::Clock;
+use fairpost::seal::clock::ClockSkew;
 use fairpost::sealed_mail::SealedMail;
 use fairpost::{Address, Timestamp, Trust};
 use fairpost_api::tls::{Credentials, Incoming, IncomingOptions, server_config};
 use fairpost_api::v1::cluster_server::{Cluster, ClusterServer};
 use fairpost_api::v1::{GetNodeRequest, GetNodeResponse, GetTrustRequest, GetTrustResponse};
-use fairpost_proto::chain::Anchor;
-use fairpost_proto::threshold;
-use fairpost_proto::view::{ClusterConfig, Member, Parameters, View};
+use fairpost_proto::cert_chain::Anchor;
+use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters, View};
+use fairpost_proto::threshold_signing;
 use rand::rngs::OsRng;
 use tokio::task::JoinSet;
 use tonic::{Request, Response, Status};
@@ -72,7 +72,7 @@ impl Scene {
             Member { name: format!("n{}", place + 1), address, identity: key.verifying_key() }
         });
         let members = members.collect();
-        let (commitment, shares) = threshold::deal(3, 4, &mut OsRng).unwrap();
+        let (commitment, shares) = threshold_signing::deal(3, 4, &mut OsRng).unwrap();
         let genesis = View::genesis(
             "test",
             ClusterConfig {
@@ -89,7 +89,7 @@ impl Scene {
         .unwrap();
         let message = genesis.message();
         let shares: Vec<_> = (0..).zip(&shares).map(|(place, share)| (place, share.sign(&message))).collect();
-        let trust = Trust::new(genesis, threshold::combine(3, &shares).unwrap()).unwrap();
+        let trust = Trust::new(genesis, threshold_signing::combine(3, &shares).unwrap()).unwrap();
         fairpost::trust::save(&folder.path().join("cluster.trust"), &trust).unwrap();
         Self { folder, trust, asked, _nodes: nodes }
     }
@@ -170,8 +170,8 @@ async fn a_right_clock_needs_no_word() {
     // The fourth lies.
     let scene = Scene::new([0, 0, 0, HOUR]);
     let enough = Duration::from_secs(180);
-    let clock = Clock::compare(&scene.trust, enough).await;
-    assert_eq!(clock, Clock::Right);
+    let clock = ClockSkew::compare(&scene.trust, enough).await;
+    assert_eq!(clock, ClockSkew::Right);
     let (_, said) = scene.seal(&[]).await;
     assert!(!said.contains("clock"), "{said}");
 }
@@ -180,5 +180,5 @@ async fn a_right_clock_needs_no_word() {
 async fn silent_nodes_cost_the_limit() {
     // Its nodes take connections, and never say anything.
     let silent = crate::support::World::new();
-    assert_eq!(Clock::compare(&silent.trust, Duration::from_millis(50)).await, Clock::Unknown);
+    assert_eq!(ClockSkew::compare(&silent.trust, Duration::from_millis(50)).await, ClockSkew::Unknown);
 }

@@ -4,7 +4,7 @@
 use std::io::Read as _;
 use std::time::{Duration, Instant};
 
-use fairpost::client::{Client, Disclosure, Error, Event, Failure, Fault, Opening, Options};
+use fairpost::client::{Client, Disclosure, Error, Event, Failure, FailureKind, Opening, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::request::Method;
@@ -156,7 +156,7 @@ async fn too_few_shares_are_an_error_that_says_how_many_and_why_the_others_are_m
     }));
     let mut wrong: Vec<_> = errors.await.into_iter().flatten().collect();
     wrong.retain(|(_, error)| {
-        let expected = [("n2", Fault::Lied), ("n4", Fault::Unreachable)];
+        let expected = [("n2", FailureKind::Lied), ("n4", FailureKind::Unreachable)];
         let is_right = match error {
             Some(Error::TooFewShares { needed: 3, found: 2, failures }) => {
                 let faults = failures.iter().map(|Failure { node, fault, .. }| (node.as_str(), *fault));

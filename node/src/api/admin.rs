@@ -22,7 +22,7 @@ use zeroize::Zeroizing;
 use super::admission::Admission;
 use super::auth::Authenticator;
 use super::error::Answer;
-use super::{alarms, blame, error, feature_level, revocation};
+use super::{alarms, error, feature_level, misbehavior, revocation};
 use crate::consensus::TransferDeclined;
 use crate::host::fair_semaphore::off_thread;
 use crate::host::log_output;
@@ -60,14 +60,14 @@ impl Admin for AdminService {
         self.gate.operator(&request)?;
         let GetBlamesRequest { member } = request.into_inner();
         let view = &self.own.contact.view;
-        let only = if member.is_empty() { None } else { Some(blame::member(view, &member)?) };
-        Ok(Response::new(blame::all(view, self.own.contact.witness.blame(), only)))
+        let only = if member.is_empty() { None } else { Some(misbehavior::member(view, &member)?) };
+        Ok(Response::new(misbehavior::all(view, self.own.contact.witness.blame(), only)))
     }
 
     async fn clear_blame(&self, request: Request<ClearBlameRequest>) -> Answer<ClearBlameResponse> {
         // A member could clear itself.
         let by = self.gate.operator_alone(&request)?;
-        let member = blame::member(&self.own.contact.view, &request.into_inner().member)?;
+        let member = misbehavior::member(&self.own.contact.view, &request.into_inner().member)?;
         let cleared = self.own.contact.witness.blame().clear(member, by).await;
         let records = cleared.map_err(|stopped| error::unavailable(stopped.to_string()))?;
         Ok(Response::new(ClearBlameResponse { records }))
@@ -76,7 +76,7 @@ impl Admin for AdminService {
     async fn get_refusals(&self, request: Request<GetRefusalsRequest>) -> Answer<Refusals> {
         self.gate.operator(&request)?;
         let refusals = self.own.contact.witness.refusals();
-        Ok(Response::new(Refusals { refusals: refusals.iter().map(blame::refusal).collect() }))
+        Ok(Response::new(Refusals { refusals: refusals.iter().map(misbehavior::refusal).collect() }))
     }
 
     async fn step_down(&self, request: Request<StepDownRequest>) -> Answer<StepDownResponse> {

@@ -5,11 +5,11 @@ use tonic::{Request, Response};
 
 use super::auth::Authenticator;
 use super::error::Answer;
-use super::{blame, error};
+use super::{error, misbehavior};
 use crate::host::clock;
 use crate::telemetry::LocalStatus;
 use crate::telemetry::acknowledgements::Acknowledgement;
-use crate::telemetry::assess::Kind;
+use crate::telemetry::cluster_health::Kind;
 
 /// The longest comment, in characters.
 const COMMENT: usize = 200;
@@ -27,7 +27,7 @@ pub(super) async fn acknowledge(
         error::bad_field("alarm", "malformed", format!("unknown alarm kind {alarm:?}; the kinds are {words}"))
     })?;
     if kind.is_members() {
-        blame::member(&own.contact.view, &member)?;
+        misbehavior::member(&own.contact.view, &member)?;
     } else if !member.is_empty() {
         return Err(error::bad_field(
             "member",

@@ -29,9 +29,9 @@ use tower::{Service, ServiceExt as _};
 use super::auth::Authenticator;
 use super::exchange::ExchangeService;
 use super::{audit, error};
-use crate::contact::RequestCoordinator;
-use crate::epochs::change_driver::ChangeDriver;
-use crate::epochs::joining::JoiningServer;
+use crate::coordinator::RequestCoordinator;
+use crate::reconfiguration::change_driver::ChangeDriver;
+use crate::reconfiguration::joining::JoiningServer;
 use crate::telemetry::Gauges;
 
 /// An engine whose epoch has begun.

@@ -13,15 +13,15 @@ use ed25519_dalek::SigningKey;
 use fairpost_api::tls::Source;
 use fairpost_api::v1::exchange_server::Exchange as Service;
 use fairpost_api::v1::{Outcome, PartyRequest, PostingParts, ProofParts, ShareParts, State};
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{self, Signed};
-use fairpost_proto::entry::PartyCommand;
 use fairpost_proto::evidence::Nro;
+use fairpost_proto::exchange_terms::ExchangeTerms;
 use fairpost_proto::ids::{self, ExchangeId, Timestamp, Verdict};
-use fairpost_proto::posting::Posting;
+use fairpost_proto::log_entry::PartyCommand;
+use fairpost_proto::proof_of_posting::PostingConfirmation;
 use fairpost_proto::request::Method;
-use fairpost_proto::terms::ExchangeTerms;
-use fairpost_proto::vote::Certificate;
+use fairpost_proto::vote::QuorumCertificate;
 use futures::stream::BoxStream;
 use tokio::task::unconstrained;
 use tonic::{Request, Response, Status};
@@ -31,14 +31,14 @@ use tracing::{Instrument as _, Span};
 use super::admission::layer::ArrivalPermit;
 use super::admission::window::Permit;
 use super::admission::{Admission, Client, ClientId, WorkPermit};
-use super::contact::{RequestCoordinator, VerifiedRequest};
+use super::coordinator::{RequestCoordinator, VerifiedRequest};
 use super::error::{self, Answer};
 use super::watch::Watchers;
 use crate::host::clock;
 use crate::host::trace_spans::{TARGET, step};
 use crate::ledger::{Exchange, ExchangeStatus};
+use crate::signing;
 use crate::store::VerifiedToken;
-use crate::witness;
 
 /// A receipt is urgent so long before its deadline, at least: longer than the SDK retries.
 const URGENT: ids::Span = ids::Span::from_seconds(60);
@@ -76,7 +76,7 @@ impl ExchangeService {
     fn posting(&self, admitted: &VerifiedRequest) -> PostingParts {
         let view = &self.contact.view;
         let (cluster, epoch, nro) = (view.cluster(), view.epoch(), admitted.nro.digest());
-        let posting = Posting { cluster, epoch, nro, time: clock::now() };
+        let posting = PostingConfirmation { cluster, epoch, nro, time: clock::now() };
         let signed = Signed::sign(posting, key_id(&self.identity.verifying_key()), &self.identity);
         PostingParts { posting: signed.bytes().to_vec() }
     }
@@ -237,7 +237,7 @@ impl ExchangeService {
     async fn received_bundle(
         &self,
         exchange: &ExchangeId,
-    ) -> Result<Option<(Exchange, Certificate, VerifiedToken)>, Status> {
+    ) -> Result<Option<(Exchange, QuorumCertificate, VerifiedToken)>, Status> {
         self.contact.collector.received_bundle(exchange).await.map_err(error::internal)
     }
 
@@ -300,10 +300,10 @@ impl ExchangeService {
             .await
             .map_err(|_| error::unavailable("the server is shutting down; try another server"))?;
         let (verdict, share, certificate, exchange) = signed.map_err(|fault| match fault {
-            witness::Error::Refused(refusal) => error::unavailable(format!(
+            signing::Error::Refused(refusal) => error::unavailable(format!(
                 "this server refuses to give its share of the threshold signature: {refusal}"
             )),
-            witness::Error::Closed(reason) => error::unavailable(reason),
+            signing::Error::Closed(reason) => error::unavailable(reason),
             other => error::internal(&other),
         })?;
         Ok(ShareParts {
@@ -415,7 +415,7 @@ fn claimed_terms(request: &PartyRequest) -> Option<ExchangeTerms> {
     cose::unverified_payload::<Nro>(&request.nro).ok().map(|nro| nro.terms)
 }
 
-fn proof(exchange: Exchange, certificate: &Certificate, token: VerifiedToken) -> ProofParts {
+fn proof(exchange: Exchange, certificate: &QuorumCertificate, token: VerifiedToken) -> ProofParts {
     ProofParts {
         state: state(exchange.leaf.verdict).into(),
         nro: exchange.nro,

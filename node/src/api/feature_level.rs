@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use fairpost_api::v1::command_result::Kind;
-use fairpost_proto::entry::Command;
-use fairpost_proto::level::Level;
+use fairpost_proto::feature_level::Level;
+use fairpost_proto::log_entry::Command;
 use fairpost_proto::upgrade::ApprovedUpgrade;
 use tokio::time::timeout;
 use tonic::Status;
 use tracing::debug;
 
-use super::contact::RequestCoordinator;
+use super::coordinator::RequestCoordinator;
 use super::error;
 
 /// How long to wait before an upgrade is handed in again.

@@ -20,7 +20,7 @@ use super::audit::export::{self, PIECE};
 use super::audit::past_epochs::PastExport;
 use super::auth::Authenticator;
 use super::error::{self, Answer};
-use crate::history;
+use crate::history_replication;
 use crate::host::fair_semaphore::off_thread;
 
 /// How many exports and pages may be under way for one caller, and for all together.
@@ -30,13 +30,17 @@ const RETRY: Duration = Duration::from_secs(1);
 pub struct HistoryService {
     /// Admits former members too: they learn here that they may erase their shares.
     gate: Authenticator,
-    history: history::Handle,
+    history: history_replication::Handle,
     exports: Arc<ConcurrencyLimit<KeyId>>,
     halted: watch::Receiver<bool>,
 }
 
 impl HistoryService {
-    pub fn new(gate: Authenticator, history: history::Handle, halted: watch::Receiver<bool>) -> Self {
+    pub fn new(
+        gate: Authenticator,
+        history: history_replication::Handle,
+        halted: watch::Receiver<bool>,
+    ) -> Self {
         Self { gate, history, exports: ConcurrencyLimit::new(EXPORTS.0, EXPORTS.1), halted }
     }
 

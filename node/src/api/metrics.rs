@@ -53,7 +53,7 @@ const REASONS: [&str; 32] = [
 pub fn describe() {
     super::call_metrics::describe();
     super::admission::window::describe();
-    crate::contact::metrics::describe();
+    crate::coordinator::metrics::describe();
     for reason in REASONS {
         counter!("fairpost_rejections_total", "reason" => reason).absolute(0);
     }

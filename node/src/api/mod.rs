@@ -6,37 +6,37 @@
 //! | `Cluster` | anybody | [`cluster`] |
 //! | `Revocations` | anybody | [`revocation_status`] |
 //! | `Peer`, `Consensus` | members of the view, by TLS client certificate | [`peer`], [`raft`] |
-//! | `Tokens` | members; anybody who has combined a token may submit it | [`tokens`] |
+//! | `Tokens` | members; anybody who has combined a token may submit it | [`verdict_tokens`] |
 //! | `History` | members and operators of the newest view | [`history`] |
-//! | `Epochs` | operators and members | [`epochs`] |
+//! | `Epochs` | operators and members | [`reconfiguration`] |
 //! | `Audit` | operators only | [`audit`] |
 //! | `Admin` | operators; members for reading; this server's own identity for its key share and TLS key | [`admin`] |
-//! | `Ceremony` | operators and members of the proposal | [`service`](crate::ceremony::service) |
+//! | `Ceremony` | operators and members of the proposal | [`service`](crate::key_ceremony::service) |
 //!
 //! [`epoch_engines`] routes a call to its epoch. [`admission`] decides whether a request is served, queued or shed.
-//! [`contact`] coordinates a party's request across the cluster, and [`watch`] streams its verdict.
+//! [`coordinator`] coordinates a party's request across the cluster, and [`watch`] streams its verdict.
 //! [`members`](crate::members) is the client side of calls to other members.
 
 pub mod admin;
 pub mod admission;
 mod alarms;
 pub mod audit;
-mod blame;
 mod body_inspection;
 pub mod call_metrics;
 pub mod cluster;
 pub mod epoch_engines;
-pub mod epochs;
 pub mod exchange;
 mod feature_level;
 pub mod history;
 pub mod metrics;
+mod misbehavior;
 pub mod peer;
 pub mod raft;
+pub mod reconfiguration;
 mod revocation;
 pub mod revocation_status;
-pub mod tokens;
+pub mod verdict_tokens;
 pub mod watch;
 
-pub use crate::contact::{self, leader_probes};
+pub use crate::coordinator::{self, leader_probes};
 pub use crate::members::{auth, error};

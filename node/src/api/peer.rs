@@ -13,11 +13,11 @@ use fairpost_api::v1::{
     HandOverResponse, HealRequest, HealResponse, ShareResult, SuspectRequest, SuspectResponse,
 };
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{self, Command, Head, Opening};
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
-use fairpost_proto::leaf::Round;
-use fairpost_proto::round::Acknowledgement;
-use fairpost_proto::threshold::Share;
+use fairpost_proto::log_entry::{self, Command, EntryHeader, RoundOpening};
+use fairpost_proto::threshold_signing::SignatureShare;
+use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::voting_round::CertificateAcknowledgement;
 use futures::stream::{BoxStream, FuturesUnordered, StreamExt as _};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
@@ -25,23 +25,23 @@ use tracing::{Instrument as _, Span, debug_span};
 
 use super::admission::Admission;
 use super::auth::Authenticator;
-use super::contact::RequestCoordinator;
+use super::coordinator::RequestCoordinator;
 use super::error::{self, Answer};
 use super::exchange::limit;
 use crate::consensus::{LogComparison, MAX_SUSPICIONS, Position, sequencer};
 use crate::host::shutdown::halted;
 use crate::host::trace_spans::{self, TARGET, step};
-use crate::ledger::{ExchangeStatus, Owner, round};
+use crate::ledger::{ExchangeStatus, Owner, voting_round};
 use crate::members::wire::{
     self, HEADS, OLD, acknowledgement, ballot_vote, bounded, received, received_bundle,
 };
 use crate::members::{LogResetStatus, VoteReceiver};
 use crate::messages::ReceivedVote;
-use crate::messages::bundle::OWN;
+use crate::messages::quorum_certificate::OWN;
 use crate::recovery::fork::equivocation::EntryHeaders;
 use crate::recovery::log_reset;
+use crate::signing::{self, Handle};
 use crate::store::{self, VerifiedToken};
-use crate::witness::{self, Handle};
 
 /// The most items in one request.
 const MOST: usize = 1024;
@@ -79,14 +79,14 @@ impl PeerService {
             Command::Round(opening) => Some(opening.clone()),
             _ => None,
         });
-        let openings: Vec<Opening> = openings.collect();
+        let openings: Vec<RoundOpening> = openings.collect();
         if openings.is_empty() {
             return Ok(());
         }
         let view = Arc::clone(&self.contact.view);
-        let checked = self
-            .admission
-            .share(member, move || openings.iter().try_for_each(|opening| round::check(&view, opening)));
+        let checked = self.admission.share(member, move || {
+            openings.iter().try_for_each(|opening| voting_round::check(&view, opening))
+        });
         checked.await?.map_err(|fault| error::bad_field("commands", "invalid", fault.to_string()))
     }
 
@@ -131,7 +131,7 @@ impl Peer for PeerService {
         self.contact.space.check()?;
         let parents = trace_spans::attached(request.metadata());
         let commands = request.into_inner().commands;
-        bounded("commands", commands.len(), entry::MAX_COMMANDS)?;
+        bounded("commands", commands.len(), log_entry::MAX_COMMANDS)?;
         // What came goes as it is read: commands may wait for long.
         let commands: Vec<Command> = commands
             .into_iter()
@@ -235,8 +235,8 @@ impl Peer for PeerService {
         let round = Round::new(round).ok_or_else(malformed)?;
         let statement =
             self.contact.collector.statement(&exchange, round).await.map_err(|fault| match fault {
-                witness::Error::Refused(refusal) => Status::failed_precondition(refusal.to_string()),
-                witness::Error::Closed(reason) => error::unavailable(reason),
+                signing::Error::Refused(refusal) => Status::failed_precondition(refusal.to_string()),
+                signing::Error::Closed(reason) => error::unavailable(reason),
                 other => error::internal(&other),
             })?;
         let evidence = self.contact.witness.evidence(&exchange).map_err(error::internal)?;
@@ -260,7 +260,7 @@ impl Peer for PeerService {
         let (member, _place) = self.caller(&request)?;
         let heads = request.into_inner().heads;
         bounded("heads", heads.len(), HEADS)?;
-        let heads: Vec<Signed<Head>> = heads
+        let heads: Vec<Signed<EntryHeader>> = heads
             .iter()
             .map(|bytes| Signed::parse(bytes))
             .collect::<Result<_, _>>()
@@ -290,7 +290,7 @@ impl Peer for PeerService {
         let handed = self.admission.share(member, move || received_bundle(&view, message)).await??;
         let exchange = handed.leaf().exchange;
         self.contact.witness.take_over(handed).await.map_err(|fault| match fault {
-            witness::Error::Closed(reason) => error::unavailable(reason),
+            signing::Error::Closed(reason) => error::unavailable(reason),
             other => error::internal(&other),
         })?;
         let witness = self.contact.witness.clone();
@@ -344,7 +344,7 @@ impl VoteReceiver for Handle {
         self.receive(member, votes);
     }
 
-    fn hear_acknowledgements(&self, member: u16, acknowledgements: Vec<Signed<Acknowledgement>>) {
+    fn hear_acknowledgements(&self, member: u16, acknowledgements: Vec<Signed<CertificateAcknowledgement>>) {
         self.receive_acknowledgements(member, acknowledgements);
     }
 }
@@ -356,10 +356,10 @@ fn apart(sequences: Vec<u64>, held: impl Fn(&u64) -> bool) -> (Vec<u64>, Vec<u64
     (held, old)
 }
 
-type VotesAndAcks = (Vec<ReceivedVote>, Vec<Signed<Acknowledgement>>);
+type VotesAndAcks = (Vec<ReceivedVote>, Vec<Signed<CertificateAcknowledgement>>);
 
 /// The votes on these entries, and the acknowledgements of their leaves, until it is enough for one answer.
-fn tell(witness: &Handle, sequences: Vec<u64>) -> Result<VotesAndAcks, witness::Error> {
+fn tell(witness: &Handle, sequences: Vec<u64>) -> Result<VotesAndAcks, signing::Error> {
     let (mut votes, mut acknowledgements) = VotesAndAcks::default();
     for sequence in sequences {
         votes.extend(witness.votes(sequence)?);
@@ -420,7 +420,7 @@ fn give(witness: &Handle, id: ExchangeId, ready: Ready) -> ShareResult {
 }
 
 /// A share as it goes over the wire, or that there is none.
-fn share_result(id: ExchangeId, given: Result<(Verdict, Share), witness::Error>) -> ShareResult {
+fn share_result(id: ExchangeId, given: Result<(Verdict, SignatureShare), signing::Error>) -> ShareResult {
     let none = ShareResult { exchange: id.as_bytes().to_vec(), ..ShareResult::default() };
     match given {
         Ok((verdict, share)) => {

@@ -22,8 +22,8 @@ use fairpost_api::tls::Credentials;
 use fairpost_api::v1::RaftMessage;
 use fairpost_api::v1::consensus_client::ConsensusClient;
 use fairpost_api::v1::consensus_server::Consensus;
+use fairpost_proto::cluster_view;
 use fairpost_proto::ids::ClusterId;
-use fairpost_proto::view;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
@@ -35,13 +35,13 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::auth::Authenticator;
 use super::error::Answer;
-use crate::consensus::guard::Violation;
+use crate::consensus::message_filter::Violation;
 use crate::consensus::transport::{Error, Transport};
 use crate::consensus::{self, Member};
 use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::host::shutdown::halted;
 use crate::members::calls::{self, connect, consensus_client};
-use crate::telemetry::assess::explain;
+use crate::telemetry::cluster_health::explain;
 
 /// Whose messages were refused, and by which rule.
 type Refusals = LogThrottle<(u64, Discriminant<consensus::Refusal>, Option<Discriminant<Violation>>)>;
@@ -291,7 +291,7 @@ impl Transport for RaftTransport {
 
 /// Connections to these members, by index, which are opened when they are needed.
 pub fn connections(
-    members: &[view::Member],
+    members: &[cluster_view::Member],
     credentials: &Credentials,
 ) -> Result<Vec<ConsensusClient<Channel>>, calls::Error> {
     members.iter().map(|member| Ok(consensus_client(connect(member, credentials)?))).collect()

@@ -10,12 +10,12 @@
 //!
 //! # Relies on
 //!
-//! [`Handle::certified`](crate::witness::Handle::certified) wakes only the waiters of that exchange; nothing is polled.
+//! [`Handle::certified`](crate::signing::Handle::certified) wakes only the waiters of that exchange; nothing is polled.
 //!
 //! # Guarantees
 //!
 //! - Each watch takes a permit from [`Watchers`], which has a limit per party and a total limit; beyond them the call
-//!   is rejected. More connections, addresses or invented recipients do not give a party more permits ([`Party`]).
+//!   is rejected. More connections, addresses or invented recipients do not give a party more permits ([`ClientKey`]).
 //! - A sender's recipients without a certificate count as one party, and each gets only a small part of its permits
 //!   (test `one_recipient_without_a_certificate_leaves_places_for_the_others`).
 //! - The permit is released when the whole response has been sent, not when the verdict is known (test
@@ -44,8 +44,8 @@ use tonic_types::StatusExt as _;
 
 use super::admission::layer::ArrivalPermit;
 use super::admission::window::Window;
-use super::admission::{Admission, Party};
-use super::contact::{RequestCoordinator, VerifiedRequest};
+use super::admission::{Admission, ClientKey};
+use super::coordinator::{RequestCoordinator, VerifiedRequest};
 use super::error;
 use super::exchange::outcome;
 use crate::config::Limits;
@@ -118,15 +118,15 @@ struct Seats {
     each: usize,
     part: usize,
     all: usize,
-    places: Arc<ConcurrencyLimit<Party>>,
-    recipients: Arc<ConcurrencyLimit<(Party, KeyId)>>,
+    places: Arc<ConcurrencyLimit<ClientKey>>,
+    recipients: Arc<ConcurrencyLimit<(ClientKey, KeyId)>>,
 }
 
 /// One of the [`Seats`], free again when it is dropped.
 #[derive(Debug)]
 struct Taken {
-    _place: Slot<Party>,
-    _recipient: Option<Slot<(Party, KeyId)>>,
+    _place: Slot<ClientKey>,
+    _recipient: Option<Slot<(ClientKey, KeyId)>>,
 }
 
 impl Seats {
@@ -138,11 +138,11 @@ impl Seats {
     }
 
     /// A place for this party, whose request this key has signed, or what is full.
-    fn take(&self, party: Party, signer: KeyId) -> Result<Taken, String> {
+    fn take(&self, party: ClientKey, signer: KeyId) -> Result<Taken, String> {
         let Self { each, part, all, places, recipients } = self;
         let recipient = match party {
-            Party::Certified(_) => None,
-            Party::NamedBy(_) => Some(recipients.take((party, signer)).ok_or_else(|| {
+            ClientKey::Certified(_) => None,
+            ClientKey::NamedBy(_) => Some(recipients.take((party, signer)).ok_or_else(|| {
                 format!(
                     "too many watches: a recipient without an X.509 certificate may have {part} open on each server for \
                      the mails of one sender"
@@ -154,10 +154,10 @@ impl Seats {
                 return format!("too many watches: this server has reached its limit of {all}");
             }
             match party {
-                Party::Certified(_) => {
+                ClientKey::Certified(_) => {
                     format!("too many watches: this key has {each} open on this server, the limit for one key")
                 }
-                Party::NamedBy(_) => format!(
+                ClientKey::NamedBy(_) => format!(
                     "too many watches: this sender's recipients without a certificate have reached their limit of \
                      {each} on this server"
                 ),
@@ -302,7 +302,7 @@ mod tests {
 
     /// A place for whoever has this key, which is certified.
     fn take(seats: &Seats, key: KeyId) -> Result<Taken, String> {
-        seats.take(Party::Certified(key), key)
+        seats.take(ClientKey::Certified(key), key)
     }
 
     #[test]

@@ -10,9 +10,9 @@ use tracing::warn;
 
 use super::apply_backlog;
 use super::equivocation::{self, EquivocationCallback};
-use super::guard;
 use super::handle::{Handle, Refusal, in_turn};
 use super::message::{self, AppendRequest, AppendResponse, MessageHeader};
+use super::message_filter;
 use super::types::Vote;
 
 /// How many entries wait to be looked at.
@@ -27,7 +27,8 @@ impl Handle {
     pub async fn append_entries(&self, from: u64, request: Bytes) -> Result<Bytes, Refusal> {
         let (front, request) = MessageHeader::split(request)?;
         let mut request: AppendRequest = message::decode(request)?;
-        guard::check_append(from, &request).map_err(|broken| self.broken(&request.vote, broken, None))?;
+        message_filter::check_append(from, &request)
+            .map_err(|broken| self.broken(&request.vote, broken, None))?;
         self.inner().grants.check(&request.vote, &front.shown)?;
         self.inner().doubts.check_leader(from, request.vote.leader_id.term)?;
         self.hear_leader(request.vote);
@@ -94,11 +95,11 @@ impl Handle {
         // Nothing more is committed between the comparison and Raft, as by a snapshot.
         let turn = self.inner().appending.lock().await;
         let (_, committed) = self.standing().await?;
-        guard::check_history(committed.as_ref(), &request).map_err(|broken| {
+        message_filter::check_history(committed.as_ref(), &request).map_err(|broken| {
             self.contradict(true);
             self.broken(&request.vote, broken, committed.as_ref())
         })?;
-        guard::check_times(&request, self.inner().clocks.latest())?;
+        message_filter::check_times(&request, self.inner().clocks.latest())?;
         self.show(&request);
         // A bare heartbeat says nothing of the log.
         let of_log = request.prev_log_id.is_some() || !request.entries.is_empty();

@@ -13,7 +13,8 @@
 //!   run for election either.
 //! - A member grants no vote to a candidate whose clock differs by more than the skew (`Clocks::check_candidate`).
 //! - A member does not store an entry whose timestamp is more than the skew ahead of its clock (`Clocks::latest`,
-//!   [`guard::check_times`](super::guard)). So the ledger's time never exceeds a majority's clocks plus the skew.
+//!   [`guard::check_times`](super::message_filter)). So the ledger's time never exceeds a majority's clocks plus the
+//!   skew.
 //!
 //! Each clock reading is stored with the local monotonic time, so that a jump of the local clock is noticed
 //! immediately.
@@ -30,8 +31,8 @@ use std::time::{Duration, Instant};
 use fairpost_proto::ids::{Span, Timestamp};
 use parking_lot::Mutex;
 
-use super::guard::Violation;
 use super::log_store::Clock;
+use super::message_filter::Violation;
 
 /// What was heard longer ago tells nothing.
 pub(super) const FRESH: Duration = Duration::from_secs(5);

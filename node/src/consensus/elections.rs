@@ -9,8 +9,8 @@
 //! - A member that has not heard a leader within a randomized election timeout asks the others whether they would vote
 //!   for it (Ongaro, *Consensus: Bridging Theory and Practice*, 9.6: PreVote). This changes no state.
 //! - It starts an election if a majority agrees and it still has not heard a leader. Otherwise it retries with backoff.
-//! - A member agrees if the request passes the [`guard`], it has heard no leader within the lease (the minimum election
-//!   timeout), and it has no entry that the candidate lacks.
+//! - A member agrees if the request passes the [`message_filter`], it has heard no leader within the lease (the minimum
+//!   election timeout), and it has no entry that the candidate lacks.
 //! - The candidate picks a term higher than those of all respondents. They may have spent their votes in failed
 //!   elections, and if a Byzantine member stays silent, the only member with the last entry may need all of them.
 //! - Pre-vote requests and responses carry clock readings, so a member with a wrong clock learns of it from all others
@@ -40,9 +40,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{debug, info};
 
 use super::backoff::MAX_FACTOR;
-use super::guard;
 use super::handle::{Handle, Refusal};
 use super::message::{self, ElectionRequest, ElectionResponse, MessageHeader};
+use super::message_filter;
 use super::network::Network;
 use super::step_down::UnappliedTail;
 use super::transport::Transport;
@@ -77,7 +77,7 @@ impl Handle {
     pub async fn vote(&self, from: u64, request: Bytes) -> Result<Bytes, Refusal> {
         let (front, request) = MessageHeader::split(request)?;
         let request: ElectionRequest = message::decode(request)?;
-        guard::check_vote(from, &request)?;
+        message_filter::check_vote(from, &request)?;
         let (grants, transfer) = leader_transfer::parted(&front.shown);
         let (held, is_named) = self.admit(from, &request, front.time, &transfer).await?;
         if !is_named && self.has_leader_lease() {
@@ -113,7 +113,7 @@ impl Handle {
     pub async fn pre_vote(&self, from: u64, request: Bytes) -> Result<Bytes, Refusal> {
         let (front, request) = MessageHeader::split(request)?;
         let request: ElectionRequest = message::decode(request)?;
-        guard::check_vote(from, &request)?;
+        message_filter::check_vote(from, &request)?;
         let admitted = match self.admit(from, &request, front.time, &Bytes::new()).await {
             Err(Refusal::Fatal(problem)) => return Err(Refusal::Fatal(problem)),
             Err(refusal) => {
@@ -145,7 +145,7 @@ impl Handle {
     ) -> Result<(Vote, bool), Refusal> {
         let (held, _) = self.standing().await?;
         let (inner, term) = (self.inner(), request.vote.leader_id.term);
-        guard::check_ahead(held.leader_id.term, term)?;
+        message_filter::check_ahead(held.leader_id.term, term)?;
         inner.clocks.heard(from, theirs, None);
         if let Some(reason) = self.recovering() {
             return Err(Refusal::Recovering(reason));

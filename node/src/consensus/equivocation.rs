@@ -13,17 +13,17 @@
 use std::sync::Arc;
 
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{self, Head};
+use fairpost_proto::log_entry::{self, EntryHeader};
 use openraft::EntryPayload;
 
 use super::log_store::{Error, LogStore, contradict};
 use super::types::Entry;
 
 /// Hears of two entries for one term and sequence.
-pub type EquivocationCallback = Arc<dyn Fn([Signed<Head>; 2]) + Send + Sync>;
+pub type EquivocationCallback = Arc<dyn Fn([Signed<EntryHeader>; 2]) + Send + Sync>;
 
 /// The first of these entries of which the log has another by the same leader, with that one.
-pub(super) fn find(log: &LogStore, entries: &[Entry]) -> Result<Option<[Signed<Head>; 2]>, Error> {
+pub(super) fn find(log: &LogStore, entries: &[Entry]) -> Result<Option<[Signed<EntryHeader>; 2]>, Error> {
     for entry in entries {
         if let Some(both) = log.truncated_headers(entry) {
             return Ok(Some(both));
@@ -36,14 +36,14 @@ pub(super) fn find(log: &LogStore, entries: &[Entry]) -> Result<Option<[Signed<H
     Ok(None)
 }
 
-fn contradiction(held: &Entry, found: &Entry) -> Option<[Signed<Head>; 2]> {
+fn contradiction(held: &Entry, found: &Entry) -> Option<[Signed<EntryHeader>; 2]> {
     let (EntryPayload::Normal(held), EntryPayload::Normal(found)) = (&held.payload, &found.payload) else {
         return None;
     };
     if held.0 == found.0 {
         return None;
     }
-    let (first, second) = (entry::head(&held.0)?, entry::head(&found.0)?);
+    let (first, second) = (log_entry::head(&held.0)?, log_entry::head(&found.0)?);
     contradict(&first, &second).then_some([first, second])
 }
 
@@ -59,7 +59,7 @@ mod tests {
     use super::super::types::{LogId, Proposal};
     use super::*;
     use crate::ledger::State;
-    use crate::store::{Store, Writer};
+    use crate::store::{DatabaseKind, Writer};
     use crate::testing::{World, after};
 
     #[tokio::test]
@@ -75,7 +75,7 @@ mod tests {
         };
         let folder = tempfile::tempdir().unwrap();
         let db = open(&folder.path().join("log"), LogStore::COLUMNS).await;
-        let (writer, _) = Writer::start(db.clone(), Store::Log, |_| {}).unwrap();
+        let (writer, _) = Writer::start(db.clone(), DatabaseKind::Log, |_| {}).unwrap();
         let mut log = LogStore::open(db, writer, fixed_clock(1), LogRetention::default()).unwrap();
         let blank = Entry { payload: EntryPayload::Blank, ..at(0, vec![]) };
         log.blocking_append([blank.clone(), at(1, entry(0, 10)), at(2, vec![7])]).await.unwrap();

@@ -1,5 +1,5 @@
-//! The failure detector: wraps the pure [`suspicion`](super::suspicion) and [`election_limits`](super::election_limits)
-//! with a clock and keys.
+//! The failure detector: wraps the pure [`leader_suspicion`](super::leader_suspicion) and
+//! [`election_limits`](super::election_limits) with a clock and keys.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -8,17 +8,17 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::suspicion;
+use fairpost_proto::leader_suspicion;
 use openraft::ServerState;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
 use super::election_limits::{CandidateLimiter, HigherTermReports};
-use super::guard::Violation;
 use super::handle::Handle;
+use super::leader_suspicion::{BanReason, Suspicions};
+use super::message_filter::Violation;
 use super::metrics;
-use super::suspicion::{BanReason, Suspicions};
 use super::types::{LogId, Vote};
 use super::vote_grants::VoterSet;
 
@@ -120,7 +120,7 @@ impl FailureDetector {
     }
 
     /// Takes what members have signed. `leads` is who leads here, and in which term.
-    fn hear(&self, signed: &[Vec<u8>], leads: Option<(u64, u64)>) -> Result<(), suspicion::Error> {
+    fn hear(&self, signed: &[Vec<u8>], leads: Option<(u64, u64)>) -> Result<(), leader_suspicion::Error> {
         let electorate = &self.0.electorate;
         let mut news = false;
         for bytes in signed.iter().take(MAX_SUSPICIONS) {
@@ -236,7 +236,7 @@ impl Handle {
     /// # Errors
     ///
     /// The first that does not count; those before it are taken.
-    pub fn hear_suspicions(&self, signed: &[Vec<u8>]) -> Result<(), suspicion::Error> {
+    pub fn hear_suspicions(&self, signed: &[Vec<u8>]) -> Result<(), leader_suspicion::Error> {
         self.inner().doubts.hear(signed, self.elected())
     }
 

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tracing::warn;
 
-use super::guard::Violation;
+use super::message_filter::Violation;
 use super::types::{LogId, Vote};
 
 /// A node ends its own term only so often: a member that lies would have all others take turns. Meanwhile such a member is as one that is away.

@@ -21,15 +21,15 @@ use super::clocks::{Clocks, UnfitToLead};
 use super::codec::{self, Encode};
 use super::equivocation::EquivocationCallback;
 use super::failure_detector::FailureDetector;
-use super::guard::Violation;
 use super::leader_transfer::{TransferTransport, Transfers};
 use super::log_store::{self, LogStore};
-use super::machine::{SnapshotAccepted, Snapshots};
 use super::message::{self, MessageHeader};
+use super::message_filter::Violation;
 use super::metrics;
 use super::network::{OutgoingSnapshots, PeerErrors};
 use super::node::Options;
 use super::snapshot;
+use super::state_machine_trait::{SnapshotAccepted, SnapshotStager};
 use super::types::{Leader, LogId, Member, Proposal, TypeConfig, Vote};
 use super::vote_grants::VoteGrants;
 
@@ -95,13 +95,13 @@ pub enum Refusal {
 
 /// Raft on this node. Clones are the same Raft.
 #[derive(Clone)]
-pub struct Handle(Arc<Inner>);
+pub struct Handle(Arc<HandleState>);
 
-pub(super) struct Inner {
+pub(super) struct HandleState {
     pub(super) options: Options,
     pub(super) raft: Raft<TypeConfig>,
     pub(super) log: LogStore,
-    pub(super) machine: Arc<dyn Snapshots>,
+    pub(super) machine: Arc<dyn SnapshotStager>,
     pub(super) leader: watch::Receiver<Option<Leader>>,
     /// The last entry that this node had, while its machine has not come as far again.
     pub(super) lost: watch::Receiver<Option<LogId>>,
@@ -144,7 +144,7 @@ impl std::fmt::Debug for Handle {
 }
 
 impl Handle {
-    pub(super) fn new(inner: Inner) -> Self {
+    pub(super) fn new(inner: HandleState) -> Self {
         Self(Arc::new(inner))
     }
 
@@ -390,7 +390,7 @@ impl Handle {
         &self.0.raft
     }
 
-    pub(super) fn inner(&self) -> &Inner {
+    pub(super) fn inner(&self) -> &HandleState {
         &self.0
     }
 

@@ -6,8 +6,8 @@
 //! cost as much as a crash. Instead:
 //!
 //! 1. The leader stops proposing, and waits until a member has its whole log and all of it is applied.
-//! 2. It signs a [`Transfer`](fairpost_proto::transfer) for that member and the current term. The member accepts only
-//!    if it is eligible and up to date, and then starts an election. Otherwise the next member is asked.
+//! 2. It signs a [`Transfer`](fairpost_proto::leader_transfer) for that member and the current term. The member accepts
+//!    only if it is eligible and up to date, and then starts an election. Otherwise the next member is asked.
 //! 3. The member attaches the transfer to its vote requests. The signer and its followers waive the lease, and vote by
 //!    the usual rules.
 //!
@@ -41,9 +41,9 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::codec::Reader;
-use super::guard;
 use super::handle::{Handle, Refusal};
 use super::message::{self, ElectionRequest, ElectionResponse, MessageHeader};
+use super::message_filter;
 use super::snapshot::SnapshotData;
 use super::step_down::UnappliedTail;
 use super::transport;
@@ -251,7 +251,7 @@ impl Handle {
     pub async fn take_lead(&self, from: u64, request: Bytes) -> Result<Bytes, Refusal> {
         let (front, request) = MessageHeader::split(request)?;
         let request: ElectionRequest = message::decode(request)?;
-        guard::check_offer(from, &request)?;
+        message_filter::check_offer(from, &request)?;
         let (own, term) = (self.id(), request.vote.leader_id.term);
         if self.followed_since().await?.vote != request.vote {
             return Err(Refusal::NoLead("it does not follow this leader".into()));

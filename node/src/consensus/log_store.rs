@@ -12,7 +12,7 @@
 //! | `lost` | while a lost ledger is being restored: the last entry that this server had |
 //! | `forgotten` | present if this log replaced one that was lost |
 //! | `had` | the last entry before the log was truncated or purged beyond its end, as for a snapshot |
-//! | `era` | the start of the current era, after a log reset ([`reset_numbering`](super::reset_numbering)) |
+//! | `era` | the start of the current era, after a log reset ([`log_reset_numbering`](super::log_reset_numbering)) |
 //! | `next era` | the start of the next era, until the server restarts for it |
 //! | `back` | the plan for truncating a fork ([`crate::recovery::fork`]) |
 //!
@@ -42,8 +42,8 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use fairpost_proto::entry;
 use fairpost_proto::ids::Timestamp;
+use fairpost_proto::log_entry;
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{AnyError, CommittedLeaderId, EntryPayload, LogState, OptionalSend, RaftLogReader};
 use parking_lot::{Mutex, RwLock};
@@ -367,7 +367,7 @@ impl LogStore {
     pub(super) fn latest_stamp(&self, from: u64) -> Result<Option<Timestamp>, Error> {
         let entries = self.entries(from, None, READ_BYTES)?;
         let stamps = entries.iter().filter_map(|entry| match &entry.payload {
-            EntryPayload::Normal(proposal) => entry::head(&proposal.0).map(|head| head.payload().time),
+            EntryPayload::Normal(proposal) => log_entry::head(&proposal.0).map(|head| head.payload().time),
             EntryPayload::Blank | EntryPayload::Membership(_) => None,
         });
         Ok(stamps.max())

@@ -3,14 +3,14 @@
 //! # Specification
 //!
 //! The leader proposes an entry. Once a majority has it on disk it is committed, and every server applies it to its
-//! [`machine`] in the same order. Entries are opaque bytes here; the ledger interprets them.
+//! [`state_machine_trait`] in the same order. Entries are opaque bytes here; the ledger interprets them.
 //!
-//! Only this module uses openraft. Its interfaces are [`Handle`] for the server, [`machine`] for the ledger,
-//! [`transport`] for the network, and the `log` database ([`LogStore`]).
+//! Only this module uses openraft. Its interfaces are [`Handle`] for the server, [`state_machine_trait`] for the
+//! ledger, [`transport`] for the network, and the `log` database ([`LogStore`]).
 //!
 //! Raft tolerates only crashes, but members may be Byzantine. So no result that leaves the cluster depends on Raft: a
-//! Byzantine leader can cause delay, and the witnesses' quorum certificates prevent wrong results. [`guard`] limits the
-//! damage that a Byzantine peer can do to this server's Raft.
+//! Byzantine leader can cause delay, and the witnesses' quorum certificates prevent wrong results. [`message_filter`]
+//! limits the damage that a Byzantine peer can do to this server's Raft.
 //!
 //! # Relies on
 //!
@@ -22,7 +22,7 @@
 //! - An outcome returned by [`Handle::propose`] survives the crash of any minority (test
 //!   `a_cluster_survives_its_leader`).
 //! - What was acknowledged to a peer survives a kill of this process (test `what_was_acknowledged_survives_a_kill`).
-//! - No message from a peer causes a panic or a gap in the log (tests in `message` and [`guard`]).
+//! - No message from a peer causes a panic or a gap in the log (tests in `message` and [`message_filter`]).
 
 mod append_entries;
 mod apply_backlog;
@@ -34,26 +34,26 @@ mod elections;
 mod equivocation;
 mod failure_detector;
 mod follower_acks;
-pub mod guard;
 mod handle;
+mod leader_suspicion;
 mod leader_transfer;
+pub mod log_reset_numbering;
 mod log_size;
 mod log_store;
-pub mod machine;
 pub mod message;
+pub mod message_filter;
 pub mod metrics;
 mod network;
 mod node;
 pub mod purge;
-pub mod reset_numbering;
 mod runtime;
 pub mod sequencer;
 mod snapshot;
 mod snapshot_receiver;
 mod state_machine;
+pub mod state_machine_trait;
 mod status;
 mod step_down;
-mod suspicion;
 pub mod transport;
 mod types;
 mod vote_grants;

@@ -30,12 +30,12 @@ use super::clocks::Clocks;
 use super::codec::{self, Encode};
 use super::failure_detector::FailureDetector;
 use super::follower_acks::FollowerAcks;
-use super::guard::{self, Violation};
 use super::leader_transfer::{TransferTransport, Transfers};
 use super::message::{
     self, AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, InstallRequest, InstallResponse,
     MessageHeader,
 };
+use super::message_filter::{self, Violation};
 use super::metrics;
 use super::snapshot::{self, SnapshotData};
 use super::transport::{Error, Transport};
@@ -358,7 +358,7 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
         if request.entries.is_empty() {
             metrics::round_trip(&self.member.name, asked.elapsed());
         }
-        guard::check_appended(&request, &answer).map_err(|violation| broken(&violation))?;
+        message_filter::check_appended(&request, &answer).map_err(|violation| broken(&violation))?;
         let (confirmed, vote) = (&self.network.known.confirmed, request.vote);
         // Another member's answer may have ended this term meanwhile.
         confirmed.check_term(vote).map_err(|violation| broken(&violation))?;
@@ -398,7 +398,7 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
             answer = call(message).await;
         }
         let (mut answer, shown): (ElectionResponse, _) = self.read(answer, asked)?;
-        guard::check_elected(&request, &answer).map_err(|violation| broken(&violation))?;
+        message_filter::check_elected(&request, &answer).map_err(|violation| broken(&violation))?;
         if answer.vote_granted {
             // Without a grant it is no vote.
             let own = request.vote.leader_id;
@@ -453,7 +453,7 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
         };
         let answer: InstallResponse = message::decode(answer).map_err(|error| Unreachable::new(&error))?;
         let (own, found) = (vote.leader_id.term, answer.vote.leader_id.term);
-        guard::check_ahead(own, found).map_err(|violation| Unreachable::new(&violation))?;
+        message_filter::check_ahead(own, found).map_err(|violation| Unreachable::new(&violation))?;
         if answer.vote.leader_id > vote.leader_id {
             let later = self.later(&answer.vote).map_err(|violation| Unreachable::new(&violation))?;
             return Ok(InstallResponse::new(later));

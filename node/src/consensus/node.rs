@@ -16,9 +16,9 @@ use super::follower_acks::FollowerAcks;
 use super::handle::{self, Error, Handle};
 use super::leader_transfer::Transfers;
 use super::log_store::LogStore;
-use super::machine::{Machine, Snapshots};
 use super::network::{self, Network, OutgoingSnapshots, PeerErrors};
 use super::state_machine::{self, StateMachine};
+use super::state_machine_trait::{ReplicatedStateMachine, SnapshotStager};
 use super::transport::Transport;
 use super::types::LogId;
 use super::vote_grants::{VoteGrants, VoterSet};
@@ -95,7 +95,7 @@ impl Options {
 /// # Errors
 ///
 /// [`Error::Options`], or [`Error::Fatal`] if what is on disk cannot be read.
-pub async fn start<M: Machine, T: Transport>(
+pub async fn start<M: ReplicatedStateMachine, T: Transport>(
     options: Options,
     electorate: VoterSet,
     log: LogStore,
@@ -139,11 +139,11 @@ pub async fn start<M: Machine, T: Transport>(
             "the ledger (state machine) was lost and the Raft log is already purged: waiting for a snapshot"
         );
     }
-    let machine = machine as Arc<dyn Snapshots>;
+    let machine = machine as Arc<dyn SnapshotStager>;
     let backoff = Mutex::new(Backoff::new(options.election_min, options.election_max));
     let (taking, appending) = (tokio::sync::Mutex::new(()), tokio::sync::Mutex::new(()));
     let (told, shown) = (OnceLock::new(), OnceLock::new());
-    let inner = handle::Inner {
+    let inner = handle::HandleState {
         options,
         raft,
         log,

@@ -30,11 +30,11 @@ use ed25519_dalek::SigningKey;
 pub use fair_queue::QueuePermit;
 use fair_queue::{FairQueue, MemberQuotas, QueuedCall};
 use fairpost_api::v1::{CommandResult, ForwardResponse};
-use fairpost_proto::chain;
+use fairpost_proto::cert_chain;
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{self, Command, Head};
 use fairpost_proto::ids::Digest;
-use fairpost_proto::view::View;
+use fairpost_proto::log_entry::{self, Command, EntryHeader};
 use prost::Message as _;
 use tokio::sync::{Mutex, MutexGuard, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -206,7 +206,7 @@ impl Service {
         if !self.options.raft.is_leader() {
             return Err(Error::NotLeader { leader: None });
         }
-        let batch = entry::write_batch(commands);
+        let batch = log_entry::write_batch(commands);
         let (expected, found) = (self.options.raft.proposal_bytes() - HEAD_BYTES, batch.len());
         if found > expected {
             return Err(Error::TooLarge { expected, found });
@@ -215,7 +215,7 @@ impl Service {
         if !self.stamps.take(term, state.sequence + 1) {
             return Err(under_way());
         }
-        let head = Head {
+        let head = EntryHeader {
             cluster: self.options.view.cluster(),
             epoch: self.options.view.epoch(),
             term,
@@ -225,9 +225,9 @@ impl Service {
             batch: Digest::of(&batch),
         };
         let identity = &self.options.identity;
-        let head = Signed::sign(head, chain::key_id(&identity.verifying_key()), identity);
+        let head = Signed::sign(head, cert_chain::key_id(&identity.verifying_key()), identity);
         let outcome =
-            self.options.raft.propose(entry::write(&head, &batch).into()).await.map_err(Error::from)?;
+            self.options.raft.propose(log_entry::write(&head, &batch).into()).await.map_err(Error::from)?;
         let answer = ForwardResponse::decode(outcome).map_err(|error| Error::Unknown(error.to_string()))?;
         Ok(answer.results)
     }

@@ -33,8 +33,8 @@ use tokio::sync::mpsc;
 use tracing::{debug, warn};
 
 use super::codec::{self, Reader};
-use super::machine::{self, SnapshotSource, StagedSnapshot};
 use super::network::CHUNK_BYTES;
+use super::state_machine_trait::{self, SnapshotSource, StagedSnapshot};
 
 /// The largest record that is made or taken.
 pub(super) const MAX_RECORD: usize = 4 << 20;
@@ -118,8 +118,8 @@ pub(super) fn chunks(source: Arc<dyn SnapshotSource>, held: Bytes) -> BoxStream<
     stream::unfold(receiver, |mut receiver| async { Some((receiver.recv().await?, receiver)) }).boxed()
 }
 
-fn gone() -> machine::Error {
-    machine::Error::new("sending a snapshot", "the receiver has closed the call")
+fn gone() -> state_machine_trait::Error {
+    state_machine_trait::Error::new("sending a snapshot", "the receiver has closed the call")
 }
 
 /// Writes records down as chunks.
@@ -130,16 +130,16 @@ pub(super) struct Packer<F> {
     records: u64,
 }
 
-impl<F: FnMut(Bytes) -> Result<(), machine::Error>> Packer<F> {
+impl<F: FnMut(Bytes) -> Result<(), state_machine_trait::Error>> Packer<F> {
     pub(super) fn new(send: F) -> Self {
         Self { send, chunk: BytesMut::new(), digest: Sha256::new(), records: 0 }
     }
 
-    pub(super) fn add(&mut self, record: &[u8]) -> Result<(), machine::Error> {
+    pub(super) fn add(&mut self, record: &[u8]) -> Result<(), state_machine_trait::Error> {
         let length = u32::try_from(record.len()).ok().filter(|length| *length as usize <= MAX_RECORD);
         let length = length.ok_or_else(|| {
             let error = Error::TooLarge { expected: MAX_RECORD, found: record.len() };
-            machine::Error::new("sending a snapshot", error)
+            state_machine_trait::Error::new("sending a snapshot", error)
         })?;
         let mut head = [RECORD; RECORD_HEAD];
         let (_, rest) = head.split_at_mut(1);
@@ -151,7 +151,7 @@ impl<F: FnMut(Bytes) -> Result<(), machine::Error>> Packer<F> {
     }
 
     /// Closes the snapshot.
-    pub(super) fn finish(&mut self) -> Result<(), machine::Error> {
+    pub(super) fn finish(&mut self) -> Result<(), state_machine_trait::Error> {
         let mut end = BytesMut::new();
         end.put_u8(END);
         end.put_u64(self.records);
@@ -161,7 +161,7 @@ impl<F: FnMut(Bytes) -> Result<(), machine::Error>> Packer<F> {
         (self.send)(self.chunk.split().freeze())
     }
 
-    fn put(&mut self, mut bytes: &[u8]) -> Result<(), machine::Error> {
+    fn put(&mut self, mut bytes: &[u8]) -> Result<(), state_machine_trait::Error> {
         self.digest.update(bytes);
         while !bytes.is_empty() {
             let room = CHUNK_BYTES.saturating_sub(self.chunk.len());

@@ -14,12 +14,12 @@ use tokio::sync::{MutexGuard, watch};
 use tokio::time::timeout;
 use tracing::info;
 
-use super::guard;
 use super::handle::{Handle, Refusal, in_turn};
-use super::machine::{self, RecordSender, Records, StagedSnapshot};
 use super::message::{self, InstallRequest, InstallResponse};
+use super::message_filter;
 use super::network::{self, CHUNK_BYTES};
 use super::snapshot::{SnapshotData, SnapshotItem, Unpacker};
+use super::state_machine_trait::{self, RecordSender, SnapshotRecords, StagedSnapshot};
 use super::types::{LogId, Member, SnapshotMeta, Vote};
 use super::{metrics, state_machine};
 
@@ -52,7 +52,7 @@ impl Handle {
             None => return Err(Refusal::BrokenOff("no data received".into())),
         };
         let head: InstallRequest = message::decode(head)?;
-        guard::check_install(from, &head).map_err(|broken| self.broken(&head.vote, broken, None))?;
+        message_filter::check_install(from, &head).map_err(|broken| self.broken(&head.vote, broken, None))?;
         self.inner().grants.check(&head.vote, &head.shown)?;
         self.inner().doubts.check_leader(from, head.vote.leader_id.term)?;
         if head.meta.last_log_id.is_some() {
@@ -60,7 +60,7 @@ impl Handle {
             checked.map_err(|broken| self.broken(&head.vote, broken, None))?;
         }
         let (held, committed) = self.standing().await?;
-        guard::check_replaced(committed.as_ref(), &head)
+        message_filter::check_replaced(committed.as_ref(), &head)
             .map_err(|broken| self.broken(&head.vote, broken, committed.as_ref()))?;
         let InstallRequest { vote, meta, .. } = head;
         // Votes of one term may be neither: then Raft's own rule refuses it, too.
@@ -122,7 +122,8 @@ impl Handle {
         }
         // It reads as many entries as have come.
         let checked = tokio::task::spawn_blocking(move || staged.check().map(|()| staged)).await;
-        let checked = checked.unwrap_or_else(|error| Err(machine::Error::new("checking a snapshot", error)));
+        let checked = checked
+            .unwrap_or_else(|error| Err(state_machine_trait::Error::new("checking a snapshot", error)));
         let checked = checked.map_err(|error| Refusal::NotTaken(error.to_string()));
         checked.inspect_err(|_| metrics::snapshot_refused())
     }
@@ -149,7 +150,7 @@ impl Handle {
         E: std::fmt::Display,
     {
         let applied = state_machine::applied(meta)?;
-        let (feed, records) = Records::channel();
+        let (feed, records) = SnapshotRecords::channel();
         // Kept to the end of this call.
         let accepted = records.accepted();
         *self.inner().accepted.lock() = Arc::downgrade(&accepted);

@@ -1,4 +1,4 @@
-//! Any [`Machine`] as openraft's state machine: openraft's values become opaque bytes here.
+//! Any [`ReplicatedStateMachine`] as openraft's state machine: openraft's values become opaque bytes here.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,10 +8,11 @@ use openraft::storage::RaftStateMachine;
 use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot};
 
 use super::codec::{self, Encode};
-use super::machine::{
-    self, AppliedPosition, CommittedEntry, Machine, Records, SnapshotSource, StagedSnapshot,
-};
 use super::snapshot::SnapshotData;
+use super::state_machine_trait::{
+    self, AppliedPosition, CommittedEntry, ReplicatedStateMachine, SnapshotRecords, SnapshotSource,
+    StagedSnapshot,
+};
 use super::types::{
     Entry, LogId, Outcome, SnapshotMeta, StorageError, StorageIOError, StoredMembership, TypeConfig,
 };
@@ -33,14 +34,14 @@ impl<M> fmt::Debug for StateMachine<M> {
     }
 }
 
-impl<M: Machine> StateMachine<M> {
+impl<M: ReplicatedStateMachine> StateMachine<M> {
     pub(super) fn new(machine: Arc<M>) -> Self {
         Self { machine }
     }
 
     /// What is to be sent now.
-    fn latest(&self) -> Result<Snapshot<TypeConfig>, machine::Error> {
-        let machine::Snapshot { applied, source } = self.machine.snapshot()?;
+    fn latest(&self) -> Result<Snapshot<TypeConfig>, state_machine_trait::Error> {
+        let state_machine_trait::Snapshot { applied, source } = self.machine.snapshot()?;
         let (last_log_id, last_membership) = position(applied)?;
         // Two snapshots of one state are the same records.
         let snapshot_id = last_log_id.unwrap_or_default().to_string();
@@ -55,22 +56,22 @@ impl AppliedPosition {
     /// # Errors
     ///
     /// If the position is none.
-    pub fn index(&self) -> Result<u64, machine::Error> {
+    pub fn index(&self) -> Result<u64, state_machine_trait::Error> {
         Ok(position(self.clone())?.0.map_or(0, |position| position.index))
     }
 }
 
 pub(super) type Position = (Option<LogId>, StoredMembership);
 
-pub(super) fn position(applied: AppliedPosition) -> Result<Position, machine::Error> {
-    let damaged = |source| machine::Error::new("reading the ledger's applied position", source);
+pub(super) fn position(applied: AppliedPosition) -> Result<Position, state_machine_trait::Error> {
+    let damaged = |source| state_machine_trait::Error::new("reading the ledger's applied position", source);
     let position = applied.position.map(LogId::decode).transpose().map_err(damaged)?;
     let membership = applied.membership.map(StoredMembership::decode).transpose().map_err(damaged)?;
     Ok((position, membership.unwrap_or_default()))
 }
 
-fn committed(entry: Entry) -> Result<CommittedEntry, machine::Error> {
-    let unfit = |source| machine::Error::new("storing a position", source);
+fn committed(entry: Entry) -> Result<CommittedEntry, state_machine_trait::Error> {
+    let unfit = |source| state_machine_trait::Error::new("storing a position", source);
     let log_id = entry.log_id;
     let (proposal, membership) = match entry.payload {
         EntryPayload::Blank => (None, None),
@@ -83,11 +84,11 @@ fn committed(entry: Entry) -> Result<CommittedEntry, machine::Error> {
     Ok(CommittedEntry { index: log_id.index, proposal, position, membership })
 }
 
-fn reading(error: &machine::Error) -> StorageError {
+fn reading(error: &state_machine_trait::Error) -> StorageError {
     StorageIOError::read_state_machine(AnyError::new(error)).into()
 }
 
-impl<M: Machine> RaftStateMachine<TypeConfig> for StateMachine<M> {
+impl<M: ReplicatedStateMachine> RaftStateMachine<TypeConfig> for StateMachine<M> {
     type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> Result<Position, StorageError> {
@@ -127,14 +128,14 @@ impl<M: Machine> RaftStateMachine<TypeConfig> for StateMachine<M> {
         meta: &SnapshotMeta,
         snapshot: Box<SnapshotData>,
     ) -> Result<(), StorageError> {
-        let fail = |error: machine::Error| {
+        let fail = |error: state_machine_trait::Error| {
             StorageError::from(StorageIOError::write_snapshot(Some(meta.signature()), AnyError::new(&error)))
         };
         let staged = match *snapshot {
             SnapshotData::Staged(staged) => staged,
             SnapshotData::Made(source) => self.stage(meta, source).await.map_err(fail)?,
             SnapshotData::Nothing => {
-                return Err(fail(machine::Error::new("installing a snapshot", "it is empty")));
+                return Err(fail(state_machine_trait::Error::new("installing a snapshot", "it is empty")));
             }
         };
         staged.install().await.map_err(fail)
@@ -150,26 +151,28 @@ impl<M: Machine> RaftStateMachine<TypeConfig> for StateMachine<M> {
     }
 }
 
-impl<M: Machine> StateMachine<M> {
+impl<M: ReplicatedStateMachine> StateMachine<M> {
     /// Takes in another machine's snapshot within one process.
     async fn stage(
         &self,
         meta: &SnapshotMeta,
         source: Arc<dyn SnapshotSource>,
-    ) -> Result<Box<dyn StagedSnapshot>, machine::Error> {
-        let applied = applied(meta).map_err(|error| machine::Error::new("storing a position", error))?;
-        let (feed, records) = Records::channel();
+    ) -> Result<Box<dyn StagedSnapshot>, state_machine_trait::Error> {
+        let applied =
+            applied(meta).map_err(|error| state_machine_trait::Error::new("storing a position", error))?;
+        let (feed, records) = SnapshotRecords::channel();
         let read = move || {
             source.read(&[], &mut |record| {
                 let record = Bytes::copy_from_slice(record);
                 feed.blocking_send(Some(record))
-                    .map_err(|error| machine::Error::new("receiving a snapshot", error))
+                    .map_err(|error| state_machine_trait::Error::new("receiving a snapshot", error))
             })?;
-            feed.blocking_send(None).map_err(|error| machine::Error::new("receiving a snapshot", error))
+            feed.blocking_send(None)
+                .map_err(|error| state_machine_trait::Error::new("receiving a snapshot", error))
         };
         let reading = tokio::task::spawn_blocking(read);
         let staged = self.machine.stage(applied, records).await?;
-        reading.await.map_err(|error| machine::Error::new("receiving a snapshot", error))??;
+        reading.await.map_err(|error| state_machine_trait::Error::new("receiving a snapshot", error))??;
         Ok(staged)
     }
 }
@@ -182,9 +185,9 @@ pub(super) fn applied(meta: &SnapshotMeta) -> Result<AppliedPosition, codec::Err
     })
 }
 
-impl<M: Machine> RaftSnapshotBuilder<TypeConfig> for StateMachine<M> {
+impl<M: ReplicatedStateMachine> RaftSnapshotBuilder<TypeConfig> for StateMachine<M> {
     async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError> {
-        let fail = |error: &machine::Error| {
+        let fail = |error: &state_machine_trait::Error| {
             StorageError::from(StorageIOError::read_snapshot(None, AnyError::new(error)))
         };
         let snapshot = self.latest().map_err(|error| fail(&error))?;

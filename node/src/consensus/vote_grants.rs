@@ -4,7 +4,7 @@
 //!
 //! # Specification
 //!
-//! A voter signs a [`Grant`] once Raft has its vote on disk. The candidate verifies it before Raft counts the vote,
+//! A voter signs a [`VoteGrant`] once Raft has its vote on disk. The candidate verifies it before Raft counts the vote,
 //! stores it, and as leader attaches all grants of its term to every message. A follower rejects a leader without a
 //! majority's grants, and caches successful checks.
 //!
@@ -30,23 +30,23 @@ use std::sync::Arc;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use ed25519_dalek::{SigningKey, VerifyingKey};
-use fairpost_proto::chain;
+use fairpost_proto::cert_chain;
+use fairpost_proto::cluster_proposal::Proposal;
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry;
-use fairpost_proto::grant::{self, Grant};
+use fairpost_proto::election_vote::{self, VoteGrant};
 use fairpost_proto::ids::ClusterId;
-use fairpost_proto::proposal::Proposal;
-use fairpost_proto::suspicion::{self, Suspicion};
-use fairpost_proto::transfer::{self, Transfer};
-use fairpost_proto::view::View;
+use fairpost_proto::leader_suspicion::{self, Suspicion};
+use fairpost_proto::leader_transfer::{self, Transfer};
+use fairpost_proto::log_entry;
 use openraft::EntryPayload;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::codec::{self, Encode, Reader};
-use super::guard::Violation;
 use super::log_store::{self, LogStore};
 use super::message::AppendRequest;
+use super::message_filter::Violation;
 use super::types::{Entry, Member, Membership, Vote};
 
 /// More grants than any view has members.
@@ -107,17 +107,20 @@ impl VoterSet {
 
     /// This node's word that it suspects the leader of this term; none if that is no member.
     pub(super) fn suspect(&self, leader: u64, term: u64) -> Option<Vec<u8>> {
-        let suspect = chain::key_id(&self.voters.get(&leader)?.identity);
+        let suspect = cert_chain::key_id(&self.voters.get(&leader)?.identity);
         let suspicion = Suspicion { cluster: self.cluster, epoch: self.epoch, term, suspect };
-        let signer = chain::key_id(&self.identity.verifying_key());
+        let signer = cert_chain::key_id(&self.identity.verifying_key());
         Some(Signed::sign(suspicion, signer, &self.identity).bytes().to_vec())
     }
 
     /// Who suspects whom, and in which term.
-    pub(super) fn suspicion(&self, signed: &Signed<Suspicion>) -> Result<(u64, u64, u64), suspicion::Error> {
+    pub(super) fn suspicion(
+        &self,
+        signed: &Signed<Suspicion>,
+    ) -> Result<(u64, u64, u64), leader_suspicion::Error> {
         let (ids, keys): (Vec<u64>, Vec<VerifyingKey>) =
             self.voters.iter().map(|(id, voter)| (*id, voter.identity)).unzip();
-        let checked = suspicion::check(signed, self.cluster, self.epoch, &keys)?;
+        let checked = leader_suspicion::check(signed, self.cluster, self.epoch, &keys)?;
         // Both stand in the list.
         let id = |place: usize| ids.get(place).copied().unwrap_or(u64::MAX);
         Ok((id(checked.by), id(checked.suspect), checked.term))
@@ -128,8 +131,8 @@ impl VoterSet {
     }
 }
 
-fn voters(members: &[fairpost_proto::view::Member]) -> BTreeMap<u64, Voter> {
-    let voter = |member: &fairpost_proto::view::Member| Voter {
+fn voters(members: &[fairpost_proto::cluster_view::Member]) -> BTreeMap<u64, Voter> {
+    let voter = |member: &fairpost_proto::cluster_view::Member| Voter {
         member: Member { name: member.name.clone(), address: member.address.clone() },
         identity: member.identity,
     };
@@ -251,7 +254,7 @@ impl VoteGrants {
     pub(super) fn give(&self, candidate: u64, term: u64) -> Result<Bytes, Violation> {
         let grant = self.expected(candidate, term)?;
         let identity = &self.0.electorate.identity;
-        let signer = chain::key_id(&identity.verifying_key());
+        let signer = cert_chain::key_id(&identity.verifying_key());
         Ok(Bytes::copy_from_slice(Signed::sign(grant, signer, identity).bytes()))
     }
 
@@ -341,7 +344,7 @@ impl VoteGrants {
     /// This node's word, as leader of this term, that `successor` is to lead next.
     pub(super) fn transfer(&self, successor: u64, term: u64) -> Result<Bytes, Violation> {
         let identity = &self.0.electorate.identity;
-        let signer = chain::key_id(&identity.verifying_key());
+        let signer = cert_chain::key_id(&identity.verifying_key());
         let transfer = self.named(successor, term)?;
         Ok(Bytes::copy_from_slice(Signed::sign(transfer, signer, identity).bytes()))
     }
@@ -356,14 +359,14 @@ impl VoteGrants {
     ) -> Result<(), Violation> {
         let (expected, identity) = (self.named(successor, term)?, self.voter(leader)?.identity);
         let checked = Signed::<Transfer>::parse(transfer)
-            .map_err(transfer::Error::from)
-            .and_then(|signed| transfer::check(&signed, expected, &identity));
+            .map_err(leader_transfer::Error::from)
+            .and_then(|signed| leader_transfer::check(&signed, expected, &identity));
         checked.map_err(|error| Violation::Transfer(error.to_string()))
     }
 
     fn named(&self, successor: u64, term: u64) -> Result<Transfer, Violation> {
         let VoterSet { cluster, epoch, .. } = self.0.electorate;
-        let successor = chain::key_id(&self.voter(successor)?.identity);
+        let successor = cert_chain::key_id(&self.voter(successor)?.identity);
         Ok(Transfer { cluster, epoch, term, successor })
     }
 
@@ -381,20 +384,20 @@ impl VoteGrants {
         for Entry { log_id, payload } in &request.entries {
             // What is no entry of the ledger's changes nothing, whoever made it.
             let EntryPayload::Normal(proposal) = payload else { continue };
-            let Some(head) = entry::head(&proposal.0) else { continue };
+            let Some(head) = log_entry::head(&proposal.0) else { continue };
             let leader = log_id.leader_id.node_id;
             let identity = self.voter(leader)?.identity;
-            if chain::key_id(&identity) != *head.signer() || head.verify(&identity).is_err() {
+            if cert_chain::key_id(&identity) != *head.signer() || head.verify(&identity).is_err() {
                 return Err(Violation::NotSigned { index: log_id.index, leader });
             }
         }
         Ok(())
     }
 
-    fn expected(&self, candidate: u64, term: u64) -> Result<Grant, Violation> {
+    fn expected(&self, candidate: u64, term: u64) -> Result<VoteGrant, Violation> {
         let VoterSet { cluster, epoch, .. } = self.0.electorate;
-        let candidate = chain::key_id(&self.voter(candidate)?.identity);
-        Ok(Grant { cluster, epoch, term, candidate })
+        let candidate = cert_chain::key_id(&self.voter(candidate)?.identity);
+        Ok(VoteGrant { cluster, epoch, term, candidate })
     }
 
     fn voter(&self, id: u64) -> Result<&Voter, Violation> {
@@ -404,9 +407,9 @@ impl VoteGrants {
     fn holds(&self, candidate: u64, term: u64, voter: u64, bytes: &[u8]) -> Result<(), Violation> {
         let expected = self.expected(candidate, term)?;
         let identity = self.voter(voter)?.identity;
-        let checked = Signed::<Grant>::parse(bytes)
-            .map_err(grant::Error::from)
-            .and_then(|signed| grant::check(&signed, expected, &identity));
+        let checked = Signed::<VoteGrant>::parse(bytes)
+            .map_err(election_vote::Error::from)
+            .and_then(|signed| election_vote::check(&signed, expected, &identity));
         checked.map_err(|error| Violation::Grant(error.to_string()))
     }
 }
@@ -421,7 +424,7 @@ pub(super) mod tests {
     use super::super::tests::mocks::{fixed_clock, member, open};
     use super::*;
     use crate::consensus::LogRetention;
-    use crate::store::{self, Database, Durability, Sink, Store, WriteOps, Writer};
+    use crate::store::{self, Database, DatabaseKind, Durability, Sink, WriteOps, Writer};
 
     /// A node's identity key.
     pub(in crate::consensus) fn key(id: u64) -> SigningKey {
@@ -443,9 +446,9 @@ pub(super) mod tests {
         term: u64,
     ) -> Bytes {
         let grant = |voter: u64| {
-            let (key, candidate) = (key(voter), chain::key_id(&key(candidate).verifying_key()));
-            let grant = Grant { cluster: ClusterId::new([1; 32]), epoch: 0, term, candidate };
-            let signed = Signed::sign(grant, chain::key_id(&key.verifying_key()), &key);
+            let (key, candidate) = (key(voter), cert_chain::key_id(&key(candidate).verifying_key()));
+            let grant = VoteGrant { cluster: ClusterId::new([1; 32]), epoch: 0, term, candidate };
+            let signed = Signed::sign(grant, cert_chain::key_id(&key.verifying_key()), &key);
             (voter, Bytes::copy_from_slice(signed.bytes()))
         };
         write_list(&voters.into_iter().map(grant).collect()).unwrap()
@@ -453,7 +456,7 @@ pub(super) mod tests {
 
     async fn grants(folder: &std::path::Path, own: u64) -> (VoteGrants, crate::store::Handle) {
         let db = open(folder, LogStore::COLUMNS).await;
-        let (writer, _) = Writer::start(db.clone(), Store::Log, |_| {}).unwrap();
+        let (writer, _) = Writer::start(db.clone(), DatabaseKind::Log, |_| {}).unwrap();
         let log = LogStore::open(db, writer.clone(), fixed_clock(1), LogRetention::default()).unwrap();
         (VoteGrants::new(electorate(own, 4), log).unwrap(), writer)
     }
@@ -562,7 +565,7 @@ pub(super) mod tests {
         let folder = tempfile::tempdir().unwrap();
         let db = open(folder.path(), LogStore::COLUMNS).await;
         let (written, wait) = mpsc::channel();
-        let (writer, _) = Writer::start_with(Slow(db.clone(), wait), Store::Log, |_| {}).unwrap();
+        let (writer, _) = Writer::start_with(Slow(db.clone(), wait), DatabaseKind::Log, |_| {}).unwrap();
         let log = LogStore::open(db, writer, fixed_clock(1), LogRetention::default()).unwrap();
         let candidate = VoteGrants::new(electorate(1, 4), log).unwrap();
         let taken = candidate.take(1, 2, 7, electorate_grant(2, 1, 7)).now_or_never();

@@ -1,9 +1,9 @@
 //! A server's keys: its share of the cluster's key, passphrases, and its TLS key.
 //!
-//! The first share comes from a key [`ceremony`](crate::ceremony), later ones from resharing. Other modules see only a
-//! [`KeySource`].
+//! The first share comes from a key [`key_ceremony`](crate::key_ceremony), later ones from resharing. Other modules see
+//! only a [`KeySource`].
 
-mod missing_data;
+mod data_loss_check;
 mod passphrase;
 pub mod public_file;
 pub(crate) mod secret_file;
@@ -13,10 +13,10 @@ mod tls_file;
 
 use std::sync::Arc;
 
-use fairpost_proto::threshold::{Commitment, KeyShare};
+use fairpost_proto::threshold_signing::{Commitment, KeyShare};
 
 pub use crate::messages::signer;
-pub use missing_data::expect_data;
+pub use data_loss_check::expect_data;
 pub(crate) use passphrase::Error as PassphraseError;
 pub use passphrase::Passphrase;
 pub use secret_file::{read_passphrase, read_private, write_private};
@@ -62,13 +62,13 @@ pub trait KeySource: Send {
 }
 
 /// What a member has that was left out of the key ceremony, or whose share is damaged.
-pub struct NoShare {
+pub struct MissingKeyShare {
     pub commitment: Commitment,
     /// What is wrong with its share, if there is one.
     pub damage: Option<String>,
 }
 
-impl KeySource for NoShare {
+impl KeySource for MissingKeyShare {
     fn commitment(&self) -> &Commitment {
         &self.commitment
     }

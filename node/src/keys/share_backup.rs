@@ -13,11 +13,11 @@
 
 use ed25519_dalek::SigningKey;
 use fairpost_proto::cbor::{self, Reader, Writer};
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::cluster_view::{Member, View};
 use fairpost_proto::escrow::{self, Escrow, KeyPart};
 use fairpost_proto::ids::ClusterId;
-use fairpost_proto::threshold::KeyShare;
-use fairpost_proto::view::{Member, View};
+use fairpost_proto::threshold_signing::KeyShare;
 use fairpost_proto::vote;
 use rand::rngs::OsRng;
 use zeroize::Zeroizing;

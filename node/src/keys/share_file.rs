@@ -18,9 +18,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::ids::ClusterId;
-use fairpost_proto::threshold::{Commitment, KeyShare, SharePublicKey};
-use fairpost_proto::view::View;
+use fairpost_proto::threshold_signing::{Commitment, KeyShare, SharePublicKey};
 use parking_lot::RwLock;
 use rand::RngCore as _;
 use rand::rngs::OsRng;

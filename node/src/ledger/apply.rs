@@ -2,17 +2,17 @@
 
 use std::collections::HashMap;
 
-use fairpost_proto::entry::{Command, Entry, Opening, PartyCommand};
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::evidence;
+use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
-use fairpost_proto::level::Level;
+use fairpost_proto::log_entry::{Command, Entry, PartyCommand, RoundOpening};
 use fairpost_proto::revocation::{self, ApprovedRevocation};
 use fairpost_proto::upgrade::{self, ApprovedUpgrade};
-use fairpost_proto::view::View;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
 
-use super::revoked::revoked;
-use super::{Block, Decision, Exchange, State, decide, round};
+use super::revocation_check::revoked;
+use super::{Block, Decision, Exchange, State, decide, voting_round};
 use crate::messages::signer::{SignerError, signed_by};
 
 /// The exchanges decided so far.
@@ -70,7 +70,7 @@ pub enum Outcome {
         time: Timestamp,
     },
     Invalid(evidence::Error),
-    NotOpened(round::Error),
+    NotOpened(voting_round::Error),
     /// From the next entry on the cluster has at least this level.
     Upgraded(Level),
     /// It raises no level.
@@ -194,20 +194,20 @@ impl<E: Exchanges> Batch<'_, E> {
         })
     }
 
-    fn open(&mut self, opening: &Opening) -> Result<Outcome, E::Error> {
-        let nro = match round::nro(opening) {
+    fn open(&mut self, opening: &RoundOpening) -> Result<Outcome, E::Error> {
+        let nro = match voting_round::nro(opening) {
             Ok(nro) => nro,
             Err(error) => return Ok(Outcome::NotOpened(error)),
         };
         let exchange = nro.payload().terms.exchange();
         if self.fresh.contains_key(&exchange) {
-            return Ok(Outcome::NotOpened(round::Error::SameEntry(exchange)));
+            return Ok(Outcome::NotOpened(voting_round::Error::SameEntry(exchange)));
         }
         let Some(standing) = self.exchanges.standing(&exchange)? else {
-            return Ok(Outcome::NotOpened(round::Error::NoFirst(exchange)));
+            return Ok(Outcome::NotOpened(voting_round::Error::NoFirst(exchange)));
         };
         let level = self.level;
-        Ok(match round::open(level, self.view, &nro, standing.round, opening, self.state.time) {
+        Ok(match voting_round::open(level, self.view, &nro, standing.round, opening, self.state.time) {
             Ok(leaf) => self.add(leaf, &opening.nro, opening.evidence(leaf.verdict)),
             Err(error) => Outcome::NotOpened(error),
         })

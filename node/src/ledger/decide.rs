@@ -1,9 +1,9 @@
 //! What a command does to an exchange: the whole rule, in one function.
 
-use fairpost_proto::evidence::Checked;
+use fairpost_proto::cluster_view::Parameters;
+use fairpost_proto::evidence::VerifiedEvidence;
 use fairpost_proto::ids::{Timestamp, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
-use fairpost_proto::view::Parameters;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
 
 /// What a command does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub enum Decision {
 pub fn decide(
     parameters: &Parameters,
     standing: Option<Verdict>,
-    command: &Checked,
+    command: &VerifiedEvidence,
     time: Timestamp,
 ) -> Decision {
     if let Some(verdict) = standing {

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
-use super::epoch_claims::{ClaimedExchanges, EarlierClaims};
+use super::voted_exchanges::{ClaimedExchanges, EarlierClaims};
 
 /// The time of an epoch, as far as it is known. It has neither beginning nor end at first.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ struct Beginning {
     quorum: usize,
 }
 
-/// What the members of the epoch before know, [as they tell it](crate::epochs::state_transfer).
+/// What the members of the epoch before know, [as they tell it](crate::reconfiguration::state_transfer).
 pub trait PreviousEpochState: Send + Sync {
     fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> Ownership;
     /// Whether they need not be asked any more.
@@ -338,7 +338,7 @@ pub fn created(nro: &[u8]) -> Option<Timestamp> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::epoch_claims::tests::claims;
+    use crate::ledger::voted_exchanges::tests::claims;
     use crate::testing::{CREATED, World, after};
 
     #[test]

@@ -6,12 +6,12 @@
 //! Every server applies the same entries in the same order, and gets the same leaves:
 //!
 //! - [`decide()`]: the effect of one command on one exchange.
-//! - [`round::open()`]: the leaf that a quorum's statements determine in a later voting round.
+//! - [`voting_round::open()`]: the leaf that a quorum's statements determine in a later voting round.
 //! - [`apply()`]: the effect of an entry. Its header is checked, each command is verified and decided, and each new
 //!   verdict becomes a leaf.
 //!
 //! A verdict here is *provisional*. It becomes final through the votes, quorum certificate and token of
-//! [`crate::witness`]. After a split vote, a later round gives the exchange a new leaf, possibly with a different
+//! [`crate::signing`]. After a split vote, a later round gives the exchange a new leaf, possibly with a different
 //! verdict. Nothing outside the cluster depends on a verdict until it has a token.
 //!
 //! # Relies on
@@ -20,7 +20,7 @@
 //!
 //! # Guarantees
 //!
-//! - One leaf per exchange and round ([`decide()`], [`round::open()`];
+//! - One leaf per exchange and round ([`decide()`], [`voting_round::open()`];
 //!   `no_order_of_commands_decides_an_exchange_twice`, `rounds_follow_one_another`).
 //! - A command that does not verify changes nothing ([`apply()`]; `forged_commands_change_nothing`).
 //! - No new verdict relies on a revoked certificate ([`revoked()`]; `nothing_is_recorded_under_a_revoked_certificate`).
@@ -28,25 +28,25 @@
 
 mod apply;
 mod decide;
-pub mod epoch_claims;
 pub mod epoch_ownership;
 pub mod metrics;
-mod rebuild;
 mod record;
-mod revoked;
-pub mod round;
+mod revocation_check;
 #[cfg(test)]
 mod round_tests;
+mod snapshot_rebuild;
 #[cfg(test)]
 pub(crate) mod tests;
+pub mod voted_exchanges;
+pub mod voting_round;
 
 pub use apply::{AppliedEntry, ExchangeStatus, Exchanges, InvalidEntry, Outcome, apply};
 pub use decide::{Decision, decide};
-pub use epoch_claims::ClaimedExchanges;
 pub use epoch_ownership::{
     EpochEnd, EpochOwnership, HandoverStage, Owner, Ownership, PreviousEpochState, created,
 };
-pub use rebuild::{ClaimedPosition, LedgerPosition, LogRoot, Progress, Rebuild, VerifiedBlock};
 pub use record::{Block, Error, Exchange, State};
 pub(crate) use record::{read_place, read_time};
-pub use revoked::revoked;
+pub use revocation_check::revoked;
+pub use snapshot_rebuild::{ClaimedPosition, LedgerPosition, LogRoot, Progress, Rebuild, VerifiedBlock};
+pub use voted_exchanges::ClaimedExchanges;

@@ -4,11 +4,11 @@
 //! not parse is an [`Error`], never a panic.
 
 use fairpost_proto::cbor::{self, Reader, Writer};
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{Digest, Timestamp};
-use fairpost_proto::leaf::Leaf;
-use fairpost_proto::level::Level;
 use fairpost_proto::merkle::{self, Frontier};
-use fairpost_proto::view::View;
+use fairpost_proto::verdict_leaf::Leaf;
 
 /// Why a record is not one.
 #[derive(Debug, thiserror::Error)]
@@ -189,7 +189,7 @@ impl Block {
         let log_size = reader.uint()?;
         let log_root = Digest::new(reader.bytes32("the log's root")?);
         let head = Digest::new(reader.bytes32("the head's digest")?);
-        let count = reader.array("the block's leaves", fairpost_proto::entry::MAX_COMMANDS as u64)?;
+        let count = reader.array("the block's leaves", fairpost_proto::log_entry::MAX_COMMANDS as u64)?;
         let leaves = (0..count).map(|_| Leaf::parse(reader.bytes()?)).collect::<Result<_, _>>()?;
         let history = Digest::new(reader.bytes32("the block's history")?);
         let has_raised = parts > 8 && !reader.null();
@@ -197,7 +197,7 @@ impl Block {
         let mut revocations = Vec::new();
         if parts > 9 {
             let count =
-                reader.array_from_one("the revocations", fairpost_proto::entry::MAX_COMMANDS as u64)?;
+                reader.array_from_one("the revocations", fairpost_proto::log_entry::MAX_COMMANDS as u64)?;
             for _ in 0..count {
                 revocations.push(reader.bytes()?.to_vec());
             }

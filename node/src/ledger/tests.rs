@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::convert::Infallible;
 
-use fairpost_proto::entry::{Command, Entry, PartyCommand};
+use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
-use fairpost_proto::level::Level;
+use fairpost_proto::log_entry::{Command, Entry, PartyCommand};
 use fairpost_proto::revocation::ApprovedRevocation;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
 use proptest::prelude::*;
 
 use super::*;

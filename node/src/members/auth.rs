@@ -15,10 +15,10 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use ed25519_dalek::VerifyingKey;
 use fairpost_api::tls::{ConnectInfo, PeerCertificate};
-use fairpost_proto::chain;
+use fairpost_proto::cert_chain;
+use fairpost_proto::cluster_proposal::Proposal;
+use fairpost_proto::cluster_view::{Member, View};
 use fairpost_proto::ids::KeyId;
-use fairpost_proto::proposal::Proposal;
-use fairpost_proto::view::{Member, View};
 use tonic::codegen::http;
 use tonic::{Request, Status};
 
@@ -36,7 +36,7 @@ impl Roster {
     fn new(members: &[Member], operators: &[VerifyingKey], named_in: String) -> Arc<ArcSwap<Self>> {
         Arc::new(ArcSwap::from_pointee(Self {
             members: members.iter().map(|member| (member.key_id(), member.identity)).collect(),
-            operators: operators.iter().map(|key| (chain::key_id(key), *key)).collect(),
+            operators: operators.iter().map(|key| (cert_chain::key_id(key), *key)).collect(),
             named_in,
         }))
     }

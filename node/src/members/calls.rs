@@ -15,12 +15,12 @@ use fairpost_api::v1::{
     GetVotesRequest, GetVotesResponse, HandInTokensRequest, HealRequest, HealResponse, SuspectRequest,
 };
 use fairpost_api::{FOR_EPOCH, limits};
+use fairpost_proto::cluster_view::{self, View};
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{Command, Head};
 use fairpost_proto::ids::ExchangeId;
-use fairpost_proto::leaf::Round;
-use fairpost_proto::round::Acknowledgement;
-use fairpost_proto::view::{self, View};
+use fairpost_proto::log_entry::{Command, EntryHeader};
+use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::voting_round::CertificateAcknowledgement;
 use futures::future::{BoxFuture, join_all};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -35,7 +35,8 @@ use super::{CallFuture, LogResetStatus, Members, VoteReceiver, wire};
 use crate::host::trace_spans::RemoteParent;
 use crate::ledger::ClaimedPosition;
 use crate::messages::{
-    CertificateBundle, EVIDENCE, NoShare, ReceivedVote, ShareReply, StatementReply, TOKENS, TokenCopy,
+    CertificateBundle, EVIDENCE, ReceivedVote, ReplicatedToken, ShareReply, ShareRequestError,
+    StatementReply, TOKENS,
 };
 
 /// How long a call to a member may take.
@@ -186,7 +187,7 @@ pub fn for_epoch(channel: Channel, epoch: u32) -> EpochChannel {
 }
 
 /// A connection to a member, and to nobody else.
-pub(crate) fn connect(member: &view::Member, credentials: &Credentials) -> Result<Channel, Error> {
+pub(crate) fn connect(member: &cluster_view::Member, credentials: &Credentials) -> Result<Channel, Error> {
     let target: Target =
         member.address.parse().map_err(|source| Error::Address { name: member.name.clone(), source })?;
     let config = client_config(Pin::Identity(member.identity), Some(credentials))
@@ -253,7 +254,7 @@ impl Members for MemberClients {
         }
     }
 
-    fn acknowledge(&self, acknowledgements: Vec<Signed<Acknowledgement>>) {
+    fn acknowledge(&self, acknowledgements: Vec<Signed<CertificateAcknowledgement>>) {
         for (member, _) in self.others() {
             // Whoever misses them asks.
             let _ = member.votes.try_send(OutgoingVote::Acknowledgements(acknowledgements.clone()));
@@ -308,9 +309,9 @@ impl Members for MemberClients {
         let ask = ShareQuery { exchange, parent: RemoteParent::current(), answer };
         let queue = self.of(member, |member| &member.shares);
         Box::pin(async move {
-            let none = |problem: &str| NoShare::None(problem.to_owned());
+            let none = |problem: &str| ShareRequestError::None(problem.to_owned());
             queue
-                .map_err(NoShare::None)?
+                .map_err(ShareRequestError::None)?
                 .try_send(ask)
                 .map_err(|_| none("too many requests are queued for this member"))?;
             receiver.await.map_err(|_| none("the call ended without an answer"))?
@@ -321,12 +322,12 @@ impl Members for MemberClients {
         let client = self.of(member, |member| &member.peer);
         let request = timed(TIMEOUT, wire::hand_over(&handed));
         Box::pin(async move {
-            let answer = answered(TIMEOUT, client.map_err(NoShare::None)?.hand_over(request)).await;
-            queues::read_share(&answer.map_err(NoShare::None)?.share.unwrap_or_default())
+            let answer = answered(TIMEOUT, client.map_err(ShareRequestError::None)?.hand_over(request)).await;
+            queues::read_share(&answer.map_err(ShareRequestError::None)?.share.unwrap_or_default())
         })
     }
 
-    fn send_tokens(&self, member: u16, copies: Vec<TokenCopy>) -> CallFuture<()> {
+    fn send_tokens(&self, member: u16, copies: Vec<ReplicatedToken>) -> CallFuture<()> {
         let client = self.of(member, |member| &member.tokens);
         Box::pin(async move {
             let tokens = copies.iter().map(wire::token).collect();
@@ -335,7 +336,7 @@ impl Members for MemberClients {
         })
     }
 
-    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> CallFuture<Vec<TokenCopy>> {
+    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> CallFuture<Vec<ReplicatedToken>> {
         let client = self.of(member, |member| &member.tokens);
         Box::pin(async move {
             let exchanges = exchanges.iter().map(|exchange| exchange.as_bytes().to_vec()).collect();
@@ -372,7 +373,7 @@ impl Members for MemberClients {
         })
     }
 
-    fn compare(&self, member: u16, heads: Vec<Signed<Head>>) -> CallFuture<Vec<Signed<Head>>> {
+    fn compare(&self, member: u16, heads: Vec<Signed<EntryHeader>>) -> CallFuture<Vec<Signed<EntryHeader>>> {
         let client = self.of(member, |member| &member.peer);
         Box::pin(async move {
             let heads = heads.iter().map(|head| head.bytes().to_vec()).collect();

@@ -1,8 +1,8 @@
 //! All calls from this server to the other members.
 //!
 //! Callers depend on the trait [`Members`], of which tests implement only what they need. A new call needs a method
-//! here, a client in `calls`, and a handler in [`crate::api::peer`] or [`crate::api::tokens`]. Both sides convert
-//! messages with `wire`.
+//! here, a client in `calls`, and a handler in [`crate::api::peer`] or [`crate::api::verdict_tokens`]. Both sides
+//! convert messages with `wire`.
 
 pub mod auth;
 pub(crate) mod calls;
@@ -13,20 +13,22 @@ pub(crate) mod wire;
 use std::future::ready;
 
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::Head;
 use fairpost_proto::ids::ExchangeId;
-use fairpost_proto::leaf::Round;
-use fairpost_proto::round::Acknowledgement;
+use fairpost_proto::log_entry::EntryHeader;
+use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::voting_round::CertificateAcknowledgement;
 use futures::future::BoxFuture;
 
 pub use self::calls::{EpochChannel, Error, MemberClients, for_epoch};
 use crate::ledger::ClaimedPosition;
-use crate::messages::{CertificateBundle, NoShare, ReceivedVote, ShareReply, StatementReply, TokenCopy};
+use crate::messages::{
+    CertificateBundle, ReceivedVote, ReplicatedToken, ShareReply, ShareRequestError, StatementReply,
+};
 
 /// Whoever takes in what members say of entries.
 pub trait VoteReceiver: Send + Sync + 'static {
     fn hear_votes(&self, member: u16, votes: Vec<ReceivedVote>);
-    fn hear_acknowledgements(&self, member: u16, acknowledgements: Vec<Signed<Acknowledgement>>);
+    fn hear_acknowledgements(&self, member: u16, acknowledgements: Vec<Signed<CertificateAcknowledgement>>);
 }
 
 /// What a member answers; an error says why there is no answer, for the log.
@@ -53,7 +55,7 @@ pub trait Members: Send + Sync + 'static {
     }
 
     /// Sends acknowledgements to all others. May drop them, too.
-    fn acknowledge(&self, acknowledgements: Vec<Signed<Acknowledgement>>) {
+    fn acknowledge(&self, acknowledgements: Vec<Signed<CertificateAcknowledgement>>) {
         drop(acknowledgements);
     }
 
@@ -84,21 +86,21 @@ pub trait Members: Send + Sync + 'static {
 
     fn share(&self, member: u16, exchange: ExchangeId) -> BoxFuture<'static, ShareReply> {
         let _ = (member, exchange);
-        Box::pin(ready(Err(NoShare::None(UNREACHED.to_owned()))))
+        Box::pin(ready(Err(ShareRequestError::None(UNREACHED.to_owned()))))
     }
 
     /// Hands a member what it lacks for its share; gives that.
     fn hand_over(&self, member: u16, bundle: CertificateBundle) -> BoxFuture<'static, ShareReply> {
         let _ = (member, bundle);
-        Box::pin(ready(Err(NoShare::None(UNREACHED.to_owned()))))
+        Box::pin(ready(Err(ShareRequestError::None(UNREACHED.to_owned()))))
     }
 
-    fn send_tokens(&self, member: u16, copies: Vec<TokenCopy>) -> CallFuture<()> {
+    fn send_tokens(&self, member: u16, copies: Vec<ReplicatedToken>) -> CallFuture<()> {
         let _ = (member, copies);
         unreached()
     }
 
-    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> CallFuture<Vec<TokenCopy>> {
+    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> CallFuture<Vec<ReplicatedToken>> {
         let _ = (member, exchanges);
         unreached()
     }
@@ -122,7 +124,7 @@ pub trait Members: Send + Sync + 'static {
     }
 
     /// What a member has, or had, in the places of these heads, where it is something else.
-    fn compare(&self, member: u16, heads: Vec<Signed<Head>>) -> CallFuture<Vec<Signed<Head>>> {
+    fn compare(&self, member: u16, heads: Vec<Signed<EntryHeader>>) -> CallFuture<Vec<Signed<EntryHeader>>> {
         let _ = (member, heads);
         unreached()
     }

@@ -12,8 +12,8 @@ use fairpost_api::v1::{
 };
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{ExchangeId, Verdict};
-use fairpost_proto::round::Acknowledgement;
-use fairpost_proto::threshold::{self, Share, Token};
+use fairpost_proto::threshold_signing::{self, SignatureShare, Token};
+use fairpost_proto::voting_round::CertificateAcknowledgement;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -24,7 +24,7 @@ use super::calls::EpochChannel;
 use super::calls::{TIMEOUT, answered, describe, timed, within};
 use super::{VoteReceiver, wire};
 use crate::host::trace_spans::{self, RemoteParent};
-use crate::messages::{NoShare, ReceivedVote, ShareOrToken, ShareReply};
+use crate::messages::{ReceivedVote, ShareOrToken, ShareReply, ShareRequestError};
 
 /// How many votes go in one message.
 const VOTES: usize = 1024;
@@ -49,7 +49,7 @@ pub(super) struct ShareQuery {
 
 pub(super) enum OutgoingVote {
     Votes(Vec<ReceivedVote>),
-    Acknowledgements(Vec<Signed<Acknowledgement>>),
+    Acknowledgements(Vec<Signed<CertificateAcknowledgement>>),
 }
 
 /// A command on its way to whoever leads.
@@ -228,7 +228,7 @@ async fn collect_batch(client: PeerClient<EpochChannel>, asks: Vec<ShareQuery>) 
         Err(status) => describe(&status),
     };
     for ask in waiting.into_values().flatten() {
-        let _ = ask.answer.send(Err(NoShare::None(problem.clone())));
+        let _ = ask.answer.send(Err(ShareRequestError::None(problem.clone())));
     }
 }
 
@@ -257,18 +257,20 @@ async fn collect_shares(
 pub(super) fn read_share(result: &ShareResult) -> ShareReply {
     let bytes = if result.token.is_empty() { &result.share } else { &result.token };
     if bytes.is_empty() {
-        return Err(NoShare::Nothing);
+        return Err(ShareRequestError::Nothing);
     }
     let verdict = u8::try_from(result.verdict).ok().and_then(Verdict::from_code);
-    let other = || NoShare::None(format!("verdict {}, expected 1 to 4", result.verdict));
+    let other = || ShareRequestError::None(format!("verdict {}, expected 1 to 4", result.verdict));
     let verdict = verdict.ok_or_else(other)?;
     let gift = if result.token.is_empty() {
-        Share::parse(bytes).map(ShareOrToken::Share)
+        SignatureShare::parse(bytes).map(ShareOrToken::Share)
     } else {
         Token::parse(bytes).map(ShareOrToken::Token)
     };
-    let malformed =
-        |error: threshold::Error| NoShare::Malformed { bytes: bytes.clone(), problem: error.to_string() };
+    let malformed = |error: threshold_signing::Error| ShareRequestError::Malformed {
+        bytes: bytes.clone(),
+        problem: error.to_string(),
+    };
     Ok((verdict, gift.map_err(malformed)?))
 }
 

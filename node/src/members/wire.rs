@@ -1,17 +1,17 @@
 //! Converts messages between members to and from their wire format, for both client and server.
 
 use fairpost_api::v1::{BallotVote, HandOverRequest, VerdictToken};
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry;
 use fairpost_proto::ids::{ExchangeId, Verdict};
+use fairpost_proto::log_entry;
 use fairpost_proto::quorum::Quorum;
-use fairpost_proto::round::Acknowledgement;
-use fairpost_proto::view::View;
-use fairpost_proto::vote::Certificate;
+use fairpost_proto::vote::QuorumCertificate;
+use fairpost_proto::voting_round::CertificateAcknowledgement;
 use tonic::Status;
 
 use super::error;
-use crate::messages::{CertificateBundle, ReceivedVote, TokenCopy};
+use crate::messages::{CertificateBundle, ReceivedVote, ReplicatedToken};
 
 /// Of how many entries the votes are read from disk for one answer. They are proved and signed anew: that takes a thread its time.
 pub(crate) const OLD: usize = 64;
@@ -26,13 +26,13 @@ pub(crate) fn ballot_vote(received: ReceivedVote) -> BallotVote {
 /// A vote as it comes in: well-formed, not yet checked.
 pub(crate) fn received(vote: BallotVote) -> Result<ReceivedVote, Status> {
     let malformed = |fault: String| error::bad_field("votes", "malformed", fault);
-    bounded("votes.leaves", vote.leaves.len(), entry::MAX_COMMANDS / 8)?;
+    bounded("votes.leaves", vote.leaves.len(), log_entry::MAX_COMMANDS / 8)?;
     let signed = Signed::parse(&vote.vote).map_err(|fault| malformed(fault.to_string()))?;
     Ok(ReceivedVote { vote: signed, leaves: vote.leaves })
 }
 
 /// An acknowledgement as it comes in: well-formed, not yet checked.
-pub(crate) fn acknowledgement(bytes: &[u8]) -> Result<Signed<Acknowledgement>, Status> {
+pub(crate) fn acknowledgement(bytes: &[u8]) -> Result<Signed<CertificateAcknowledgement>, Status> {
     Signed::parse(bytes).map_err(|fault| error::bad_field("acknowledgements", "malformed", fault.to_string()))
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn hand_over(handed: &CertificateBundle) -> HandOverRequest {
 pub(crate) fn received_bundle(view: &View, message: HandOverRequest) -> Result<CertificateBundle, Status> {
     let HandOverRequest { certificate, nro, evidence, acknowledgements } = message;
     bounded("acknowledgements", acknowledgements.len(), Quorum::MAX_SERVERS)?;
-    let certificate = Certificate::parse(&certificate)
+    let certificate = QuorumCertificate::parse(&certificate)
         .map_err(|fault| error::bad_field("certificate", "malformed", fault.to_string()))?;
     let acknowledgements =
         acknowledgements.iter().map(|bytes| acknowledgement(bytes)).collect::<Result<_, _>>()?;
@@ -66,7 +66,7 @@ pub(crate) fn bounded(field: &'static str, found: usize, most: usize) -> Result<
     Err(error::bad_field(field, "too_many", format!("{field} has {found} items; the limit is {most}")))
 }
 
-pub(crate) fn token(copy: &TokenCopy) -> VerdictToken {
+pub(crate) fn token(copy: &ReplicatedToken) -> VerdictToken {
     VerdictToken {
         exchange: copy.exchange.as_bytes().to_vec(),
         verdict: copy.verdict.code().into(),
@@ -75,13 +75,13 @@ pub(crate) fn token(copy: &TokenCopy) -> VerdictToken {
 }
 
 /// A token as it comes in: not checked.
-pub(crate) fn token_copy(message: &VerdictToken) -> Result<TokenCopy, Status> {
+pub(crate) fn token_copy(message: &VerdictToken) -> Result<ReplicatedToken, Status> {
     let malformed = |fault: &str| error::bad_field("tokens", "malformed", fault.to_owned());
     let verdict = u8::try_from(message.verdict).ok().and_then(Verdict::from_code);
     let verdict = verdict.ok_or_else(|| malformed("a verdict code must be 1 to 4"))?;
     let token =
         message.token.as_slice().try_into().map_err(|_| malformed("a token must be 96 bytes long"))?;
-    Ok(TokenCopy { exchange: exchange(&message.exchange)?, verdict, token })
+    Ok(ReplicatedToken { exchange: exchange(&message.exchange)?, verdict, token })
 }
 
 pub(crate) fn exchange(id: &[u8]) -> Result<ExchangeId, Status> {

@@ -1,17 +1,17 @@
 //! Messages between members, parsed but not yet verified. The signing and network modules both depend on these types,
 //! which depend on neither.
 
-pub mod bundle;
+pub mod quorum_certificate;
 pub mod signer;
 
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::PartyCommand;
 use fairpost_proto::ids::{ExchangeId, Verdict};
-use fairpost_proto::round::Statement;
-use fairpost_proto::threshold::{Share, Token};
+use fairpost_proto::log_entry::PartyCommand;
+use fairpost_proto::threshold_signing::{SignatureShare, Token};
 use fairpost_proto::vote::Vote;
+use fairpost_proto::voting_round::RoundChangeStatement;
 
-pub use self::bundle::CertificateBundle;
+pub use self::quorum_certificate::CertificateBundle;
 
 /// The most tokens in one call, and the most that are asked for with one.
 pub const TOKENS: usize = 500;
@@ -26,17 +26,17 @@ pub struct ReceivedVote {
 }
 
 /// What a member gives of its share of a token, and for which verdict.
-pub type ShareReply = Result<(Verdict, ShareOrToken), NoShare>;
+pub type ShareReply = Result<(Verdict, ShareOrToken), ShareRequestError>;
 
 #[derive(Clone, Copy, Debug)]
 pub enum ShareOrToken {
-    Share(Share),
+    Share(SignatureShare),
     /// The token: it has it already.
     Token(Token),
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum NoShare {
+pub enum ShareRequestError {
     #[error("{0}")]
     None(String),
     #[error("the member has no quorum certificate yet, or may not sign")]
@@ -46,7 +46,7 @@ pub enum NoShare {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TokenCopy {
+pub struct ReplicatedToken {
     pub exchange: ExchangeId,
     /// The verdict that it is said to prove.
     pub verdict: Verdict,
@@ -56,6 +56,6 @@ pub struct TokenCopy {
 /// A member's statement for a round, and the evidence that it has.
 #[derive(Clone, Debug)]
 pub struct StatementReply {
-    pub statement: Signed<Statement>,
+    pub statement: Signed<RoundChangeStatement>,
     pub evidence: Vec<PartyCommand>,
 }

@@ -1,11 +1,11 @@
 //! The single place that verifies that a member of this view signed something.
 
+use fairpost_proto::cluster_view::{Member, View};
 use fairpost_proto::cose::{self, Payload, Signed};
-use fairpost_proto::entry::Head;
 use fairpost_proto::ids::{ClusterId, KeyId};
-use fairpost_proto::round::{Acknowledgement, Statement};
-use fairpost_proto::view::{Member, View};
+use fairpost_proto::log_entry::EntryHeader;
 use fairpost_proto::vote::Vote;
+use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
 
 /// What members sign names its cluster and its view's epoch.
 pub trait EpochScoped: Payload<Signer = KeyId> {
@@ -22,7 +22,7 @@ macro_rules! of_view {
     )*};
 }
 
-of_view!(Vote, Acknowledgement, Statement, Head);
+of_view!(Vote, CertificateAcknowledgement, RoundChangeStatement, EntryHeader);
 
 /// Why something was not signed by a member of this view.
 #[derive(Debug, thiserror::Error)]

@@ -2,14 +2,14 @@
 //!
 //! # Specification
 //!
-//! An era begins after one entry of one member's ledger ([`fairpost_proto::era`]). The server restarts, and before Raft
-//! starts:
+//! An era begins after one entry of one member's ledger ([`fairpost_proto::log_reset`]). The server restarts, and
+//! before Raft starts:
 //!
 //! 1. It finds the last landmark that both ledgers share, and undoes everything after it. As when
 //!    [truncating a fork](super::fork), blocks and evidence move to the witness store and are resubmitted.
-//! 2. Its Raft log restarts empty, with [terms and indexes](crate::consensus::reset_numbering) above all earlier ones.
-//!    A server that has the era's starting entry can be elected. One that lacks it gets a snapshot, which it can verify
-//!    because the era's start names its history.
+//! 2. Its Raft log restarts empty, with [terms and indexes](crate::consensus::log_reset_numbering) above all earlier
+//!    ones. A server that has the era's starting entry can be elected. One that lacks it gets a snapshot, which it can
+//!    verify because the era's start names its history.
 //!
 //! # Guarantees
 //!
@@ -18,23 +18,23 @@
 
 use std::collections::BTreeMap;
 
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::era::{self, EraOrigin, LedgerPoint};
 use fairpost_proto::ids::Digest;
-use fairpost_proto::view::View;
+use fairpost_proto::log_reset::{self, EraOrigin, LedgerPoint};
 use tracing::warn;
 
 use super::fork;
-use crate::consensus::reset_numbering::ResetPosition;
+use crate::consensus::log_reset_numbering::ResetPosition;
 use crate::consensus::{CodecError, LogStore, Member};
 use crate::ledger::{ClaimedPosition, State};
+use crate::signing::store::Store;
 use crate::store::Ledger;
-use crate::witness::store::Store;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
-    Start(#[from] era::Error),
+    Start(#[from] log_reset::Error),
     #[error(transparent)]
     Back(#[from] fork::Error),
     #[error(transparent)]
@@ -51,7 +51,7 @@ macro_rules! through_fork {
     };
 }
 
-through_fork!(crate::consensus::LogError, crate::store::Error, crate::witness::store::Error);
+through_fork!(crate::consensus::LogError, crate::store::Error, crate::signing::store::Error);
 
 impl From<fairpost_proto::cose::Error> for Error {
     fn from(error: fairpost_proto::cose::Error) -> Self {
@@ -87,7 +87,7 @@ pub(crate) async fn resume_by(most: usize, parts: &ResetContext<'_>) -> Result<O
 }
 
 fn read(view: &View, start: &[u8]) -> Result<EraOrigin, Error> {
-    Ok(era::check(view, &Signed::parse(start)?)?)
+    Ok(log_reset::check(view, &Signed::parse(start)?)?)
 }
 
 async fn begin(

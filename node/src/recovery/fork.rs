@@ -8,7 +8,7 @@
 //!
 //! 1. **Detect.** Entries that do not follow the local log raise [`ForkSignals`]. The witness compares the others'
 //!    signatures, queries those that are ahead, and finds that more than `f` have a different log
-//!    (`witness::engine::fork_detection`).
+//!    (`signing::engine::fork_detection`).
 //! 2. **Plan** ([`plan`]). The server syncs the ledger, and then records the truncation point: its last checkpoint, the
 //!    last entry whose log root a quorum has signed. It then restarts. If a snapshot replaces the ledger meanwhile,
 //!    there is nothing to truncate; and it never truncates past a checkpoint that arrives meanwhile ([`planned`]).
@@ -56,12 +56,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{Command, Entry, PartyCommand};
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
-use fairpost_proto::leaf::Round;
-use fairpost_proto::view::View;
+use fairpost_proto::log_entry::{Command, Entry, PartyCommand};
+use fairpost_proto::verdict_leaf::Round;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use metrics::{counter, describe_counter, describe_gauge, gauge};
@@ -70,11 +70,11 @@ use tracing::{debug, info, warn};
 
 use crate::consensus::LogStore;
 use crate::host::clock;
-use crate::ledger::{Exchanges as _, round};
+use crate::ledger::{Exchanges as _, voting_round};
+use crate::signing::store::{Store, TruncatedEntry};
 use crate::store::Ledger;
-use crate::witness::store::{Store, TruncatedEntry};
 
-pub use crate::witness::ForkSignals;
+pub use crate::signing::ForkSignals;
 
 /// About how many bytes of a branch are left at a time.
 pub(super) const STEP: usize = 8 << 20;
@@ -93,7 +93,7 @@ pub enum Error {
     #[error(transparent)]
     Ledger(#[from] crate::store::Error),
     #[error(transparent)]
-    Witness(#[from] crate::witness::store::Error),
+    Witness(#[from] crate::signing::store::Error),
     #[error(
         "this server must truncate the evidence log to entry {to}, but {missing} is missing: remove the directory \
          `ledger` (and those whose names begin with `ledger-`) from its data directory; it will fetch the ledger \
@@ -181,7 +181,7 @@ pub(crate) fn held(
     let is_whole = entry.is_some() || block.leaves.iter().all(|leaf| leaf.round == Round::FIRST);
     let open = |entry: &Entry| {
         let later = block.leaves.iter().filter(|leaf| leaf.round > Round::FIRST);
-        later.filter_map(|leaf| round::opening(view, leaf, entry)).collect()
+        later.filter_map(|leaf| voting_round::opening(view, leaf, entry)).collect()
     };
     let openings = entry.as_ref().map(open).unwrap_or_default();
     let commands = entry.map(|entry| operator_commands::of(view, entry)).unwrap_or_default();

@@ -4,7 +4,7 @@
 //!
 //! A Byzantine leader can leave honest members with incompatible logs, even after each has truncated as far as it may
 //! ([`super::fork`]). So when work is pending and a quorum is reachable but nothing progresses, they begin a new era
-//! ([`fairpost_proto::era`]):
+//! ([`fairpost_proto::log_reset`]):
 //!
 //! 1. A member **stalls** while a command is pending or the log has grown, and no quorum signs a longer log. That time
 //!    counts only while this member is healthy, and a quorum of healthy members answers promptly. It votes for the next
@@ -37,11 +37,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use ed25519_dalek::SigningKey;
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::era::{self, Call, EraId, EraOrigin, LANDMARKS, LedgerPoint};
-use fairpost_proto::level::Level;
-use fairpost_proto::view::View;
+use fairpost_proto::feature_level::Level;
+use fairpost_proto::log_reset::{self, EraId, EraOrigin, LANDMARKS, LedgerPoint, ResetVote};
 use futures::future::join_all;
 use metrics::{Unit, describe_gauge, gauge};
 use parking_lot::Mutex;
@@ -55,8 +55,8 @@ use crate::consensus::{self, LogStore};
 use crate::host::shutdown::halted;
 use crate::host::{clock, ticker};
 use crate::members::{LogResetStatus, Members};
+use crate::signing;
 use crate::store::Ledger;
-use crate::witness;
 
 /// How often a member looks whether it stands still.
 const EVERY: Duration = Duration::from_secs(1);
@@ -101,7 +101,7 @@ pub struct Options {
     pub identity: Arc<SigningKey>,
     pub ledger: Ledger,
     pub log: LogStore,
-    pub witness: witness::Handle,
+    pub witness: signing::Handle,
     pub consensus: consensus::Handle,
     pub members: Arc<dyn Members>,
     pub waiting: PendingCommands,
@@ -117,7 +117,7 @@ struct Inner {
     options: Options,
     calls: Mutex<ResetVotes>,
     /// This member's call, and when it was signed.
-    own: Mutex<Option<(Signed<Call>, Instant)>>,
+    own: Mutex<Option<(Signed<ResetVote>, Instant)>>,
     /// When this member last found itself healthy.
     healthy_at: Mutex<Option<Instant>>,
     /// Whether another member has asked since the last look.
@@ -187,10 +187,11 @@ impl Handle {
     /// Has this node begin an era that a member shows, if it should.
     async fn consider(&self, from: u16, start: &[u8]) {
         let Options { view, log, witness, begins, .. } = &self.0.options;
-        let checked = Signed::<era::Start>::parse(start).map_err(era::Error::from).and_then(|signed| {
-            let number = signed.payload().era.number;
-            if number > self.running() { era::check(view, &signed).map(Some) } else { Ok(None) }
-        });
+        let checked =
+            Signed::<log_reset::EraStart>::parse(start).map_err(log_reset::Error::from).and_then(|signed| {
+                let number = signed.payload().era.number;
+                if number > self.running() { log_reset::check(view, &signed).map(Some) } else { Ok(None) }
+            });
         let beginning = match checked {
             Ok(Some(beginning)) => beginning,
             Ok(None) => return,
@@ -292,14 +293,15 @@ impl Handle {
         let Options { view, identity, .. } = &self.0.options;
         let number = self.0.calls.lock().want(now);
         let mut own = self.0.own.lock();
-        let is_fresh = |(call, signed): &(Signed<Call>, Instant)| {
+        let is_fresh = |(call, signed): &(Signed<ResetVote>, Instant)| {
             call.payload().era.number == number && now.duration_since(*signed) < AGAIN
         };
         if own.as_ref().is_some_and(is_fresh) {
             return Ok(());
         }
         info!(era = number, ?still, "the log is stalled: voting for a log reset");
-        let call = Call { era: EraId::new(view, number), clock: clock::now(), landmarks: self.landmarks()? };
+        let call =
+            ResetVote { era: EraId::new(view, number), clock: clock::now(), landmarks: self.landmarks()? };
         *own = Some((Signed::sign(call, key_id(&identity.verifying_key()), identity), now));
         Ok(())
     }

@@ -32,8 +32,8 @@ use tracing::{info, warn};
 use crate::host::shutdown::halted;
 use crate::host::{clock, ticker};
 use crate::ledger::{ExchangeStatus, Exchanges as _};
+use crate::signing;
 use crate::store::{Erasure, Ledger};
-use crate::witness;
 
 /// How often it is looked whether something is due.
 const EVERY: Duration = Duration::from_secs(1);
@@ -50,13 +50,13 @@ const STEP: usize = 256;
 
 pub struct Service {
     ledger: Ledger,
-    witness: witness::store::Store,
+    witness: signing::store::Store,
     retention: Span,
 }
 
 impl Service {
     /// Drops from this ledger and this witness store what is older than `retention`.
-    pub const fn new(ledger: Ledger, witness: witness::store::Store, retention: Span) -> Self {
+    pub const fn new(ledger: Ledger, witness: signing::store::Store, retention: Span) -> Self {
         Self { ledger, witness, retention }
     }
 
@@ -148,7 +148,7 @@ impl Service {
     /// Drops what the witness store has of exchanges without a verdict whose deadlines are as long ago; reads so many records at a time.
     pub(crate) async fn drop_undecided(&self, most: usize) -> Result<(), Error> {
         let now = self.ledger.retention_time();
-        for column in witness::store::Store::SIGNED {
+        for column in signing::store::Store::SIGNED {
             let mut next = Some(Vec::new());
             while let Some(from) = next {
                 let (ledger, witness, retention) =

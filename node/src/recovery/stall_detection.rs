@@ -16,10 +16,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::era::{self, Call, EraId, EraOrigin, LAST, LedgerPoint, Start};
 use fairpost_proto::ids::{Digest, Span, Timestamp};
-use fairpost_proto::view::View;
+use fairpost_proto::log_reset::{self, EraId, EraOrigin, EraStart, LAST, LedgerPoint, ResetVote};
 
 /// How long a stall with a sign of a fork may last before this node calls for another era, if none was begun in vain.
 /// It is longer than going back to an earlier entry and electing a leader takes.
@@ -103,7 +103,7 @@ impl StallDetector {
 }
 
 struct Heard {
-    call: Signed<Call>,
+    call: Signed<ResetVote>,
     at: Instant,
 }
 
@@ -131,11 +131,11 @@ impl ResetVotes {
     }
 
     /// Takes a member's call, if it is one, and fresh by this clock.
-    pub(super) fn hear(&mut self, from: u16, call: Signed<Call>, clock: Timestamp, now: Instant) {
-        let Call { era: EraId { number, .. }, clock: theirs, .. } = call.payload();
+    pub(super) fn hear(&mut self, from: u16, call: Signed<ResetVote>, clock: Timestamp, now: Instant) {
+        let ResetVote { era: EraId { number, .. }, clock: theirs, .. } = call.payload();
         let counts = *number > self.running
             && theirs.distance(clock) <= FRESH
-            && era::check_call(&self.view, *number, &call)
+            && log_reset::check_call(&self.view, *number, &call)
                 .is_ok_and(|signer| signer == from && from != self.own);
         if counts {
             self.heard.insert(from, Heard { call, at: now });
@@ -152,7 +152,7 @@ impl ResetVotes {
         self.fresh(now).next().is_some()
     }
 
-    fn fresh(&self, now: Instant) -> impl Iterator<Item = (u16, &Signed<Call>)> {
+    fn fresh(&self, now: Instant) -> impl Iterator<Item = (u16, &Signed<ResetVote>)> {
         let is_fresh = move |heard: &Heard| now.duration_since(heard.at) <= REPEATED;
         self.heard.iter().filter(move |(_, heard)| is_fresh(heard)).map(|(from, heard)| (*from, &heard.call))
     }
@@ -187,25 +187,25 @@ impl ResetVotes {
     /// The start of the era that this member calls for, if it is its turn and enough call; `has` tells whether its ledger has a landmark.
     pub(super) fn start(
         &self,
-        own: &Signed<Call>,
+        own: &Signed<ResetVote>,
         has: impl Fn(&LedgerPoint) -> bool,
         now: Instant,
-    ) -> Option<Start> {
+    ) -> Option<EraStart> {
         let (number, since) = self.wanted;
         let (quorum, id) = (self.view.quorum(), own.payload().era);
-        if id.number != number || era::starter(&self.view, number) != self.own {
+        if id.number != number || log_reset::starter(&self.view, number) != self.own {
             return None;
         }
         let others = self.fresh(now).filter(|(_, call)| call.payload().era == id);
-        let mut calls: BTreeMap<u16, &Signed<Call>> = others.collect();
+        let mut calls: BTreeMap<u16, &Signed<ResetVote>> = others.collect();
         calls.insert(self.own, own);
         let all = calls.len() == quorum.n();
         if calls.len() < quorum.q() || !all && now.duration_since(since?) < MORE {
             return None;
         }
-        let first = |call: &Signed<Call>| call.payload().landmarks.first().copied();
-        let furthest = |call: &Signed<Call>| first(call).map_or(0, |landmark| landmark.sequence);
-        let is_here = |call: &Signed<Call>| first(call).is_none_or(|landmark| has(&landmark));
+        let first = |call: &Signed<ResetVote>| call.payload().landmarks.first().copied();
+        let furthest = |call: &Signed<ResetVote>| first(call).map_or(0, |landmark| landmark.sequence);
+        let is_here = |call: &Signed<ResetVote>| first(call).is_none_or(|landmark| has(&landmark));
         while calls.len() > quorum.q() {
             // What is not here may be a liar's invention, of which nobody could send the rest.
             let strange =
@@ -222,7 +222,7 @@ impl ResetVotes {
                 |(_, call)| (is_here(call), alike(first(call).map(|landmark| landmark.history))),
             )?;
         let calls = calls.values().map(|call| call.bytes().to_vec()).collect();
-        Some(Start { era: id, chosen: chosen as u64, calls })
+        Some(EraStart { era: id, chosen: chosen as u64, calls })
     }
 
     /// Whether this node is to begin an era that a member shows, where its own log is vouched for up to an entry: it has just been called for, and
@@ -269,9 +269,9 @@ mod tests {
             ResetVotes::new(Arc::new(self.world.view.clone()), own, 0)
         }
 
-        fn call(&self, member: u16, number: u32, last: LedgerPoint) -> Signed<Call> {
+        fn call(&self, member: u16, number: u32, last: LedgerPoint) -> Signed<ResetVote> {
             let era = EraId::new(&self.world.view, number);
-            let call = Call { era, clock: after(0), landmarks: vec![last] };
+            let call = ResetVote { era, clock: after(0), landmarks: vec![last] };
             let member = usize::from(member);
             Signed::sign(call, self.world.key(member), &self.world.identities[member])
         }
@@ -281,12 +281,12 @@ mod tests {
         }
 
         /// The start that this member makes, as the others read it.
-        fn start(&self, calls: &ResetVotes, own: &Signed<Call>, later: Duration) -> Option<EraOrigin> {
+        fn start(&self, calls: &ResetVotes, own: &Signed<ResetVote>, later: Duration) -> Option<EraOrigin> {
             let here = own.payload().landmarks[0];
             let start = calls.start(own, |landmark| landmark.sequence <= here.sequence, self.now + later)?;
             let member = usize::from(calls.own);
             let signed = Signed::sign(start, self.world.key(member), &self.world.identities[member]);
-            Some(era::check(&self.world.view, &signed).unwrap())
+            Some(log_reset::check(&self.world.view, &signed).unwrap())
         }
     }
 

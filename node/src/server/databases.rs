@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use fairpost_proto::level::Level;
-use fairpost_proto::view::View;
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::feature_level::Level;
 use tokio::sync::watch;
 
 use super::Error;
 use crate::config::Config;
-use crate::store::{self, DataDir, DiskReserve, Ledger, LedgerLocation, MemoryBudget, Store, Writer};
-use crate::{consensus, space, witness};
+use crate::store::{self, DataDir, DatabaseKind, DiskReserve, Ledger, LedgerLocation, MemoryBudget, Writer};
+use crate::{consensus, disk_space, signing};
 
 pub(super) struct Databases {
     pub(super) log: store::Database,
@@ -20,7 +20,7 @@ pub(super) struct Databases {
     pub(super) witness_writer: store::Handle,
     pub(super) folder: Arc<DataDir>,
     /// What the node takes in, by how much room there is.
-    pub(super) space: space::Handle,
+    pub(super) space: disk_space::Handle,
     /// Whether a write has failed because there was none.
     pub(super) full: Arc<AtomicBool>,
     threads: Vec<std::thread::JoinHandle<Result<(), store::Error>>>,
@@ -46,7 +46,7 @@ impl Databases {
             }
             stop.send_replace(Some(error.to_string()));
         };
-        let space = space::Handle::begin(DiskReserve::new(&config.data, config.disk.reserve_bytes)?)?;
+        let space = disk_space::Handle::begin(DiskReserve::new(&config.data, config.disk.reserve_bytes)?)?;
         // First: what is left of a snapshot is removed with it, and may be what fills the disk.
         let home = LedgerLocation::new(Arc::clone(&folder), memory.clone(), on_fatal.clone());
         let ledger = Ledger::open(home)?;
@@ -57,8 +57,8 @@ impl Databases {
             threads.push(thread);
             Ok((database, writer))
         };
-        let (log, log_writer) = open(Store::Log, consensus::LogStore::COLUMNS)?;
-        let (witness, witness_writer) = open(Store::Witness, witness::store::Store::COLUMNS)?;
+        let (log, log_writer) = open(DatabaseKind::Log, consensus::LogStore::COLUMNS)?;
+        let (witness, witness_writer) = open(DatabaseKind::Witness, signing::store::Store::COLUMNS)?;
         space.opened()?;
         Ok(Self { log, log_writer, ledger, witness, witness_writer, folder, space, full, threads })
     }

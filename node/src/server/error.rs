@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::KeyId;
-use fairpost_proto::level::Level;
 use fairpost_proto::trust;
 
 use crate::recovery::{apply_log_reset, fork};
-use crate::{consensus, epochs, keys, members, store, telemetry, witness};
+use crate::{consensus, keys, members, reconfiguration, signing, store, telemetry};
 
 /// Why a node does not start, or stopped.
 #[derive(Debug, thiserror::Error)]
@@ -23,7 +23,7 @@ pub enum Error {
     #[error("the proposal {path}: {problem}")]
     Proposal { path: PathBuf, problem: String },
     #[error("the key ceremony: {0}")]
-    Ceremony(#[from] crate::ceremony::Error),
+    Ceremony(#[from] crate::key_ceremony::Error),
     #[error("the trust file {path}: {source}")]
     Trust { path: PathBuf, source: trust::Error },
     #[error(
@@ -46,17 +46,17 @@ pub enum Error {
     #[error(transparent)]
     Telemetry(#[from] telemetry::Error),
     #[error(transparent)]
-    Joining(#[from] epochs::joining::Error),
+    Joining(#[from] reconfiguration::joining::Error),
     #[error("cannot use the stored state of other epochs: {0}")]
-    Epochs(#[from] epochs::epoch_files::Error),
+    Epochs(#[from] reconfiguration::epoch_files::Error),
     #[error("the history store: {0}")]
-    History(#[from] crate::history::Error),
+    History(#[from] crate::history_replication::Error),
     #[error(transparent)]
     Store(#[from] store::Error),
     #[error(transparent)]
     Share(#[from] keys::Error),
     #[error(transparent)]
-    Witness(#[from] witness::store::Error),
+    Witness(#[from] signing::store::Error),
     #[error("the Raft log: {0}")]
     Log(#[from] consensus::LogError),
     #[error(transparent)]

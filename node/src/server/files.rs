@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::DecodePrivateKey as _;
+use fairpost_proto::cluster_view::{Member, View};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::view::{Member, View};
-use fairpost_proto::{armor, chain};
+use fairpost_proto::{armor, cert_chain};
 use tracing::error;
 
 use super::Error;
-use crate::ceremony;
 use crate::config::Config;
-use crate::keys::{self, KeySource, NoShare, ShareAvailability, ShareFile};
+use crate::key_ceremony;
+use crate::keys::{self, KeySource, MissingKeyShare, ShareAvailability, ShareFile};
 
 pub(super) fn load_trust(config: &Config) -> Result<Trust, Error> {
     let path = &config.trust;
@@ -53,8 +53,8 @@ pub(super) fn load_identity(
             path: path.clone(),
             name: name.clone(),
             trust: named_in.to_owned(),
-            expected: chain::key_id(&member.identity),
-            found: chain::key_id(&found),
+            expected: cert_chain::key_id(&member.identity),
+            found: cert_chain::key_id(&found),
         });
     }
     Ok((index, Arc::new(key)))
@@ -64,9 +64,10 @@ pub(super) fn load_identity(
 pub(super) fn load_share(
     config: &Config,
     view: &View,
-    made: &ceremony::Paths,
+    made: &key_ceremony::Paths,
 ) -> Result<Box<dyn KeySource + Sync>, Error> {
-    let none = |damage| Box::new(NoShare { commitment: view.constitution().commitment.clone(), damage });
+    let none =
+        |damage| Box::new(MissingKeyShare { commitment: view.constitution().commitment.clone(), damage });
     if made.is_without_share(config) {
         return Ok(none(None));
     }
@@ -114,7 +115,7 @@ mod tests {
         let config = Config { data: file("data"), share: file("share.toml"), ..config };
         ShareFile::create(&config.share, &world.view, "n1", &world.shares[0]).unwrap();
         fs::copy(&config.share, file(".share.toml.new-0123456789abcdef")).unwrap();
-        let share = load_share(&config, &world.view, &ceremony::Paths::new(&config)).unwrap();
+        let share = load_share(&config, &world.view, &key_ceremony::Paths::new(&config)).unwrap();
         assert_eq!(share.held(), ShareAvailability::Open);
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
     }
@@ -129,7 +130,7 @@ mod tests {
         ShareFile::create(&config.share, &world.view, "n1", &world.shares[0]).unwrap();
         fs::copy(&config.share, &left).unwrap();
         fs::write(&config.share, [0; 100]).unwrap();
-        let share = load_share(&config, &world.view, &ceremony::Paths::new(&config)).unwrap();
+        let share = load_share(&config, &world.view, &key_ceremony::Paths::new(&config)).unwrap();
         assert_eq!(share.held(), ShareAvailability::Nothing);
         ShareFile::open(&left, &world.view, "n1").unwrap();
     }

@@ -17,7 +17,7 @@ use fairpost_api::v1::history_server::HistoryServer;
 use fairpost_api::v1::peer_server::PeerServer;
 use fairpost_api::v1::revocations_server::RevocationsServer;
 use fairpost_api::v1::tokens_server::TokensServer;
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::trust::Trust;
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
@@ -38,19 +38,19 @@ use crate::api::auth::Authenticator;
 use crate::api::call_metrics::CallMetricsLayer;
 use crate::api::cluster::ClusterService;
 use crate::api::epoch_engines::Engines;
-use crate::api::epochs::EpochService;
 use crate::api::exchange::early_shed::EarlyShedLayer;
 use crate::api::exchange::router::ExchangeRouter;
 use crate::api::history::HistoryService;
+use crate::api::reconfiguration::EpochService;
 use crate::api::revocation_status::RevocationsService;
 use crate::config::Config;
-use crate::epochs::epoch_files::at_own_epoch;
-use crate::epochs::joining::{self, JoinStage};
-use crate::epochs::next_epoch::SharedEpochState;
-use crate::history;
+use crate::history_replication;
 use crate::host::drain::Drain;
 use crate::host::systemd_notify::SystemdNotifier;
 use crate::keys::{TlsFile, load_credentials};
+use crate::reconfiguration::epoch_files::at_own_epoch;
+use crate::reconfiguration::joining::{self, JoinStage};
+use crate::reconfiguration::next_epoch::SharedEpochState;
 use crate::store::MemoryBudget;
 use crate::telemetry::{self, health};
 
@@ -65,7 +65,7 @@ pub(super) struct Host {
     /// Admits the members of all engines here, and the operators of the newest view.
     pub(super) gate: Authenticator,
     pub(super) engines: Engines,
-    pub(super) history: history::Handle,
+    pub(super) history: history_replication::Handle,
     pub(super) newest: watch::Receiver<Arc<Trust>>,
     pub(super) manager: SystemdNotifier,
     pub(super) shown: telemetry::Handle,
@@ -99,7 +99,7 @@ impl Host {
         let listener = bind(config.listen)?;
         let (gate, memory) = (Authenticator::new(trust.view()), MemoryBudget::default());
         let (learns, newest) = watch::channel(Arc::new(trust));
-        let history = history::Handle::open(history::Options {
+        let history = history_replication::Handle::open(history_replication::Options {
             data: config.data.clone(),
             memory: memory.clone(),
             key: key_id(&identity.verifying_key()),

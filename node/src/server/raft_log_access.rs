@@ -5,12 +5,12 @@ use bytes::Bytes;
 use fairpost_proto::ids::Timestamp;
 
 use crate::consensus::{self, purge};
+use crate::signing;
 use crate::store::Ledger;
-use crate::witness;
 
 /// The witness needs of the log what it has not voted on, and what no quorum has vouched for.
 pub(super) struct WitnessLogReader {
-    pub(super) witness: witness::Handle,
+    pub(super) witness: signing::Handle,
     pub(super) ledger: Ledger,
 }
 
@@ -23,7 +23,7 @@ impl purge::LogReaders for WitnessLogReader {
     }
 }
 
-impl witness::RaftLogAccess for consensus::LogStore {
+impl signing::RaftLogAccess for consensus::LogStore {
     fn first_seen(&self, index: u64) -> Option<Timestamp> {
         match Self::first_seen(self, index) {
             Ok(seen) => seen,

@@ -30,11 +30,11 @@ use super::{DRAIN, Error, StopReason};
 use crate::api::auth::Authenticator;
 use crate::api::epoch_engines::PendingEpoch;
 use crate::config::Config;
-use crate::epochs::epoch_files::Files;
-use crate::epochs::joining::{self, JoinStage, JoiningServer};
-use crate::epochs::layout;
-use crate::history::LocalEpoch;
+use crate::history_replication::LocalEpoch;
 use crate::keys::Passphrase;
+use crate::reconfiguration::directory_layout;
+use crate::reconfiguration::epoch_files::Files;
+use crate::reconfiguration::joining::{self, JoinStage, JoiningServer};
 use crate::telemetry::Lifecycle;
 
 /// How long the last answers may take to go out. Some calls never end by themselves, such as a watch of the health.
@@ -195,7 +195,7 @@ impl Supervisor {
 
     fn find_first(&mut self) -> Result<(), Error> {
         let config = self.host.config().clone();
-        let ports = layout::former_ports(&config.data)
+        let ports = directory_layout::former_ports(&config.data)
             .into_iter()
             .map(|port| SocketAddr::new(config.listen.ip(), port));
         for address in ports.chain(config.former_listen.iter().copied()) {
@@ -204,7 +204,7 @@ impl Supervisor {
         let files = Files::new(&config.data);
         let epoch = files.own()?.map_or(0, |own| own.trust.view().epoch());
         // Nothing is left of it, unless a crash has come between.
-        if !files.is_archived() || layout::has_databases(&config.data) {
+        if !files.is_archived() || directory_layout::has_databases(&config.data) {
             self.add(0, epoch, config, None);
         }
         Ok(())
@@ -220,7 +220,7 @@ impl Supervisor {
 
     /// Brings the slots into line with the directories of later epochs.
     fn find_later(&mut self) {
-        let found = layout::later_epochs(&self.host.config().data);
+        let found = directory_layout::later_epochs(&self.host.config().data);
         let pending = self.host.engines.pending().and_then(|pending| pending.joining);
         let known = self.slots.len();
         self.slots.retain(|key, slot| {

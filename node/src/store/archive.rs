@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use fairpost_proto::cbor::Reader;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::ExchangeId;
-use fairpost_proto::threshold::Token;
+use fairpost_proto::threshold_signing::Token;
 
 use super::ledger::{CERTIFICATES, EXCHANGES, exchange};
 use super::{Column, Database, Error, MemoryBudget, Order};

@@ -2,7 +2,7 @@
 
 use super::{Column, Ledger};
 use crate::consensus::LogStore;
-use crate::witness::store::Store as WitnessStore;
+use crate::signing::store::Store as WitnessStore;
 
 fn names(columns: &[Column]) -> String {
     let mut names: Vec<&str> = columns.iter().map(|column| column.name()).collect();

@@ -9,7 +9,7 @@ use fairpost_proto::ids::ClusterId;
 use serde::{Deserialize, Serialize};
 use tracing::info;
 
-use super::{Column, Database, Error, MemoryBudget, Store};
+use super::{Column, Database, DatabaseKind, Error, MemoryBudget};
 
 /// Held, locked, as long as the folder is in use.
 const LOCK: &str = "lock";
@@ -58,7 +58,7 @@ impl DataDir {
         let lock = lock(path)?;
         match read(path)? {
             Some(found) => found.check(path, identity)?,
-            None if Store::ALL.iter().any(|store| path.join(store.name()).exists()) => {
+            None if DatabaseKind::ALL.iter().any(|store| path.join(store.name()).exists()) => {
                 return Err(Error::NoIdentity { path: path.to_owned(), file: IDENTITY });
             }
             None => write(path, identity, FORMAT)?,
@@ -94,7 +94,7 @@ impl DataDir {
 
     /// Whether a node has been at work in this folder, whatever is left of it.
     pub fn is_known(path: &Path) -> bool {
-        path.join(IDENTITY).exists() || Store::ALL.iter().any(|store| path.join(store.name()).exists())
+        path.join(IDENTITY).exists() || DatabaseKind::ALL.iter().any(|store| path.join(store.name()).exists())
     }
 
     pub fn path(&self) -> &Path {
@@ -108,7 +108,7 @@ impl DataDir {
     /// As [`Database::open`].
     pub fn database(
         &self,
-        store: Store,
+        store: DatabaseKind,
         columns: &[Column],
         memory: &MemoryBudget,
     ) -> Result<Database, Error> {
@@ -136,7 +136,7 @@ impl DataDir {
 
     /// Where a generation of the ledger lies.
     pub(super) fn ledger(&self, generation: u32) -> PathBuf {
-        let name = Store::Ledger.name();
+        let name = DatabaseKind::Ledger.name();
         self.path.join(if generation == 1 { name.to_owned() } else { format!("{name}-{generation}") })
     }
 
@@ -149,7 +149,7 @@ impl DataDir {
             let path = entry.map_err(fail)?.path();
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             let number = name.strip_prefix("ledger-").is_some_and(|number| number.parse::<u32>().is_ok());
-            if (number || name == Store::Ledger.name()) && path != current {
+            if (number || name == DatabaseKind::Ledger.name()) && path != current {
                 info!(path = %path.display(), "removing an unused ledger database");
                 fs::remove_dir_all(&path).map_err(|error| Error::io(&path, &error))?;
             }
@@ -301,7 +301,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("data");
         let folder = DataDir::open(&path, &identity("alpha", 1)).unwrap();
-        drop(folder.database(Store::Log, &[], &MemoryBudget::new(1 << 20)).unwrap());
+        drop(folder.database(DatabaseKind::Log, &[], &MemoryBudget::new(1 << 20)).unwrap());
         drop(folder);
         fs::remove_file(path.join(IDENTITY)).unwrap();
         let refused = DataDir::open(&path, &identity("alpha", 1)).unwrap_err();

@@ -14,7 +14,7 @@ use rocksdb::{
 use super::caching::{read_options, without_caching};
 use super::write_batch::WriteOp;
 use super::{Durability, Error, Sink, WriteOps, torn_writes};
-use crate::host::background::Pace;
+use crate::host::background::Pacer;
 
 pub type KeyValue = (Box<[u8]>, Box<[u8]>);
 
@@ -300,7 +300,7 @@ impl Database {
     /// # Errors
     ///
     /// If there is no such column, or the disk fails.
-    pub(crate) async fn erase_column(&self, column: Column, pace: &mut Pace) -> Result<(), Error> {
+    pub(crate) async fn erase_column(&self, column: Column, pace: &mut Pacer) -> Result<(), Error> {
         const SLICE_BYTES: u64 = 256 << 20;
         const PREFIXES: u64 = 1 << 16;
         let bytes = self.0.db.property_int_value_cf(self.0.column(column)?, "rocksdb.total-sst-files-size");
@@ -355,18 +355,18 @@ impl Database {
     /// The database as it is now, whatever is written while the view is held.
     ///
     /// A view keeps old versions on disk: hold it no longer than it is needed.
-    pub fn view(&self) -> View<'_> {
-        View { db: &self.0, snapshot: self.0.db.snapshot() }
+    pub fn view(&self) -> ReadSnapshot<'_> {
+        ReadSnapshot { db: &self.0, snapshot: self.0.db.snapshot() }
     }
 }
 
 /// A fixed state of a database.
-pub struct View<'a> {
+pub struct ReadSnapshot<'a> {
     db: &'a Inner,
     snapshot: SnapshotWithThreadMode<'a, DB>,
 }
 
-impl View<'_> {
+impl ReadSnapshot<'_> {
     /// The value of `key` in this view.
     ///
     /// # Errors
@@ -405,9 +405,9 @@ impl View<'_> {
     }
 }
 
-impl fmt::Debug for View<'_> {
+impl fmt::Debug for ReadSnapshot<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("View").field(&self.db.path).finish()
+        f.debug_tuple("ReadSnapshot").field(&self.db.path).finish()
     }
 }
 

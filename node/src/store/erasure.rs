@@ -163,8 +163,8 @@ mod tests {
     use std::sync::Arc;
 
     use bytes::Bytes;
-    use fairpost_proto::entry::Entry;
     use fairpost_proto::ids::{Span, Verdict};
+    use fairpost_proto::log_entry::Entry;
 
     use super::*;
     use crate::ledger::apply;

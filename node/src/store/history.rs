@@ -35,9 +35,9 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::{Entry, LeafRecord, RawLeafRecord, Record, VerdictRecord};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use fairpost_proto::merkle::Frontier;
-use fairpost_proto::round::Acknowledgement;
-use fairpost_proto::threshold::Token;
+use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
+use fairpost_proto::voting_round::CertificateAcknowledgement;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
@@ -68,7 +68,7 @@ pub struct StoredLeaf {
     pub evidence: Option<Vec<u8>>,
     pub dropped: Option<Timestamp>,
     pub token: Option<[u8; Token::SIZE]>,
-    pub acknowledgements: Vec<Signed<Acknowledgement>>,
+    pub acknowledgements: Vec<Signed<CertificateAcknowledgement>>,
 }
 
 impl From<LeafRecord> for StoredLeaf {

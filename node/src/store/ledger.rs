@@ -17,22 +17,22 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
-use fairpost_proto::level::Level;
 use fairpost_proto::merkle::{Frontier, Nodes};
-use fairpost_proto::threshold::Token;
-use fairpost_proto::view::View;
+use fairpost_proto::threshold_signing::Token;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
 use parking_lot::RwLock;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
-use super::generation::Generation;
+use super::ledger_generation::Generation;
 use super::revocations::{self, RevokedCertificates};
 use super::{
     Column, Database, Durability, Error, LedgerLocation, Order, StagingGeneration, WriteMode, WriteOps,
     packed_exchange,
 };
-use crate::host::background::Pace;
+use crate::host::background::Pacer;
 use crate::ledger::{
     AppliedEntry, Block, EpochOwnership, Exchange, ExchangeStatus, Exchanges, LedgerPosition, Progress, State,
 };
@@ -185,7 +185,7 @@ impl Ledger {
         let turn = Arc::clone(&self.0.staging).lock_owned().await;
         let ledger = self.clone();
         let copied = tokio::task::spawn_blocking(move || StagingGeneration::copy_of(ledger, turn)).await;
-        copied.unwrap_or(Err(Error::Panicked { store: super::Store::Ledger.name() }))
+        copied.unwrap_or(Err(Error::Panicked { store: super::DatabaseKind::Ledger.name() }))
     }
 
     /// Up to where this ledger goes; none before its first entry.
@@ -248,9 +248,9 @@ impl Ledger {
     }
 
     /// Paces background work by this ledger's verdicts.
-    pub(crate) fn pace(&self) -> Pace {
+    pub(crate) fn pace(&self) -> Pacer {
         let ledger = self.clone();
-        Pace::new(move || ledger.state().log.size())
+        Pacer::new(move || ledger.state().log.size())
     }
 
     /// Sequence of the last entry that this node has from a snapshot; 0 if there is none. It never applied those.

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use metrics::{Unit, describe_gauge, describe_histogram, gauge, histogram};
 
-use super::{Durability, Store};
+use super::{DatabaseKind, Durability};
 
 /// Seconds for one synced batch to the Raft log.
 pub const LOG_FSYNC_SECONDS: &str = "fairpost_log_fsync_seconds";
@@ -49,12 +49,12 @@ pub fn describe() {
 }
 
 /// Records how long one batch took.
-pub(super) fn wrote(store: Store, durability: Durability, elapsed: Duration) {
+pub(super) fn wrote(store: DatabaseKind, durability: Durability, elapsed: Duration) {
     match (store, durability) {
-        (Store::Log, Durability::Synced) => histogram!(LOG_FSYNC_SECONDS).record(elapsed),
-        (Store::Witness, Durability::Synced) => histogram!(WITNESS_FSYNC_SECONDS).record(elapsed),
-        (Store::Ledger, _) => histogram!(LEDGER_WRITE_SECONDS).record(elapsed),
-        (Store::Log | Store::Witness, Durability::Buffered) => {}
+        (DatabaseKind::Log, Durability::Synced) => histogram!(LOG_FSYNC_SECONDS).record(elapsed),
+        (DatabaseKind::Witness, Durability::Synced) => histogram!(WITNESS_FSYNC_SECONDS).record(elapsed),
+        (DatabaseKind::Ledger, _) => histogram!(LEDGER_WRITE_SECONDS).record(elapsed),
+        (DatabaseKind::Log | DatabaseKind::Witness, Durability::Buffered) => {}
     }
 }
 

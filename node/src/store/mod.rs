@@ -42,10 +42,10 @@ mod database;
 mod disk_reserve;
 mod erasure;
 mod error;
-mod generation;
 mod history;
-mod id_pages;
+mod id_pagination;
 mod ledger;
+mod ledger_generation;
 pub mod metrics;
 mod packed_exchange;
 mod proof_watermark;
@@ -59,14 +59,14 @@ mod writer;
 pub use archive::Archive;
 pub use caching::without_caching;
 pub use data_dir::{DataDir, DataDirOwner};
-pub use database::{Column, Database, Entries, KeyValue, MemoryBudget, Order, View};
+pub use database::{Column, Database, Entries, KeyValue, MemoryBudget, Order, ReadSnapshot};
 pub use disk_reserve::{DiskReserve, DiskSpace, WriteMode};
 pub use erasure::Erasure;
 pub use error::Error;
-pub use generation::{LedgerLocation, ReadyGeneration, StagingGeneration};
 pub use history::{AppendMode, Completeness, EpochState, History, LoggedEntry, StoredLeaf};
-pub use id_pages::IdPage;
+pub use id_pagination::IdPage;
 pub use ledger::{Ledger, Record, Records, RetentionProgress, VerifiedToken};
+pub use ledger_generation::{LedgerLocation, ReadyGeneration, StagingGeneration};
 #[cfg(test)]
 pub(crate) use packed_exchange::pack;
 pub use write_batch::WriteOps;
@@ -75,7 +75,7 @@ pub use writer::{Durability, Handle, Writer};
 
 /// Which of a node's three databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Store {
+pub enum DatabaseKind {
     /// Raft's entries, vote, and what is committed and purged.
     Log,
     /// All replicated state: exchanges, evidence, the evidence log, views.
@@ -85,7 +85,7 @@ pub enum Store {
     Witness,
 }
 
-impl Store {
+impl DatabaseKind {
     pub const ALL: [Self; 3] = [Self::Log, Self::Ledger, Self::Witness];
 
     /// Its name, which is also that of its directory in the data folder.

@@ -20,7 +20,7 @@
 use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::cose;
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, Round};
 
 use crate::ledger::{Error, Exchange, ExchangeStatus, read_place, read_time};
 

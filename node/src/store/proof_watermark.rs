@@ -1,5 +1,5 @@
 //! The watermark up to which this server can prove every verdict alone, as found by
-//! [`crate::witness::token_replication`].
+//! [`crate::signing::token_replication`].
 //!
 //! The entry's sequence number is stored with the ledger's preceding history digest. Version 0.1.0 ignores the
 //! watermark, so during a downgrade entries may be replaced; the watermark is then recomputed.
@@ -50,8 +50,8 @@ mod tests {
     use std::sync::Arc;
 
     use bytes::Bytes;
-    use fairpost_proto::entry::Entry;
     use fairpost_proto::ids::Verdict;
+    use fairpost_proto::log_entry::Entry;
 
     use super::*;
     use crate::ledger::apply;

@@ -1,7 +1,7 @@
 //! Searches the ledger's entries by content.
 
 use fairpost_proto::ids::{Digest, ExchangeId};
-use fairpost_proto::leaf::Round;
+use fairpost_proto::verdict_leaf::Round;
 
 use super::ledger::of_round;
 use super::{Error, Ledger};

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use fairpost_proto::ids::ExchangeId;
-use fairpost_proto::leaf::Round;
+use fairpost_proto::verdict_leaf::Round;
 
 use super::ledger::{
     BLOCKS, DROPPED, EARLIER, EXCHANGES, MEMBERSHIP, META, POSITION, STATE, TAKEN, VOUCHERS, state_at,
 };
 use super::{Durability, Error, Ledger, Order, WriteOps, proof_watermark, revocations};
-use crate::consensus::reset_numbering::ResetPosition;
+use crate::consensus::log_reset_numbering::ResetPosition;
 use crate::ledger::Block;
 
 impl Ledger {

@@ -24,7 +24,7 @@ use std::time::Instant;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Database, Error, Store, WriteOps, metrics};
+use super::{Database, DatabaseKind, Error, WriteOps, metrics};
 
 /// How many writes may wait; whoever comes next waits for a place.
 const QUEUE: usize = 1024;
@@ -69,7 +69,7 @@ impl Writer {
     /// If the system gives no thread.
     pub fn start(
         database: Database,
-        store: Store,
+        store: DatabaseKind,
         on_fatal: impl FnOnce(&Error) + Send + 'static,
     ) -> Result<(Handle, JoinHandle<Result<(), Error>>), Error> {
         let path = database.path().to_owned();
@@ -79,7 +79,7 @@ impl Writer {
     /// As [`Writer::start`], into any sink.
     pub(crate) fn start_with(
         mut sink: impl Sink,
-        store: Store,
+        store: DatabaseKind,
         on_fatal: impl FnOnce(&Error) + Send + 'static,
     ) -> std::io::Result<(Handle, JoinHandle<Result<(), Error>>)> {
         let (queue, mut receiver) = mpsc::channel(QUEUE);
@@ -112,7 +112,7 @@ impl Writer {
 pub struct Handle {
     queue: mpsc::Sender<Item>,
     failed: Arc<OnceLock<Error>>,
-    store: Store,
+    store: DatabaseKind,
     // Behind the queue, so that it is dropped after it.
     _end: Arc<End>,
 }
@@ -190,7 +190,7 @@ struct Write {
 fn run(
     sink: &mut impl Sink,
     queue: &mut mpsc::Receiver<Item>,
-    store: Store,
+    store: DatabaseKind,
     failed: &OnceLock<Error>,
 ) -> Result<(), Error> {
     while let Some(batch) = next_batch(queue) {
@@ -294,7 +294,7 @@ mod tests {
         let disk = Disk { leave: permits, events: Arc::clone(&events) };
         let hook = Arc::clone(&fatal);
         let on_fatal = move |error: &Error| *hook.lock() = Some(error.clone());
-        let (handle, thread) = Writer::start_with(disk, Store::Log, on_fatal).unwrap();
+        let (handle, thread) = Writer::start_with(disk, DatabaseKind::Log, on_fatal).unwrap();
         Bench { leave, events, fatal, handle, thread }
     }
 

@@ -1,20 +1,20 @@
 //! The alarms that operators have acknowledged on this server. They are stored in its data directory, and reported with
 //! its status.
 //!
-//! An acknowledgement takes effect only when several members report it ([`super::assess::Acknowledgement`]).
+//! An acknowledgement takes effect only when several members report it ([`super::cluster_health::Acknowledgement`]).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fairpost_api::v1;
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::view::View;
 use metrics::{Unit, describe_gauge, gauge};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
-use super::assess::{Kind, MOST_ACKNOWLEDGED};
+use super::cluster_health::{Kind, MOST_ACKNOWLEDGED};
 use crate::keys::public_file;
 
 const FILE: &str = "acknowledged.json";

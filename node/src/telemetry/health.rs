@@ -16,7 +16,7 @@ use tonic_health::server::HealthReporter;
 use tracing::{info, warn};
 
 use super::LocalStatus;
-use crate::contact::RequestCoordinator;
+use crate::coordinator::RequestCoordinator;
 use crate::host::systemd_notify::SystemdNotifier;
 use crate::host::ticker;
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fairpost_proto::view::View;
+use fairpost_proto::cluster_view::View;
 use tokio::sync::Mutex;
 
-use super::assess::{Report, StatusQuery, StatusResponse};
+use super::cluster_health::{Report, StatusQuery, StatusResponse};
 use super::local_status::LocalStatus;
 use super::members::{self, Members};
 use super::verdicts;

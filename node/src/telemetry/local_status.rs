@@ -4,16 +4,16 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use fairpost_api::v1::{NodeStatus, ShareState};
+use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::level::Level;
 
 use super::Acknowledgements;
-use crate::contact::RequestCoordinator;
-use crate::epochs::handover::EpochHandover;
-use crate::host::{clock, usage};
+use crate::coordinator::RequestCoordinator;
+use crate::host::{clock, resource_usage};
 use crate::keys::TlsFile;
+use crate::reconfiguration::handover::EpochHandover;
+use crate::signing;
 use crate::telemetry::health::Health;
-use crate::witness;
 
 /// Everything that a node tells of itself. Clones are the same.
 #[derive(Clone)]
@@ -24,8 +24,8 @@ pub struct LocalStatus {
     pub started: Instant,
     pub tls: TlsFile,
     pub data: PathBuf,
-    pub history: crate::history::Handle,
-    pub succession: std::sync::Arc<crate::epochs::next_epoch::SharedEpochState>,
+    pub history: crate::history_replication::Handle,
+    pub succession: std::sync::Arc<crate::reconfiguration::next_epoch::SharedEpochState>,
     pub hand_over: EpochHandover,
     /// Of which alarms operators know.
     pub acknowledgements: Acknowledgements,
@@ -40,7 +40,7 @@ impl LocalStatus {
             .filter(|_| before.completeness != crate::store::Completeness::Complete)
     }
 
-    pub fn status(&self) -> Result<NodeStatus, witness::Error> {
+    pub fn status(&self) -> Result<NodeStatus, signing::Error> {
         // First: whoever hears that this node has stopped takes its ledger for whole.
         let next_epoch = self.hand_over.next_epoch();
         let (raft, witness) = (self.contact.consensus.status(), &self.contact.witness);
@@ -50,7 +50,7 @@ impl LocalStatus {
         // Health looks only now and then.
         let closed = || witness.closed_because().filter(|_| witness.is_closed());
         let not_ready = self.contact.drain.reason().or_else(closed).or_else(|| self.health.not_ready());
-        let disk = usage::disk(&self.data);
+        let disk = resource_usage::disk(&self.data);
         let waits = witness.longest_uncertified();
         let role = match raft.role {
             // It follows, and nobody may count on its vote.
@@ -76,8 +76,8 @@ impl LocalStatus {
             voted_sequence: witness.voted()?,
             epoch: self.contact.view.epoch(),
             uncertified: witness.uncertified() as u64,
-            cpu_seconds: usage::cpu().as_secs_f64(),
-            resident_bytes: usage::resident_bytes(),
+            cpu_seconds: resource_usage::cpu().as_secs_f64(),
+            resident_bytes: resource_usage::resident_bytes(),
             blamed: witness.blame().names(),
             certificate_not_after_millis: self.tls.not_after().map(Timestamp::millis),
             oldest_uncertified_millis: waits

@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 
 use fairpost_api::v1::GetNodeStatusRequest;
 use fairpost_api::v1::admin_client::AdminClient;
-use fairpost_proto::view::View;
+use fairpost_proto::cluster_view::View;
 use futures::future::join_all;
 use tokio::time::timeout;
 
-use super::assess::{StatusQuery, StatusResponse, explain};
+use super::cluster_health::{StatusQuery, StatusResponse, explain};
 use crate::host::clock;
 
 const FRESH: Duration = Duration::from_secs(2);

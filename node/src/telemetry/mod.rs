@@ -21,7 +21,7 @@
 //! Each component defines its own metrics.
 
 pub(crate) mod acknowledgements;
-pub mod assess;
+pub mod cluster_health;
 pub mod health;
 mod lifecycle;
 mod listener;

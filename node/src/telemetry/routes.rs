@@ -18,7 +18,7 @@ use axum::routing::get;
 use serde::Serialize;
 use tower::ServiceExt as _;
 
-use super::assess::{self, MemberStatus};
+use super::cluster_health::{self, MemberStatus};
 use super::verdicts::Counts;
 use super::{Handle, Lifecycle, page};
 use crate::host::clock;
@@ -212,7 +212,7 @@ fn form(node: &Handle, life: &Lifecycle) -> Form {
         return Form { version, stage, cluster: None, name: None, node, checks, verdicts: None };
     };
     // What takes others to tell is left out.
-    let node = assess::node(&running.probe(), (0, 0));
+    let node = cluster_health::node(&running.probe(), (0, 0));
     let node = MemberStatus { lag: None, clock_offset_seconds: None, round_trip_seconds: None, ..node };
     let recent = running.verdicts.recent(clock::now());
     let verdicts = Verdicts { last_hour: recent.hour.into(), since_start: recent.since_start.into() };

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use fairpost_proto::chain::Anchor;
+use fairpost_proto::cert_chain::Anchor;
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::view::View;
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -16,9 +16,9 @@ use tokio::time::sleep_until;
 use tracing::{info, warn};
 
 use super::LocalStatus;
-use crate::contact::RequestCoordinator;
+use crate::coordinator::RequestCoordinator;
 use crate::host::shutdown::halted;
-use crate::host::{clock, ticker, usage};
+use crate::host::{clock, resource_usage, ticker};
 use crate::{ledger, store};
 
 /// How often it is looked.
@@ -129,8 +129,8 @@ impl Service {
         // What a drained node does not do is take requests.
         let signs = health.checks().iter().all(|check| check.ready || check.name == "drain");
         gauge!("fairpost_signing").set(if signs { 1.0 } else { 0.0 });
-        counter!("fairpost_process_cpu_seconds_total").absolute(usage::cpu().as_secs());
-        if let Some(bytes) = usage::resident_bytes() {
+        counter!("fairpost_process_cpu_seconds_total").absolute(resource_usage::cpu().as_secs());
+        if let Some(bytes) = resource_usage::resident_bytes() {
             gauge!("fairpost_process_resident_memory_bytes").set(bytes as f64);
         }
     }

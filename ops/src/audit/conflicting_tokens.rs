@@ -7,24 +7,24 @@ use std::path::Path;
 
 use fairpost_proto::evidence_log::{EncodedToken, Reader, Record};
 use fairpost_proto::ids::{ExchangeId, Verdict};
-use fairpost_proto::leaf::Leaf;
-use fairpost_proto::misconduct::{Equivocation, Signature};
-use fairpost_proto::threshold::Token;
+use fairpost_proto::misconduct::{Equivocation, VerdictSignature};
+use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
+use fairpost_proto::verdict_leaf::Leaf;
 use fairpost_proto::verify::check_token;
 
 use super::AuditInput;
-use crate::backup::records;
+use crate::backup::verdict_records;
 
 #[derive(Default)]
-pub(super) struct Decided {
+pub(super) struct VerdictIndex {
     /// Exchanges with a token.
     verdicts: HashMap<ExchangeId, Verdict>,
     /// Exchanges with tokens for two verdicts, as some file says.
     twice: HashSet<ExchangeId>,
 }
 
-impl Decided {
+impl VerdictIndex {
     /// Notes that some file has a token for this leaf.
     pub(super) fn add(&mut self, leaf: &Leaf) {
         if *self.verdicts.entry(leaf.exchange).or_insert(leaf.verdict) != leaf.verdict {
@@ -43,7 +43,7 @@ impl Decided {
             return None;
         }
         let (cluster, key) = (trust.cluster(), trust.public_key());
-        let (mut found, mut both) = (HashMap::<ExchangeId, Signature>::new(), None);
+        let (mut found, mut both) = (HashMap::<ExchangeId, VerdictSignature>::new(), None);
         let mut take = |Leaf { exchange, verdict, .. }: Leaf, token: EncodedToken| {
             let held = found.get(&exchange).copied();
             if both.is_none()
@@ -52,7 +52,7 @@ impl Decided {
                 && let Ok(token) = Token::parse(&token)
                 && check_token(&key, cluster, verdict, exchange, &token).is_ok()
             {
-                let signature = Signature { exchange, verdict, token };
+                let signature = VerdictSignature { exchange, verdict, token };
                 both = held.map(|held| [held, signature]);
                 found.insert(exchange, signature);
             }
@@ -64,8 +64,8 @@ impl Decided {
 
 /// As far as the file can be read: what is wrong with it has been reported.
 fn each_token(path: &Path, take: &mut impl FnMut(Leaf, EncodedToken)) {
-    if records::is_named_so(path) {
-        let Ok(mut reader) = records::Reader::open(path) else { return };
+    if verdict_records::is_named_so(path) {
+        let Ok(mut reader) = verdict_records::Reader::open(path) else { return };
         while let Ok(Some(record)) = reader.next() {
             take(record.leaf, record.token);
         }

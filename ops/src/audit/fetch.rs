@@ -10,17 +10,17 @@ use std::time::{Duration, SystemTime};
 
 use fairpost::interrupt;
 use fairpost_api::v1::Holding;
-use fairpost_node::host::usage;
+use fairpost_node::host::resource_usage;
+use fairpost_proto::cluster_view::Member;
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::quorum::Quorum;
-use fairpost_proto::view::Member;
 use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::report::MissingLog;
 use super::{AuditInput, origin};
-use crate::backup::records;
+use crate::backup::verdict_records;
 use crate::cluster::Cluster;
 use crate::evidence::{EpochReplicas, Error, Options, Progress, export_from, is_archived, keep_trust};
 use crate::operator;
@@ -114,11 +114,11 @@ pub struct FetchedLogs {
     /// Current members that say that they have no copy.
     pub not_held_by: Vec<String>,
     /// What the members say of it, if it has ended.
-    pub(super) past: Option<Past>,
+    pub(super) past: Option<PastEpoch>,
 }
 
 #[derive(Debug)]
-pub(super) struct Past {
+pub(super) struct PastEpoch {
     pub(super) final_size: Option<u64>,
     /// Whether all copies are of a backup that ends before the epoch did.
     pub(super) is_partial: bool,
@@ -219,7 +219,7 @@ async fn fetch_past(
             None => fetched.not_held_by.push(node),
         }
     }
-    Ok(FetchedLogs { past: Some(Past { final_size: holders.final_size(epoch), is_partial }), ..fetched })
+    Ok(FetchedLogs { past: Some(PastEpoch { final_size: holders.final_size(epoch), is_partial }), ..fetched })
 }
 
 /// Fetches these copies of one epoch into the folder, all at once. A log that is there already is taken as it is.
@@ -251,7 +251,7 @@ async fn fetch_replicas(
     let suffix = if is_newest { String::new() } else { format!("@{epoch}") };
     let file = |member: &Member| folder.join(format!("{}{suffix}.evidence", file_name(&member.name)));
     let there: Vec<u64> = replicas.iter().filter_map(|replica| length(&file(replica.member))).collect();
-    let room = usage::disk(folder).map(|(free, _)| room(free, &there, quorum));
+    let room = resource_usage::disk(folder).map(|(free, _)| room(free, &there, quorum));
     let slowly = slowly(&there, quorum.f());
     let ended = watch::Sender::new(0);
     let (file, ended) = (&file, &ended);
@@ -301,7 +301,8 @@ async fn fetch_replicas(
         }
     }
     // Files of records are small beside a log, and must not make every log look too long.
-    let (record_files, logs) = all.sources.into_iter().partition(|source| records::is_named_so(&source.path));
+    let (record_files, logs) =
+        all.sources.into_iter().partition(|source| verdict_records::is_named_so(&source.path));
     let (logs, made_up) = to_read(logs, quorum.f());
     all.sources = [logs, record_files].concat();
     all.missing.extend(made_up);
@@ -333,9 +334,9 @@ async fn fetch_replica(
         files.push(path.to_owned());
     }
     if holding.is_some_and(|holding| holding.records > 0 || !holding.has_log) {
-        let path = path.with_extension(records::EXTENSION);
-        let header = records::Header { cluster: cluster.trust.cluster(), epoch, replaces_log };
-        records::fetch(cluster, member, header, &path, options.room).await?;
+        let path = path.with_extension(verdict_records::EXTENSION);
+        let header = verdict_records::Header { cluster: cluster.trust.cluster(), epoch, replaces_log };
+        verdict_records::fetch(cluster, member, header, &path, options.room).await?;
         files.push(path);
     }
     Ok(files)

@@ -46,7 +46,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use fairpost_proto::evidence_log::{Reader, Tokens};
+use fairpost_proto::evidence_log::{PendingTokens, Reader};
 use fairpost_proto::ids::ClusterId;
 use fairpost_proto::misconduct::Misconduct;
 use fairpost_proto::trust::Trust;
@@ -57,10 +57,10 @@ pub use fetch::{FetchedLogs, LogDirectory, fetch};
 pub use render::table;
 pub use report::{AuditResult, AuditedEpoch, AuditedLog, AuditedRecords, MissingLog, Report};
 
-use crate::backup::records;
+use crate::backup::verdict_records;
 use crate::evidence::IncompleteEpoch;
 use compare::{Comparison, LogComparison};
-use conflicting_tokens::Decided;
+use conflicting_tokens::VerdictIndex;
 use log_reader::LogReader;
 
 /// A log to audit, or a file of verdict records.
@@ -126,8 +126,10 @@ pub fn audit_fetched(trust: &Trust, epochs: &[FetchedLogs], progress: &dyn Fn(u6
 
 /// The cluster and the epoch that a file says it is of.
 fn origin(path: &Path) -> Option<(ClusterId, u32)> {
-    if records::is_named_so(path) {
-        return records::Reader::open(path).ok().map(|reader| (reader.header.cluster, reader.header.epoch));
+    if verdict_records::is_named_so(path) {
+        return verdict_records::Reader::open(path)
+            .ok()
+            .map(|reader| (reader.header.cluster, reader.header.epoch));
     }
     Reader::new(File::open(path).ok()?).header().ok().map(|header| (header.cluster, header.epoch))
 }
@@ -138,10 +140,10 @@ fn audit_epochs(
     mut gaps: Vec<IncompleteEpoch>,
     progress: &dyn Fn(u64),
 ) -> Result<Report, Error> {
-    let (mut decided, mut audited, mut convicted) = (Decided::default(), Vec::new(), Vec::new());
+    let (mut decided, mut audited, mut convicted) = (VerdictIndex::default(), Vec::new(), Vec::new());
     for fetched in epochs {
         let (record_files, log_files): (Vec<_>, Vec<_>) =
-            fetched.sources.iter().partition(|source| records::is_named_so(&source.path));
+            fetched.sources.iter().partition(|source| verdict_records::is_named_so(&source.path));
         let (logs, mut compared) = compare_logs(trust, fetched.epoch, &log_files, &mut decided, progress)?;
         let records = record_files.into_iter().map(|source| verify_records(trust, source, &mut decided));
         let records = records.collect::<Result<_, _>>()?;
@@ -160,10 +162,10 @@ fn compare_logs(
     trust: &Trust,
     epoch: u32,
     sources: &[&AuditInput],
-    decided: &mut Decided,
+    decided: &mut VerdictIndex,
     progress: &dyn Fn(u64),
 ) -> Result<(Vec<AuditedLog>, LogComparison), Error> {
-    let mut tokens = Tokens::new(trust.cluster(), trust.public_key());
+    let mut tokens = PendingTokens::new(trust.cluster(), trust.public_key());
     let mut logs: Vec<LogReader<'_>> = Vec::new();
     for (place, source) in sources.iter().enumerate() {
         logs.push(LogReader::open(source, trust, place)?);
@@ -194,10 +196,10 @@ fn compare_logs(
 fn verify_records(
     trust: &Trust,
     source: &AuditInput,
-    decided: &mut Decided,
+    decided: &mut VerdictIndex,
 ) -> Result<AuditedRecords, Error> {
-    let verified = records::verify(&source.path, trust, |record| decided.add(&record.leaf));
-    let records::VerifiedRecords { records, replaces_log, problem } = verified.map_err(|error| {
+    let verified = verdict_records::verify(&source.path, trust, |record| decided.add(&record.leaf));
+    let verdict_records::VerifiedRecords { records, replaces_log, problem } = verified.map_err(|error| {
         let cause = match error {
             crate::backup::Error::Io { source, .. } => source,
             other => io::Error::other(other),
@@ -207,7 +209,7 @@ fn verify_records(
     Ok(AuditedRecords { name: source.name.clone(), records, replaces_log, problem })
 }
 
-fn check(tokens: &mut Tokens, logs: &mut [LogReader<'_>]) {
+fn check(tokens: &mut PendingTokens, logs: &mut [LogReader<'_>]) {
     for refused in tokens.verify(&mut OsRng) {
         if let Some(log) = logs.get_mut(refused.log) {
             log.refuse(&refused);

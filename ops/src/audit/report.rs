@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use super::compare::{LogComparison, LogDivergence, ProvenMisconduct, add};
 use super::fetch::FetchedLogs;
-use crate::blame;
 use crate::cluster::MemberResponse;
 use crate::evidence::{self, EpochExtent, IncompleteEpoch};
+use crate::misbehavior;
 
 /// The version of the JSON form.
 const VERSION: u32 = 1;
@@ -61,7 +61,7 @@ pub struct Report {
     /// Who is convicted, in any epoch.
     pub convicted: Vec<ProvenMisconduct>,
     /// What nodes blame members for; null where no node was asked.
-    pub blames: Option<Vec<blame::Accusation>>,
+    pub blames: Option<Vec<misbehavior::Accusation>>,
 }
 
 /// One epoch.
@@ -218,7 +218,7 @@ impl Report {
 
     /// Adds what nodes blame members for. A proof among that convicts as one from the logs does.
     pub fn blame(&mut self, trust: &Trust, said: &[MemberResponse<Blames>], proofs: &[(String, Misconduct)]) {
-        self.blames = Some(blame::Report::new(trust.view(), said).blames);
+        self.blames = Some(misbehavior::Report::new(trust.view(), said).blames);
         for (node, proof) in proofs {
             let found = format!("the data stored on {node}");
             if let Some(convicted) = ProvenMisconduct::of(trust, proof, &found) {

@@ -6,17 +6,17 @@ use std::thread;
 use std::time::Duration;
 
 use ed25519_dalek::SigningKey;
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::{Ballot, Entry, Header, LeafRecord, VerdictRecord, Writer};
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Timestamp, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::merkle::{self, Frontier};
-use fairpost_proto::threshold::{Message, Token};
+use fairpost_proto::threshold_signing::{Message, Token};
+use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::vote::Vote;
 
 use super::*;
-use crate::blame::tests::{dealt, identity, token, trust};
+use crate::misbehavior::tests::{dealt, identity, token, trust};
 
 /// A log's history, and the sizes where its file begins and ends.
 type Range = (u8, u8, u8);
@@ -247,8 +247,8 @@ fn two_tokens_are_found_across_kinds_of_files() {
     let leaf = Leaf { verdict: Verdict::Refused, evidence: Some(Digest::of(b"refusal")), ..leaf(0, 7) };
     let (dropped, token) =
         (Some(leaf.time.plus(trust.view().parameters().retention)), made(&leaf).to_bytes());
-    let header = records::Header { cluster: trust.cluster(), epoch: 0, replaces_log: false };
-    let mut writer = records::Writer::new(Vec::new(), header).unwrap();
+    let header = verdict_records::Header { cluster: trust.cluster(), epoch: 0, replaces_log: false };
+    let mut writer = verdict_records::Writer::new(Vec::new(), header).unwrap();
     writer
         .put(&VerdictRecord { epoch: 0, leaf, nro: None, evidence: None, dropped, certificate: None, token })
         .unwrap();

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::Ballot;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId};
-use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::merkle;
 use fairpost_proto::misconduct::{Equivocation, LeafVote};
 use fairpost_proto::trust::Trust;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::vote::Vote;
 use hashlink::LruCache;
 

@@ -2,7 +2,7 @@
 
 use fairpost_proto::evidence_log::Record;
 use fairpost_proto::ids::{Span, Timestamp};
-use fairpost_proto::leaf::Round;
+use fairpost_proto::verdict_leaf::Round;
 
 use super::Error;
 use super::segments::LogSegment;

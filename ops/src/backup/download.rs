@@ -5,12 +5,12 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use fairpost_proto::view::Member;
+use fairpost_proto::cluster_view::Member;
 
 use super::coverage::LeafCoverage;
 use super::segments::{LogSegment, file_name, name, parts};
 use super::summary::EpochSize;
-use super::{Error, records};
+use super::{Error, verdict_records};
 use crate::cluster::Cluster;
 use crate::evidence::Error::{Lacks, Other, Unreached};
 use crate::evidence::{self, EpochExtent, Options, Progress, export_from};
@@ -55,7 +55,7 @@ impl<'a> EpochFiles<'a> {
         progress: Progress<'a>,
     ) -> Result<Self, Error> {
         let quorum = cluster.trust.view_of(epoch).ok_or(evidence::Error::NoEpoch { epoch })?.quorum().q();
-        let records = records::files(folder)?.into_iter().filter(|(found, _)| *found == epoch);
+        let records = verdict_records::files(folder)?.into_iter().filter(|(found, _)| *found == epoch);
         let records = records.map(|(_, path)| path).collect();
         let parts = parts(folder)?.into_iter().filter(|part| part.header.epoch == epoch).collect();
         Ok(Self { cluster, folder, progress, epoch, quorum, parts, records, coverage: None, new: Vec::new() })
@@ -69,7 +69,7 @@ impl<'a> EpochFiles<'a> {
     pub(super) fn extent(&self, final_size: Option<u64>) -> Result<EpochExtent, Error> {
         let mut replaces_log = false;
         for path in &self.records {
-            replaces_log |= records::Reader::open(path)?.header.replaces_log;
+            replaces_log |= verdict_records::Reader::open(path)?.header.replaces_log;
         }
         Ok(EpochExtent { size: self.size(), replaces_log, final_size })
     }
@@ -144,16 +144,16 @@ impl<'a> EpochFiles<'a> {
     /// Downloads and verifies this member's verdict records.
     pub(super) async fn add_records(&mut self, member: &Member, replaces_log: bool) -> Result<(), Error> {
         let (trust, node, next) = (&self.cluster.trust, member.name.clone(), self.next()?);
-        let header = records::Header { cluster: trust.cluster(), epoch: self.epoch, replaces_log };
-        if let Err(error) = records::fetch(self.cluster, member, header, &next, None).await {
+        let header = verdict_records::Header { cluster: trust.cluster(), epoch: self.epoch, replaces_log };
+        if let Err(error) = verdict_records::fetch(self.cluster, member, header, &next, None).await {
             remove(&next)?;
             return Err(error.into());
         }
-        if let Some(reason) = records::verify(&next, trust, |_| ())?.problem {
+        if let Some(reason) = verdict_records::verify(&next, trust, |_| ())?.problem {
             remove(&next)?;
             return Err(evidence::Error::Log { node, reason }.into());
         }
-        let path = self.unused(&records::name(self.epoch));
+        let path = self.unused(&verdict_records::name(self.epoch));
         self.add(&next, &path, node, None)?;
         self.records.push(path);
         Ok(())
@@ -240,7 +240,7 @@ impl<'a> EpochFiles<'a> {
 /// How many records a file has, and how many of them have a quorum certificate.
 fn count_records(path: &Path) -> Result<(u64, u64), Error> {
     let (mut records, mut proofs) = (0, 0);
-    records::read(path, |record| {
+    verdict_records::read(path, |record| {
         (records, proofs) = (records + 1, proofs + u64::from(record.certificate.is_some()));
         Ok(())
     })?;

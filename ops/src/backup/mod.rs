@@ -26,12 +26,12 @@
 
 mod coverage;
 mod download;
-pub(crate) mod records;
 mod render;
 mod restore;
 mod save;
 mod segments;
 mod summary;
+pub(crate) mod verdict_records;
 mod verify;
 
 use std::io;

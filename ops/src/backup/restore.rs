@@ -6,18 +6,18 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use fairpost_node::config::Config;
-use fairpost_node::epochs::joining::{self, JoinStage};
-use fairpost_node::history::completeness;
+use fairpost_node::history_replication::completeness;
+use fairpost_node::reconfiguration::joining::{self, JoinStage};
 use fairpost_node::store::{
     AppendMode, Completeness, DataDir, DataDirOwner, History, LoggedEntry, MemoryBudget,
 };
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::evidence_log::{Entry, Record};
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::trust::Trust;
-use fairpost_proto::view::View;
 
 use super::segments::{LogSegment, TRUST, parts};
-use super::{Error, records, verify};
+use super::{Error, verdict_records, verify};
 use crate::evidence::Progress;
 use crate::{local_servers, settings};
 
@@ -56,8 +56,10 @@ pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<R
     let past = |of: u32| trust.view_of(of).filter(|_| of < epoch);
     let parts: Vec<_> =
         parts(folder)?.into_iter().filter_map(|part| Some((past(part.header.epoch)?, part))).collect();
-    let files: Vec<_> =
-        records::files(folder)?.into_iter().filter_map(|(of, path)| Some((past(of)?, path))).collect();
+    let files: Vec<_> = verdict_records::files(folder)?
+        .into_iter()
+        .filter_map(|(of, path)| Some((past(of)?, path)))
+        .collect();
     if parts.is_empty() && files.is_empty() {
         return Err(Error::Nothing { epoch });
     }
@@ -73,7 +75,7 @@ pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<R
     }
     for (view, path) in &files {
         put_records(&history, view, path)?;
-        if records::Reader::open(path)?.header.replaces_log {
+        if verdict_records::Reader::open(path)?.header.replaces_log {
             epochs.insert(view.epoch(), Completeness::Complete);
         }
     }
@@ -163,7 +165,7 @@ fn put_skipped(history: &History, view: &View, part: &LogSegment) -> Result<(), 
 
 fn put_records(history: &History, view: &View, path: &Path) -> Result<(), Error> {
     let mut batch = Vec::new();
-    records::read(path, |record| {
+    verdict_records::read(path, |record| {
         batch.push(record);
         if batch.len() >= BATCH {
             history.put_records(view, std::mem::take(&mut batch))?;

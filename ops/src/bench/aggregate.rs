@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use fairpost_proto::view::View;
+use fairpost_proto::cluster_view::View;
 
 use super::load::CompletedExchange;
 use super::report::{self, Report};

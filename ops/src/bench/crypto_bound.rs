@@ -32,13 +32,13 @@ use std::panic::resume_unwind;
 use std::time::{Duration, Instant};
 
 use ed25519_dalek::SigningKey;
-use fairpost_proto::chain;
+use fairpost_proto::cert_chain;
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence::{Nro, Nrr};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use fairpost_proto::request::{self, Method};
-use fairpost_proto::threshold::{self, KeyShare, Message, PublicKey, Share, Token};
-use fairpost_proto::view::View;
+use fairpost_proto::threshold_signing::{self, KeyShare, Message, PublicKey, SignatureShare, Token};
 use fairpost_proto::vote::Vote;
 use rand::rngs::OsRng;
 
@@ -72,7 +72,7 @@ pub enum Error {
     Tokens,
     /// No key can be dealt.
     #[error(transparent)]
-    Threshold(#[from] threshold::Error),
+    Threshold(#[from] threshold_signing::Error),
 }
 
 /// The operations.
@@ -182,7 +182,7 @@ struct Objects<'a> {
     vote: Signed<Vote>,
     share: KeyShare,
     /// Shares of one token by each set of members that are asked together.
-    sets: Vec<Vec<(u16, Share)>>,
+    sets: Vec<Vec<(u16, SignatureShare)>>,
     /// Tokens of different exchanges.
     tokens: Vec<(Message, Token)>,
     key: PublicKey,
@@ -219,12 +219,12 @@ impl<'a> CryptoBenchmark<'a> {
         let server = SigningKey::generate(&mut OsRng);
         let vote = vote(view, &server);
         let quorum = view.quorum();
-        let (commitment, mut keys) = threshold::deal(quorum.q(), quorum.n(), &mut OsRng)?;
+        let (commitment, mut keys) = threshold_signing::deal(quorum.q(), quorum.n(), &mut OsRng)?;
         let sets = sets(&keys, quorum.q(), &Message::released(view.cluster(), prepared.exchange));
         let tokens = (0..MOST_TOKENS).map(|_| -> Result<_, Error> {
             let message = Message::released(view.cluster(), ExchangeId::new(random()));
             let shares: Vec<_> = (0..).zip(&keys).map(|(index, key)| (index, key.sign(&message))).collect();
-            Ok((message, threshold::combine(quorum.q(), &shares)?))
+            Ok((message, threshold_signing::combine(quorum.q(), &shares)?))
         });
         let tokens = tokens.collect::<Result<_, _>>()?;
         let objects = Objects {
@@ -323,7 +323,7 @@ impl Objects<'_> {
             }
             Operation::Share => time(threads, || self.share.sign(message)),
             Operation::Combine => {
-                let combine = |set: &Vec<_>| threshold::combine(set.len(), set).is_ok();
+                let combine = |set: &Vec<_>| threshold_signing::combine(set.len(), set).is_ok();
                 shared(self.sets.len(), time(threads, || self.sets.iter().all(combine)))
             }
             Operation::Token => time(threads, || self.key.verify(message, token).is_ok()),
@@ -346,12 +346,13 @@ fn vote(view: &View, key: &SigningKey) -> Signed<Vote> {
         ballot: Digest::of(b"ballot"),
         number: 1 << 20,
     };
-    Signed::sign(vote, chain::key_id(&key.verifying_key()), key)
+    Signed::sign(vote, cert_chain::key_id(&key.verifying_key()), key)
 }
 
 /// The shares of one token by `q` members: beginning with each of them, and going round.
-fn sets(keys: &[KeyShare], q: usize, message: &Message) -> Vec<Vec<(u16, Share)>> {
-    let shares: Vec<(u16, Share)> = (0..).zip(keys).map(|(index, key)| (index, key.sign(message))).collect();
+fn sets(keys: &[KeyShare], q: usize, message: &Message) -> Vec<Vec<(u16, SignatureShare)>> {
+    let shares: Vec<(u16, SignatureShare)> =
+        (0..).zip(keys).map(|(index, key)| (index, key.sign(message))).collect();
     let set = |first: usize| shares.iter().cycle().skip(first).take(q).copied().collect();
     (0..shares.len()).map(set).collect()
 }

@@ -1,10 +1,10 @@
-//! Closed-loop load: each client starts its next exchange as soon as the last one completes. See [`open`] for an open
-//! loop.
+//! Closed-loop load: each client starts its next exchange as soon as the last one completes. See [`open_loop`] for an
+//! open loop.
 //!
 //! The clients share a machine with the servers, so they do as little as possible: one thread and few connections. Only
 //! the request is signed during the measurement, because its signature is valid for just a few minutes.
 
-mod open;
+mod open_loop;
 
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
@@ -14,9 +14,9 @@ use fairpost::identity::{self, Identity};
 use fairpost_api::tls::{ChannelOptions, Pin, Target, TargetError, channel, client_config, connect_error};
 use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_api::v1::{Outcome, PartyRequest, ProofParts, State};
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId};
 use fairpost_proto::request::{self, Method};
-use fairpost_proto::view::View;
 use futures::future::try_join_all;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};

@@ -36,7 +36,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fairpost_node::host::usage;
+use fairpost_node::host::resource_usage;
 use fairpost_proto::trust::Trust;
 
 use crate::cluster::{Cluster, OperatorKeyRejected};
@@ -343,7 +343,7 @@ impl<'a> CryptoBenchmark<'a> {
             StopCondition::Answered(_) => None,
         };
         let before = watch.look().await?;
-        let (cpu, ticks) = (usage::cpu(), cpu_usage::CpuTicks::now());
+        let (cpu, ticks) = (resource_usage::cpu(), cpu_usage::CpuTicks::now());
         let started = match length {
             Some(_) => Instant::now(),
             None => before.iter().map(|look| look.at).min().unwrap_or_else(Instant::now),
@@ -362,12 +362,20 @@ impl<'a> CryptoBenchmark<'a> {
             () = tick => {}
         }
         let stopped = Instant::now();
-        let cpu = usage::cpu() - cpu;
+        let cpu = resource_usage::cpu() - cpu;
         let cores = aggregate::cores();
         let busy = ticks.zip(cpu_usage::CpuTicks::now()).map(|(before, now)| now.busy_since(before, cores));
         let after = watch.look().await?;
         work.stop();
-        Ok(TimedResults { started, stopped, before, after, cpu, busy, resident: usage::resident_bytes() })
+        Ok(TimedResults {
+            started,
+            stopped,
+            before,
+            after,
+            cpu,
+            busy,
+            resident: resource_usage::resident_bytes(),
+        })
     }
 
     /// When the clock stops: with the last answer, if a number of exchanges was asked for.

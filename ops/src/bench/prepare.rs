@@ -7,13 +7,13 @@
 use std::io::Cursor;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use fairpost::card::{self, Card};
+use fairpost::public_key_card::{self, Card};
 use fairpost::{identity, seal};
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence::{Answer, Nro, Nrr};
+use fairpost_proto::evidence::{ExchangeReference, Nro, Nrr};
+use fairpost_proto::exchange_terms::{self, ExchangeTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::ids::{Digest, ExchangeId, Protocol, Span, Timestamp};
 use fairpost_proto::request;
-use fairpost_proto::terms::{self, ExchangeTerms, Fields, Recipient, Sender};
 use fairpost_proto::trust::Trust;
 use rand::RngCore as _;
 
@@ -32,13 +32,13 @@ const MAIL: &[u8] =
 pub enum Error {
     /// The terms do not go together.
     #[error(transparent)]
-    ExchangeTerms(#[from] terms::Error),
+    ExchangeTerms(#[from] exchange_terms::Error),
     /// Signing failed.
     #[error(transparent)]
     Identity(#[from] identity::Error),
     /// A card does not convince.
     #[error(transparent)]
-    Card(#[from] card::Error),
+    Card(#[from] public_key_card::Error),
     /// SealParameters failed.
     #[error(transparent)]
     Seal(#[from] seal::Error),
@@ -113,7 +113,7 @@ fn one(
         (sealed.nro, Some(mail))
     } else {
         let created = Timestamp::from_seconds(now.seconds()).unwrap_or(now);
-        let terms = ExchangeTerms::new(Fields {
+        let terms = ExchangeTerms::new(UncheckedTerms {
             protocol: Protocol::Cmp2,
             cluster: trust.cluster(),
             nonce: random(),
@@ -125,7 +125,7 @@ fn one(
         })?;
         (sender.sign(Nro { terms, sealed: Digest::new(random()) })?, None)
     };
-    let nrr = recipient.sign(Nrr(Answer::to(&nro)))?.bytes().to_vec();
+    let nrr = recipient.sign(Nrr(ExchangeReference::to(&nro)))?.bytes().to_vec();
     Ok(Some(PreparedExchange {
         number,
         exchange: nro.payload().terms.exchange(),

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use fairpost::ca;
 use fairpost::identity::{self, Identity};
+use fairpost_proto::exchange_terms::{Address, AddressError};
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::terms::{Address, AddressError};
 
 /// How long their certificates last, in days.
 const DAYS: u32 = 30;

@@ -5,10 +5,10 @@ use std::io::Cursor;
 use fairpost_api::v1::ProofParts;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::proof::{Claim, Proof};
-use fairpost_proto::threshold::{self, Message, Token};
+use fairpost_proto::threshold_signing::{self, Message, Token};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verify::{self, Opening};
-use fairpost_proto::vote::{self, Certificate};
+use fairpost_proto::verify::{self, ContentCheck};
+use fairpost_proto::vote::{self, QuorumCertificate};
 use rand::rngs::OsRng;
 
 use super::load::CompletedExchange;
@@ -22,7 +22,7 @@ const TOGETHER: usize = 128;
 pub enum Error {
     /// A token is none.
     #[error("the token of exchange {exchange}: {source}")]
-    Token { exchange: ExchangeId, source: threshold::Error },
+    Token { exchange: ExchangeId, source: threshold_signing::Error },
     /// A token is not the cluster's.
     #[error(transparent)]
     Verify(#[from] Box<verify::Error>),
@@ -38,7 +38,7 @@ pub enum Error {
         /// What it proves.
         found: String,
         /// What was seen of the mail.
-        opening: Opening,
+        opening: ContentCheck,
     },
     /// A thread ended before its work was done.
     #[error("a thread that verified threshold signatures panicked")]
@@ -97,7 +97,7 @@ pub(super) fn proof(
         trust: trust.clone(),
         nro: parts.nro,
         evidence: Some(parts.evidence).filter(|evidence| !evidence.is_empty()),
-        certificate: Certificate::parse(&parts.certificate)
+        certificate: QuorumCertificate::parse(&parts.certificate)
             .map_err(|source| Error::Certificate { exchange, source })?,
         token: Token::parse(&parts.token).map_err(|source| Error::Token { exchange, source })?,
         disclosure: None,
@@ -105,7 +105,7 @@ pub(super) fn proof(
     let report = verify::verify_with_mail(&proof, trust, Cursor::new(mail), std::io::sink())
         .map_err(|error| Error::Verify(Box::new(error)))?;
     match report.opening {
-        Opening::Shown { .. } if report.exchange == exchange => Ok(()),
+        ContentCheck::Shown { .. } if report.exchange == exchange => Ok(()),
         opening => Err(Error::Other { exchange, found: report.exchange.to_string(), opening }),
     }
 }
@@ -119,7 +119,7 @@ mod tests {
     use super::super::prepare::prepare;
     use super::super::users::TestUsers;
     use super::*;
-    use crate::{init, operator, proposal};
+    use crate::{cluster_proposal, init, operator};
 
     /// A cluster that does not run: its trust, prepared exchanges, and the token of each.
     struct Paper {
@@ -133,12 +133,12 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let now = operator::now();
         init::run(&init::Options::new(folder.path()), now).unwrap();
-        let approved = proposal::read(&folder.path().join(init::PROPOSAL)).unwrap();
-        let (commitment, keys) = threshold::deal(3, 4, &mut OsRng).unwrap();
+        let approved = cluster_proposal::read(&folder.path().join(init::PROPOSAL)).unwrap();
+        let (commitment, keys) = threshold_signing::deal(3, 4, &mut OsRng).unwrap();
         let genesis = approved.agreed().unwrap().genesis(commitment).unwrap();
         let sign = |message: Message| {
             let shares: Vec<_> = (0..).zip(&keys).map(|(index, key)| (index, key.sign(&message))).collect();
-            threshold::combine(3, &shares).unwrap()
+            threshold_signing::combine(3, &shares).unwrap()
         };
         let token = sign(genesis.message());
         let trust = Trust::new(genesis, token).unwrap();

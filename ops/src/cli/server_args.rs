@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use fairpost_ops::cluster::Cluster;
-use fairpost_ops::share::{AdminConnection, Error, LocalShare};
+use fairpost_ops::key_share::{AdminConnection, Error, LocalShare};
 use fairpost_ops::{local_servers, member};
 
 use super::{ClusterFileArgs, ERROR, ExitError, TEMPORARY_FAILURE};

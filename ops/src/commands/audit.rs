@@ -12,7 +12,7 @@ use clap::Parser;
 use fairpost::interrupt;
 use fairpost_ops::audit::{self, AuditInput, LogDirectory, Report};
 use fairpost_ops::cluster::Cluster;
-use fairpost_ops::{blame, evidence, settings};
+use fairpost_ops::{evidence, misbehavior, settings};
 
 use crate::RunCommand;
 use crate::cli::{
@@ -103,8 +103,8 @@ fn fetched(cluster: &Cluster, folder: &LogDirectory, epoch: Option<u32>) -> anyh
     bar.clear();
     let fetched = fetched.map_err(|error| ExitError::new(error.exit_code(), error))?;
     exit_when_interrupted(folder.temporary())?;
-    let said = block_on(blame::ask(cluster, None))??;
-    let proofs = block_on(blame::kept_proofs(cluster, &said))??;
+    let said = block_on(misbehavior::ask(cluster, None))??;
+    let proofs = block_on(misbehavior::kept_proofs(cluster, &said))??;
     let mut report = with_bar(|progress| audit::audit_fetched(&cluster.trust, &fetched, progress))?;
     report.blame(&cluster.trust, &said, &proofs);
     Ok(report)

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use fairpost_ops::change::ConfigEdit;
+use fairpost_ops::reconfiguration::ConfigEdit;
 
 use crate::RunCommand;
 use crate::commands::change::{PROPOSE_HELP, ProposeChangeArgs};

@@ -5,10 +5,10 @@ use std::process::ExitCode;
 
 use anyhow::bail;
 use clap::Parser;
-use fairpost_ops::blame::{self, Report};
 use fairpost_ops::cluster::MemberResponse;
+use fairpost_ops::misbehavior::{self, Report};
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::misconduct::VerifiedMisconduct;
-use fairpost_proto::view::View;
 
 use crate::RunCommand;
 use crate::cli::{ClusterArgs, DEGRADED, ExitError, OutputArgs, TEMPORARY_FAILURE, block_on, print};
@@ -58,16 +58,17 @@ impl RunCommand for Blame {
         match self {
             Self::List { cluster, output } => {
                 let cluster = cluster.open()?;
-                let said = block_on(blame::ask(&cluster, None))??;
+                let said = block_on(misbehavior::ask(&cluster, None))??;
                 let report = Report::new(cluster.view(), &said);
-                output.show(&report, blame::table)?;
+                output.show(&report, misbehavior::table)?;
                 Ok(if report.blames.is_empty() { answered(&said) } else { DEGRADED.into() })
             }
             Self::Export { cluster, member } => {
                 let cluster = cluster.open()?;
                 expect_member(cluster.view(), &member)?;
-                let said = block_on(blame::ask(&cluster, Some(&member)))??;
-                let Some((proof, conviction)) = blame::proof_against(&cluster.trust, &member, &said) else {
+                let said = block_on(misbehavior::ask(&cluster, Some(&member)))??;
+                let Some((proof, conviction)) = misbehavior::proof_against(&cluster.trust, &member, &said)
+                else {
                     if said.iter().all(|(_, answer)| answer.is_err()) {
                         return Err(ExitError::new(TEMPORARY_FAILURE, "no server answered").into());
                     }
@@ -88,8 +89,8 @@ impl RunCommand for Blame {
                     return Err(ExitError::usage(problem).into());
                 }
                 expect_member(cluster.view(), &member)?;
-                let said = block_on(blame::clear(&cluster, &member))??;
-                print(&blame::cleared(&member, &said))?;
+                let said = block_on(misbehavior::clear(&cluster, &member))??;
+                print(&misbehavior::cleared(&member, &said))?;
                 Ok(answered(&said))
             }
         }

@@ -8,11 +8,11 @@ use std::time::Duration;
 use anyhow::anyhow;
 use clap::{Args, Parser};
 use fairpost_node::keys::public_file;
-use fairpost_ops::change::{self, ApplyError, ConfigEdit, Options, Plan, Summary, Thresholds};
 use fairpost_ops::operator::{self, Operator};
+use fairpost_ops::reconfiguration::{self, ApplyError, ConfigEdit, Options, Plan, Summary, Thresholds};
 use fairpost_ops::{cluster, evidence, settings};
 use fairpost_proto::armor;
-use fairpost_proto::change::ApprovedChange;
+use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::ids::{Span, Timestamp};
 use fairpost_proto::trust::Trust;
 
@@ -166,18 +166,20 @@ impl ProposeChangeArgs {
         let (trust, operator) = (files.newest_trust()?, Operator::open(&files.operator()?)?);
         let until = operator::now().plus(Span::from_seconds(self.days * 86_400));
         let numbers = Thresholds { faults: self.faults, agreeing: self.agreeing };
-        let made = block_on(Box::pin(change::edit(&trust, &operator, edit, numbers, until)))?;
+        let made = block_on(Box::pin(reconfiguration::edit(&trust, &operator, edit, numbers, until)))?;
         let made = made.map_err(failure)?;
         let _ = write!(io::stderr(), "{}", Summary::new(&made, &trust)?.table());
-        print(&change::text(&made))?;
+        print(&reconfiguration::text(&made))?;
         Ok(ExitCode::SUCCESS)
     }
 }
 
-fn failure(error: change::Error) -> anyhow::Error {
+fn failure(error: reconfiguration::Error) -> anyhow::Error {
     let code = match &error {
-        change::Error::Change(_) | change::Error::NoMember { .. } | change::Error::NoOperator { .. } => USAGE,
-        change::Error::NoCard { .. } => TEMPORARY_FAILURE,
+        reconfiguration::Error::Change(_)
+        | reconfiguration::Error::NoMember { .. }
+        | reconfiguration::Error::NoOperator { .. } => USAGE,
+        reconfiguration::Error::NoCard { .. } => TEMPORARY_FAILURE,
         _ => return error.into(),
     };
     ExitError::new(code, error).into()
@@ -197,21 +199,21 @@ impl RunCommand for Change {
                 let options = Options { cards, faults, operators, agreeing, anchors, loss };
                 let trust = files.newest_trust()?;
                 let level = block_on(cluster::level(trust.view(), DEFAULT_TIMEOUT))?;
-                let made = change::new(&trust, level, &options, until).map_err(failure)?;
-                change::text(&made)
+                let made = reconfiguration::new(&trust, level, &options, until).map_err(failure)?;
+                reconfiguration::text(&made)
             }
             Self::Show { files, output, file } => {
-                let change = change::read(&file)?;
+                let change = reconfiguration::read(&file)?;
                 let summary = Summary::new(&change, &trust_for(&files, &change)?)?;
                 output.show(&summary, Summary::table)?;
                 return Ok(ExitCode::SUCCESS);
             }
             Self::Approve { files, file } => {
                 let key = operator::read_key(&files.or_exported().operator()?)?;
-                let trust = trust_for(&files, &change::read(&file)?)?;
-                Summary::new(&change::approve(&file, &trust, &key)?, &trust)?.table()
+                let trust = trust_for(&files, &reconfiguration::read(&file)?)?;
+                Summary::new(&reconfiguration::approve(&file, &trust, &key)?, &trust)?.table()
             }
-            Self::Merge { copies } => change::text(&change::merge(&copies)?),
+            Self::Merge { copies } => reconfiguration::text(&reconfiguration::merge(&copies)?),
             Self::Fetch { files } => fetch(&files.or_exported().trust()?)?,
             Self::Cancel { files, file } => return cancel(&files, &file),
             Self::Apply { files, out, dry_run, force, timeout, file } => {
@@ -257,8 +259,8 @@ fn write_trust(path: &Path, trust: &Trust) -> anyhow::Result<()> {
 fn cancel(files: &ClusterFileArgs, file: &Path) -> anyhow::Result<ExitCode> {
     let files = files.or_exported();
     let (trust, operator) = (files.newest_trust()?, Operator::open(&files.operator()?)?);
-    let change = change::read(file)?;
-    let said = block_on(Box::pin(change::cancel(&trust, change.change(), &operator)))??;
+    let change = reconfiguration::read(file)?;
+    let said = block_on(Box::pin(reconfiguration::cancel(&trust, change.change(), &operator)))??;
     let (quorum, mut done, mut signed) = (trust.view().quorum(), 0, false);
     for (name, said) in &said {
         let line = match said {
@@ -289,9 +291,9 @@ fn cancel(files: &ClusterFileArgs, file: &Path) -> anyhow::Result<ExitCode> {
 fn look(files: &ClusterFileArgs, timeout: Duration, force: bool, file: &Path) -> anyhow::Result<ExitCode> {
     let files = files.or_exported();
     let (trust, operator) = (files.newest_trust()?, Operator::open(&files.operator()?)?);
-    let (change, log) = (change::read(file)?, file.with_extension("resharing"));
+    let (change, log) = (reconfiguration::read(file)?, file.with_extension("resharing"));
     let plan = Plan { trust: &trust, change: &change, log: &log, timeout, force };
-    let (lines, is_ready) = block_on(Box::pin(change::check(&plan, &operator)))??;
+    let (lines, is_ready) = block_on(Box::pin(reconfiguration::check(&plan, &operator)))??;
     print(
         &(lines.join("\n")
             + if is_ready { "\nthe change can be applied\n" } else { "\nthe change can't be applied yet\n" }),
@@ -308,12 +310,12 @@ fn apply(
 ) -> anyhow::Result<String> {
     let files = files.or_exported();
     let out = out.map_or_else(|| files.trust(), Ok)?;
-    let (change, log) = (change::read(file)?, file.with_extension("resharing"));
+    let (change, log) = (reconfiguration::read(file)?, file.with_extension("resharing"));
     let (trust, key) = (trust_for(&files, &change)?, files.operator()?);
     let (key, operator) = (operator::read_key(&key)?, Operator::open(&key)?);
     let plan = Plan { trust: &trust, change: &change, log: &log, timeout, force };
     let tell = |line: &str| drop(writeln!(io::stderr(), "{line}"));
-    let applied = block_on(Box::pin(change::apply(&plan, &operator, &key, tell)))?;
+    let applied = block_on(Box::pin(reconfiguration::apply(&plan, &operator, &key, tell)))?;
     let applied = applied.map_err(|error| match error {
         ApplyError::Waiting(_) => ExitError::new(TEMPORARY_FAILURE, error).into(),
         other => anyhow::Error::from(other),

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use fairpost_node::ceremony::Paths;
+use fairpost_node::key_ceremony::Paths;
 use fairpost_ops::settings::{Settings, exported};
 use fairpost_ops::{local_servers, preflight};
 

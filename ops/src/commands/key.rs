@@ -8,10 +8,10 @@ use std::time::Duration;
 use anyhow::{anyhow, bail};
 use clap::{Args, Parser};
 use fairpost_node::keys::public_file;
-use fairpost_ops::ceremony::{self, Error, GeneratedKey, Options, ProgressLine};
-use fairpost_ops::change::ConfigEdit;
+use fairpost_ops::key_ceremony::{self, Error, GeneratedKey, Options, ProgressLine};
 use fairpost_ops::operator::{Operator, read_key};
-use fairpost_ops::{proposal, settings};
+use fairpost_ops::reconfiguration::ConfigEdit;
+use fairpost_ops::{cluster_proposal, settings};
 use fairpost_proto::armor;
 
 use crate::RunCommand;
@@ -102,12 +102,12 @@ impl RunCommand for Key {
                 let proposal = files.file("--proposal", proposal.as_ref(), "cluster.proposal")?;
                 let key = files.operator()?;
                 let out = files.file("--out", out.as_ref(), "cluster.trust")?;
-                let approved = proposal::read(&proposal)?;
+                let approved = cluster_proposal::read(&proposal)?;
                 let agreed = approved.agreed()?;
                 let (key, operator) = (read_key(&key)?, Operator::open(&key)?);
                 let timeout = Duration::from_secs(timeout);
                 let options = Options { without, again, patience: DEFAULT_TIMEOUT, timeout };
-                let running = Box::pin(ceremony::run(agreed, &operator, &key, &options, tell));
+                let running = Box::pin(key_ceremony::run(agreed, &operator, &key, &options, tell));
                 let made = block_on(running)?.map_err(|error| {
                     let code = match error {
                         Error::Waiting { .. } => TEMPORARY_FAILURE,
@@ -192,7 +192,7 @@ fn verify(cluster: Option<&Path>, file: &Path) -> anyhow::Result<String> {
     let trust = cluster.map(settings::read_trust).transpose()?;
     let from = file.display().to_string();
     let (ceremony, made) =
-        ceremony::verify(&bytes, None, &from).map_err(|error| ExitError::new(INVALID, error))?;
+        key_ceremony::verify(&bytes, None, &from).map_err(|error| ExitError::new(INVALID, error))?;
     if trust.is_some_and(|trust| trust.cluster() != made.cluster()) {
         let problem = format!("{from} is the transcript for cluster {}, not for this one", made.cluster());
         return Err(ExitError::new(INVALID, problem).into());

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use fairpost_ops::change::ConfigEdit;
 use fairpost_ops::member::{self, Error, LeaderChange, MemberList};
+use fairpost_ops::reconfiguration::ConfigEdit;
 use fairpost_ops::status;
 
 use crate::RunCommand;

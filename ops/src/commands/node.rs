@@ -9,7 +9,7 @@ use anyhow::anyhow;
 use clap::Parser;
 use fairpost_ops::node::{self, JoinMode, Options};
 use fairpost_ops::operator;
-use fairpost_ops::retire::{self, Plan};
+use fairpost_ops::retire_epoch::{self, Plan};
 
 use crate::RunCommand;
 use crate::cli::{ERROR, ExitError, ProgressBar, TEMPORARY_FAILURE, print, whole};
@@ -140,10 +140,10 @@ fn init(options: &Options, joins: Option<&JoinMode>) -> anyhow::Result<()> {
 fn retire(plan: &Plan<'_>) -> anyhow::Result<()> {
     let bar = ProgressBar::default();
     let draw = |what: &str, done: u64, all: u64| bar.draw(what, done, all);
-    let retired = retire::retire(plan, operator::now(), &draw);
+    let retired = retire_epoch::retire(plan, operator::now(), &draw);
     bar.clear();
     let restored = retired.map_err(|error| {
-        let waits = matches!(error, retire::Error::TooEarly(_) | retire::Error::NotArchived(_));
+        let waits = matches!(error, retire_epoch::Error::TooEarly(_) | retire_epoch::Error::NotArchived(_));
         ExitError::new(if waits { TEMPORARY_FAILURE } else { ERROR }, error)
     })?;
     let (epoch, restored) = (plan.epoch, restored.as_ref().map(answers_for).unwrap_or_default());

@@ -9,9 +9,9 @@ use clap::Parser;
 use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::EncodePublicKey as _;
 use ed25519_dalek::pkcs8::spki::der::pem::LineEnding;
-use fairpost_ops::change::ConfigEdit;
 use fairpost_ops::operator;
-use fairpost_proto::chain::key_id;
+use fairpost_ops::reconfiguration::ConfigEdit;
+use fairpost_proto::cert_chain::key_id;
 use rand::rngs::OsRng;
 
 use crate::RunCommand;

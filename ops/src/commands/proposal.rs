@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Parser};
+use fairpost_ops::cluster_proposal::{self, Error, Options};
 use fairpost_ops::operator;
-use fairpost_ops::proposal::{self, Error, Options};
+use fairpost_proto::cluster_view::Parameters;
+use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::Span;
-use fairpost_proto::level::Level;
-use fairpost_proto::view::Parameters;
 
 use crate::RunCommand;
 use crate::cli::{ExitError, print};
@@ -113,16 +113,17 @@ impl RunCommand for Proposal {
                 let parameters = rules.parameters();
                 let options =
                     Options { name, cards, faults, operators, agreeing, anchors, auditors, parameters };
-                proposal::text(&proposal::new(&options).map_err(|error| match error {
+                cluster_proposal::text(&cluster_proposal::new(&options).map_err(|error| match error {
                     Error::Proposal(_) => ExitError::usage(error).into(),
                     other => anyhow::Error::from(other),
                 })?)
             }
-            Self::Show { file } => proposal::describe(&proposal::read(&file)?),
-            Self::Approve { operator, file } => {
-                proposal::describe(&proposal::approve(&file, &operator::read_key(&operator)?)?)
-            }
-            Self::Merge { files } => proposal::text(&proposal::merge(&files)?),
+            Self::Show { file } => cluster_proposal::describe(&cluster_proposal::read(&file)?),
+            Self::Approve { operator, file } => cluster_proposal::describe(&cluster_proposal::approve(
+                &file,
+                &operator::read_key(&operator)?,
+            )?),
+            Self::Merge { files } => cluster_proposal::text(&cluster_proposal::merge(&files)?),
         })?;
         Ok(ExitCode::SUCCESS)
     }

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use fairpost_ops::blame::{self, refusals_table};
+use fairpost_ops::misbehavior::{self, refusals_table};
 
 use super::blame::answered;
 use crate::RunCommand;
@@ -23,8 +23,8 @@ pub(crate) struct Refusals {
 impl RunCommand for Refusals {
     fn run(self) -> anyhow::Result<ExitCode> {
         let cluster = self.cluster.open()?;
-        let said = block_on(blame::refusals(&cluster))??;
-        self.output.show(&blame::SigningRefusalReport::new(cluster.view(), &said), refusals_table)?;
+        let said = block_on(misbehavior::refusals(&cluster))??;
+        self.output.show(&misbehavior::SigningRefusalReport::new(cluster.view(), &said), refusals_table)?;
         Ok(answered(&said))
     }
 }

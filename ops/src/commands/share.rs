@@ -11,7 +11,7 @@ use anyhow::bail;
 use clap::{Args, Parser};
 use fairpost::interrupt;
 use fairpost_node::keys::{Passphrase, read_passphrase};
-use fairpost_ops::share::{self, AdminConnection, LocalShare};
+use fairpost_ops::key_share::{self, AdminConnection, LocalShare};
 use fairpost_ops::{local_servers, operator};
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
@@ -128,7 +128,7 @@ impl RunCommand for Share {
                 }
                 let files = files.or_exported();
                 let (trust, key) = (files.newest_trust()?, operator::read_key(&files.operator()?)?);
-                let name = &share::write_key_part(&copy, trust.view(), &key, &out)?.name;
+                let name = &key_share::write_key_part(&copy, trust.view(), &key, &out)?.name;
                 print(&format!(
                     "{} contains your part of the decryption key for the share backup of {name}: send it only to the \
                      owner of {name}\n",

@@ -96,7 +96,7 @@ impl RunCommand for Upgrade {
     }
 }
 
-fn next(report: &Report, without: &[String]) -> Result<fairpost_proto::level::Level, ExitError> {
+fn next(report: &Report, without: &[String]) -> Result<fairpost_proto::feature_level::Level, ExitError> {
     if report.level.is_none() {
         return Err(ExitError::new(TEMPORARY_FAILURE, "no server answered"));
     }

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use fairpost_node::ceremony::Paths;
 use fairpost_node::config::{Config, credential};
-use fairpost_node::epochs::joining;
+use fairpost_node::key_ceremony::Paths;
 use fairpost_node::keys::ShareFile;
-use fairpost_node::store::Store;
+use fairpost_node::reconfiguration::joining;
+use fairpost_node::store::DatabaseKind;
 use fairpost_proto::ids::Timestamp;
 
 use super::{Finding, Severity};
@@ -111,12 +111,12 @@ fn share(config: &Config) -> Finding {
     // The log first: with it the node has lost more.
     let lost = [
         (
-            Store::Log,
+            DatabaseKind::Log,
             "do not start the server: it has lost its record of Raft election votes. If the latest copy of the \
              directory still exists, restore all of it; otherwise treat the server as lost",
         ),
         (
-            Store::Witness,
+            DatabaseKind::Witness,
             "if the latest copy of the directory still exists, restore it before starting the server; otherwise the \
              key share is permanently disabled: the server answers requests but never signs again",
         ),

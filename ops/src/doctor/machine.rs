@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use fairpost_node::config::Config;
-use fairpost_node::host::usage::{self, FreeSpaceLevel, ROOMY};
+use fairpost_node::host::resource_usage::{self, FreeSpaceLevel, ROOMY};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{Finding, Severity};
@@ -56,7 +56,7 @@ fn there(path: &Path) -> &Path {
 
 fn room(config: &Config) -> Finding {
     let (what, name) = ("disk", config.name.as_str());
-    let Some((free, all)) = usage::disk(there(&config.data)) else {
+    let Some((free, all)) = resource_usage::disk(there(&config.data)) else {
         return Finding::new(
             Severity::Note,
             what,

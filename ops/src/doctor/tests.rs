@@ -1,7 +1,7 @@
 use fairpost_api::v1::NodeStatus;
 
 use super::*;
-use crate::blame::tests::trust;
+use crate::misbehavior::tests::trust;
 use crate::status::{Report as Status, StatusQuery, StatusResponse};
 
 fn check(level: Severity) -> Finding {

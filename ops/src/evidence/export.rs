@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use fairpost::interrupt;
 use fairpost_api::v1::{ExportEvidenceRequest, ExportEvidenceResponse};
+use fairpost_proto::cluster_view::Member;
 use fairpost_proto::evidence_log::split;
-use fairpost_proto::view::Member;
 use tonic::Streaming;
 
 use super::export_file::ExportFile;

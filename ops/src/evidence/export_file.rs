@@ -6,8 +6,8 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use fairpost_api::v1::ExportEvidenceRequest;
-use fairpost_proto::entry::MAX_COMMANDS;
 use fairpost_proto::evidence_log::{self, Header, Position, Reader, Record, Writer};
+use fairpost_proto::log_entry::MAX_COMMANDS;
 use fairpost_proto::trust::Trust;
 
 use super::export::{Error, ExportSummary, Options};
@@ -338,11 +338,11 @@ fn fits(begun: &Begun, trust: &Trust, options: &Options, part: &Path) -> Result<
 mod tests {
     use fairpost_proto::evidence_log::Entry;
     use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
-    use fairpost_proto::leaf::{Leaf, Round};
     use fairpost_proto::merkle::Frontier;
+    use fairpost_proto::verdict_leaf::{Leaf, Round};
 
     use super::*;
-    use crate::blame::tests::trust;
+    use crate::misbehavior::tests::trust;
 
     /// A file for the log of n1, which is to have three entries and no leaf.
     fn target(folder: &Path, room: Option<u64>) -> ExportFile {

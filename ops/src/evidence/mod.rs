@@ -13,7 +13,7 @@ pub(crate) mod parallel;
 mod render;
 mod replicas;
 mod report;
-mod spill;
+mod spill_to_disk;
 mod time;
 mod trust_file;
 mod verify;

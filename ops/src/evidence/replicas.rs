@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 
 use fairpost_api::v1::{GetNodeStatusRequest, Holding, HoldingState, Holdings};
+use fairpost_proto::cluster_view::Member;
 use fairpost_proto::trust::Trust;
-use fairpost_proto::view::Member;
 use serde::Serialize;
 
 use crate::cluster::{Cluster, OperatorKeyRejected};

@@ -1,6 +1,6 @@
 //! The report of a log's verification.
 
-use fairpost_proto::evidence_log::{Check, Finding, Findings, Verified};
+use fairpost_proto::evidence_log::{Check, Finding, Findings, VerificationResult};
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
@@ -145,7 +145,7 @@ impl Report {
     }
 
     /// Of a log that was verified, and was read up to a problem, or to its end.
-    pub fn new(trust: &Trust, verified: &Verified, problem: Option<String>) -> Self {
+    pub fn new(trust: &Trust, verified: &VerificationResult, problem: Option<String>) -> Self {
         let valid = problem.is_none() && verified.findings.count == 0;
         Self {
             valid,
@@ -162,7 +162,7 @@ impl Report {
 }
 
 impl Log {
-    fn of(verified: &Verified) -> Self {
+    fn of(verified: &VerificationResult) -> Self {
         let counts = &verified.counts;
         let of = |verdict: Verdict| {
             counts.verdicts.get(usize::from(verdict.code()) - 1).copied().unwrap_or_default()
@@ -194,7 +194,7 @@ impl Log {
     }
 }
 
-fn checked(verified: &Verified) -> Vec<CheckCount> {
+fn checked(verified: &VerificationResult) -> Vec<CheckCount> {
     let counts = &verified.counts;
     let rows = [
         (Check::Order, counts.entries, "entries and their timestamps are in order"),

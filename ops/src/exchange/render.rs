@@ -2,8 +2,8 @@
 
 use super::list::ExchangeList;
 use super::show::{ExchangeReport, NodeView, Outcome};
-use crate::blame::silent;
 use crate::evidence::numbered;
+use crate::misbehavior::silent;
 use crate::table;
 
 /// One exchange, on all nodes.

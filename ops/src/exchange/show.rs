@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use fairpost_api::v1::{ExchangeDetails, ExchangeRound, ExchangeStage, GetExchangeRequest};
+use fairpost_proto::cluster_view::{Member, View};
 use fairpost_proto::ids::{ExchangeId, Timestamp};
-use fairpost_proto::view::{Member, View};
 use serde::Serialize;
 
 use super::{VERSION, stage, verdict};
-use crate::blame::{UnreachableServer, answers, printable, unreached};
 use crate::cluster::{Cluster, MemberResponse, OperatorKeyRejected};
 use crate::evidence::EpochReplicas;
+use crate::misbehavior::{UnreachableServer, answers, printable, unreached};
 
 /// Serialised, the JSON form of `fairpostctl exchange show`.
 #[derive(Clone, Debug, PartialEq, Serialize)]

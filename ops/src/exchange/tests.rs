@@ -2,16 +2,16 @@
 
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{ExchangeDetails, ExchangeRound, ExchangeStage};
+use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters, View};
 use fairpost_proto::ids::ExchangeId;
-use fairpost_proto::threshold;
-use fairpost_proto::view::{ClusterConfig, Member, Parameters, View};
+use fairpost_proto::threshold_signing;
 use rand::rngs::OsRng;
 
 use super::super::show_table;
 use super::*;
 
 fn view() -> View {
-    let (commitment, _) = threshold::deal(3, 4, &mut OsRng).unwrap();
+    let (commitment, _) = threshold_signing::deal(3, 4, &mut OsRng).unwrap();
     let members = (1..=4)
         .map(|number| Member {
             name: format!("n{number}"),

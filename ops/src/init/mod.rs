@@ -11,7 +11,7 @@
 //! | `n1/fairpostd.toml`, … | each server's configuration |
 //! | `n1/identity.key`, `n1/tls.pem`, `n1/node.card`, … | see [`crate::node`] |
 //!
-//! The servers generate the cluster's key themselves, in a key ceremony ([`crate::ceremony`]), which adds
+//! The servers generate the cluster's key themselves, in a key ceremony ([`crate::key_ceremony`]), which adds
 //! `cluster.trust` and each server's `share.toml`.
 //!
 //! # Guarantees
@@ -32,14 +32,14 @@ use fairpost::ca;
 use fairpost_api::tls::{CredentialsError, TargetError};
 use fairpost_node::config::{self, Config};
 use fairpost_node::keys;
-use fairpost_proto::approval::{self, ApprovedProposal};
 use fairpost_proto::armor;
-use fairpost_proto::chain::{self, Anchor};
+use fairpost_proto::cert_chain::{self, Anchor};
+use fairpost_proto::cluster_proposal::{self, Draft, Proposal};
+use fairpost_proto::cluster_view::Parameters;
 use fairpost_proto::ids::{Digest, Timestamp};
-use fairpost_proto::node_card;
-use fairpost_proto::proposal::{self, Draft, Proposal};
+use fairpost_proto::node_identity_card;
+use fairpost_proto::proposal_approval::{self, ApprovedProposal};
 use fairpost_proto::quorum::{self, Quorum};
-use fairpost_proto::view::Parameters;
 use rand::rngs::OsRng;
 
 pub(crate) use self::files::CreatedFiles;
@@ -101,10 +101,10 @@ pub enum Error {
     },
     /// The proposal would not be valid.
     #[error(transparent)]
-    Proposal(#[from] proposal::Error),
+    Proposal(#[from] cluster_proposal::Error),
     /// The proposal can't be approved, or read back.
     #[error(transparent)]
-    Approval(#[from] approval::Error),
+    Approval(#[from] proposal_approval::Error),
     /// A file is no armored block.
     #[error("{path}: {source}")]
     Armor { path: PathBuf, source: armor::Error },
@@ -117,16 +117,16 @@ pub enum Error {
     },
     /// Name or address can't stand on a card.
     #[error(transparent)]
-    Card(#[from] node_card::Error),
+    Card(#[from] node_identity_card::Error),
     /// A file is no node's card.
     #[error("{path}: {source}")]
-    CardFile { path: PathBuf, source: node_card::Error },
+    CardFile { path: PathBuf, source: node_identity_card::Error },
     /// The development CA can't be made.
     #[error("the development CA: {0}")]
     Ca(#[from] ca::Error),
     /// The development CA is no trust anchor.
     #[error("the development CA: {0}")]
-    Anchor(#[from] chain::Error),
+    Anchor(#[from] cert_chain::Error),
     /// A node's TLS key can't be made.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
@@ -141,7 +141,7 @@ pub enum Error {
     Member(#[from] config::Error),
     /// The copy of a lost member can't be used.
     #[error(transparent)]
-    Copy(#[from] Box<crate::share::Error>),
+    Copy(#[from] Box<crate::key_share::Error>),
     /// The trust file of the cluster to join can't be read.
     #[error(transparent)]
     Trust(#[from] fairpost::trust::Error),
@@ -296,7 +296,7 @@ fn make(
     let path = files.file(root, PROPOSAL);
     CreatedFiles::public(&path, &armor::encode(armor::PROPOSAL, &approved.to_bytes()))?;
     let problem = |problem: String| Error::Config { name: options.name.clone(), problem };
-    fairpost_node::ceremony::read_proposal(&path).map_err(problem)?.agreed()?;
+    fairpost_node::key_ceremony::read_proposal(&path).map_err(problem)?.agreed()?;
     for node in &nodes {
         Config::load(&node.config)
             .map_err(|error| Error::Config { name: node.name.clone(), problem: error.to_string() })?;

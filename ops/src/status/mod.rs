@@ -1,15 +1,15 @@
 //! The status of every member, and the health of the cluster.
 //!
 //! All members of the newest view are queried concurrently, over TLS pinned to their identities. A member that times
-//! out counts as down. [`assess`](fairpost_node::telemetry::assess) evaluates the answers, as it does for a server's
-//! own status page; this module only queries and formats.
+//! out counts as down. [`cluster_health`](fairpost_node::telemetry::cluster_health) evaluates the answers, as it does
+//! for a server's own status page; this module only queries and formats.
 
 mod probe;
 mod render;
 
-pub use fairpost_node::telemetry::assess::{
+pub use fairpost_node::telemetry::cluster_health::{
     ClusterHealth, KeyShareStatus, MemberStatus, QuorumStatus, Report, StatusQuery, StatusResponse,
 };
-pub(crate) use fairpost_node::telemetry::assess::{authority, explain, node_problem};
+pub(crate) use fairpost_node::telemetry::cluster_health::{authority, explain, node_problem};
 pub use probe::{probe, report, survey};
 pub use render::{line, table};

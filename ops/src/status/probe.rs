@@ -5,8 +5,8 @@ use std::time::Instant;
 use fairpost_api::limits;
 use fairpost_api::v1::GetNodeStatusRequest;
 use fairpost_api::v1::admin_client::AdminClient;
-use fairpost_node::telemetry::assess::{Report, StatusQuery, StatusResponse};
-use fairpost_proto::view::Member;
+use fairpost_node::telemetry::cluster_health::{Report, StatusQuery, StatusResponse};
+use fairpost_proto::cluster_view::Member;
 use tonic::transport::Channel;
 
 use crate::cluster::{Cluster, OperatorKeyRejected};

@@ -1,6 +1,6 @@
 //! Formats the status report as text.
 
-use fairpost_node::telemetry::assess::{
+use fairpost_node::telemetry::cluster_health::{
     Alarm, ChangeUnderWay, EarlierEpoch, EpochHistory, FetchProgress, MemberStatus, Report,
 };
 
@@ -144,7 +144,7 @@ fn row(node: &MemberStatus) -> [String; 12] {
 
 #[cfg(test)]
 mod tests {
-    use fairpost_node::telemetry::assess::{ClusterHealth, KeyShareStatus, QuorumStatus};
+    use fairpost_node::telemetry::cluster_health::{ClusterHealth, KeyShareStatus, QuorumStatus};
 
     use super::*;
 

@@ -163,8 +163,8 @@ mod tests {
     use fairpost_proto::armor;
 
     use super::*;
-    use crate::blame::tests::trust;
     use crate::doctor;
+    use crate::misbehavior::tests::trust;
 
     #[test]
     fn addresses_and_secrets_are_replaced_wherever_they_stand() {

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::path::Path;
 
-use fairpost_proto::chain::{Anchor, Chain};
+use fairpost_proto::cert_chain::{Anchor, Chain};
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DnType, ExtendedKeyUsagePurpose as Purpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose as Usage, PublicKeyData, SanType, SignatureAlgorithm, SigningKey as _,

@@ -1,7 +1,7 @@
 //! Why an evidence log is rejected.
 
 use crate::ids::Digest;
-use crate::{cbor, cose, merkle, threshold};
+use crate::{cbor, cose, merkle, threshold_signing};
 
 /// Why a file is no evidence log.
 #[derive(Debug, thiserror::Error)]
@@ -35,7 +35,7 @@ pub enum Problem {
     Merkle(#[from] merkle::Error),
     /// The token is malformed.
     #[error("the token: {0}")]
-    Token(#[from] threshold::Error),
+    Token(#[from] threshold_signing::Error),
     /// It is larger than any that is written.
     #[error("the record has {found} bytes, the limit is {most}")]
     TooLarge {

@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 
 use sha2::{Digest as _, Sha256};
 
-use super::{EncodedToken, End, Error, Header, MAX_RECORD, Problem, Record};
+use super::{EncodedToken, Error, FileTrailer, Header, MAX_RECORD, Problem, Record};
 use crate::cbor;
 use crate::ids::Digest;
 use crate::merkle::Frontier;
@@ -46,8 +46,8 @@ impl Position {
     }
 
     /// The end that belongs here.
-    pub fn end(&self) -> End {
-        End {
+    pub fn end(&self) -> FileTrailer {
+        FileTrailer {
             sequence: self.sequence,
             log_size: self.log.size(),
             log_root: self.log.root(),

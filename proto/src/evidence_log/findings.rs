@@ -155,7 +155,7 @@ pub struct SignedRoot {
 
 /// The result of verifying a log.
 #[derive(Clone, Debug)]
-pub struct Verified {
+pub struct VerificationResult {
     /// The header.
     pub header: Header,
     /// Where the log ends in the file.

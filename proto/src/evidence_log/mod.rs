@@ -11,7 +11,7 @@
 //! 2. for each entry of the server's ledger an [`Entry`]: its leaves, the log after them, and the votes that the server
 //!    has; and right after it, for each of its leaves, a [`LeafRecord`]: what persons signed, and the token, as far as
 //!    the server has them;
-//! 3. one [`End`]: how far it goes, and the digest of all before it.
+//! 3. one [`FileTrailer`]: how far it goes, and the digest of all before it.
 //!
 //! A file without an end is the beginning of one: an export that was interrupted resumes after its last whole entry.
 //!
@@ -22,23 +22,27 @@
 //! - A file with a valid end record is what was written: nothing is missing, nothing was changed ([`Reader::next`];
 //!   test `a_damaged_file_has_no_end`). That what was written is *true* is for [`Verifier`] to say.
 
+mod batch_verification;
 mod error;
 mod file;
 mod findings;
 mod record;
-mod tokens;
 mod uniqueness;
 mod verdict;
 mod verifier;
 
+pub use batch_verification::{InvalidToken, PendingTokens};
 pub use error::{Error, Problem};
 pub use file::{Position, Reader, Writer, frame, split};
-pub use findings::{Check, Counts, Finding, Findings, Location, SignedRoot, Verified};
-pub use record::{Ballot, EncodedToken, End, Entry, Header, LeafRecord, RawLeafRecord, Record};
-pub use tokens::{InvalidToken, Tokens};
+pub use findings::{Check, Counts, Finding, Findings, Location, SignedRoot, VerificationResult};
+pub use record::{Ballot, EncodedToken, Entry, FileTrailer, Header, LeafRecord, RawLeafRecord, Record};
 pub use uniqueness::LeafSummary;
 pub use verdict::VerdictRecord;
 pub use verifier::Verifier;
+
+// The released names, which programs may use.
+#[doc(hidden)]
+pub use self::{FileTrailer as End, PendingTokens as Tokens, VerificationResult as Verified};
 
 /// Key 0 of the header.
 pub const TAG: &str = "fairpost/evidence-log/v1";

@@ -3,15 +3,15 @@
 use super::{MAX_RECORD, Problem, TAG};
 use crate::cbor::{self, Reader, Writer};
 use crate::cose::{self, Signed};
-use crate::entry::MAX_COMMANDS;
 use crate::ids::{ClusterId, Digest, Timestamp};
-use crate::leaf::Leaf;
+use crate::log_entry::MAX_COMMANDS;
 use crate::merkle::Frontier;
 use crate::quorum::Quorum;
-use crate::round::Acknowledgement;
-use crate::threshold::Token;
-use crate::vote::{self, Certificate, Vote};
-use crate::{merkle, terms, threshold};
+use crate::threshold_signing::Token;
+use crate::verdict_leaf::Leaf;
+use crate::vote::{self, QuorumCertificate, Vote};
+use crate::voting_round::CertificateAcknowledgement;
+use crate::{exchange_terms, merkle, threshold_signing};
 
 const ENTRY: u64 = 1;
 const KEPT: u64 = 2;
@@ -94,7 +94,7 @@ pub struct LeafRecord<T = Token> {
     /// The token for the leaf's verdict, if the node has it.
     pub token: Option<T>,
     /// Of a leaf of a later round: who has acknowledged its certificate.
-    pub acknowledgements: Vec<Signed<Acknowledgement>>,
+    pub acknowledgements: Vec<Signed<CertificateAcknowledgement>>,
 }
 
 /// A [`LeafRecord`] as its parts lie on the node's disk: it was checked before, and is not parsed to be written.
@@ -111,12 +111,12 @@ pub struct RawLeafRecord<'b> {
     /// The token.
     pub token: Option<&'b [u8]>,
     /// The acknowledgements.
-    pub acknowledgements: &'b [Signed<Acknowledgement>],
+    pub acknowledgements: &'b [Signed<CertificateAcknowledgement>],
 }
 
 /// The end of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct End {
+pub struct FileTrailer {
     /// Sequence of the last entry.
     pub sequence: u64,
     /// Size of the log after it.
@@ -139,7 +139,7 @@ pub enum Record<T = Token> {
     /// What is kept of a leaf.
     Kept(LeafRecord<T>),
     /// The last.
-    End(End),
+    End(FileTrailer),
 }
 
 impl Header {
@@ -217,7 +217,7 @@ impl Entry {
     }
 
     /// The quorum certificate of the leaf at `place`, with exactly `q` votes; `None` if fewer votes include the leaf.
-    pub fn certificate(&self, place: usize, q: usize) -> Option<Certificate> {
+    pub fn certificate(&self, place: usize, q: usize) -> Option<QuorumCertificate> {
         let (leaf, hashes) =
             (*self.leaves.get(place)?, self.leaves.iter().map(Leaf::hash).collect::<Vec<_>>());
         let proved = |ballot: &Ballot| {
@@ -227,14 +227,14 @@ impl Entry {
         };
         let ballots = self.votes.iter().filter(|ballot| ballot.has(place)).take(q);
         let votes: Vec<_> = ballots.filter_map(proved).collect();
-        (votes.len() == q).then(|| Certificate::new(leaf, votes))
+        (votes.len() == q).then(|| QuorumCertificate::new(leaf, votes))
     }
 
     fn parse(map: &mut cbor::Map, reader: &mut Reader<'_>) -> Result<Self, Problem> {
         map.key(reader, 1)?;
         let sequence = reader.uint()?;
         map.key(reader, 2)?;
-        let time = terms::read_millis(reader, "the entry's time")?;
+        let time = exchange_terms::read_millis(reader, "the entry's time")?;
         map.key(reader, 3)?;
         let log_size = reader.uint()?;
         map.key(reader, 4)?;
@@ -310,8 +310,11 @@ impl LeafRecord<EncodedToken> {
         map.key(reader, 3)?;
         let evidence = read_signed(reader, "the evidence")?;
         map.key(reader, 4)?;
-        let dropped =
-            if reader.null() { None } else { Some(terms::read_millis(reader, "the time of dropping")?) };
+        let dropped = if reader.null() {
+            None
+        } else {
+            Some(exchange_terms::read_millis(reader, "the time of dropping")?)
+        };
         let found = match (&nro, &evidence, dropped) {
             (Some(_), _, None) | (None, None, Some(_)) => None,
             (None, _, None) => Some("missing"),
@@ -323,7 +326,11 @@ impl LeafRecord<EncodedToken> {
         map.key(reader, 5)?;
         let token = reader.bytes_or_null()?.map(|bytes| {
             let (what, expected, found) = ("token", Token::SIZE, bytes.len());
-            EncodedToken::try_from(bytes).map_err(|_| threshold::Error::Length { what, expected, found })
+            EncodedToken::try_from(bytes).map_err(|_| threshold_signing::Error::Length {
+                what,
+                expected,
+                found,
+            })
         });
         let token = token.transpose()?;
         map.key(reader, 6)?;
@@ -344,7 +351,7 @@ fn read_signed(reader: &mut Reader<'_>, what: &'static str) -> Result<Option<Vec
     }
 }
 
-impl End {
+impl FileTrailer {
     /// Its one encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
@@ -425,7 +432,7 @@ impl Record<EncodedToken> {
         let record = match reader.uint()? {
             ENTRY => Self::Entry(Entry::parse(&mut map, &mut reader)?),
             KEPT => Self::Kept(LeafRecord::parse(&mut map, &mut reader)?),
-            END => Self::End(End::parse(&mut map, &mut reader)?),
+            END => Self::End(FileTrailer::parse(&mut map, &mut reader)?),
             found => {
                 let (what, expected) = ("the record's kind", "1 to 3");
                 return Err(cbor::Error::Value { what, expected, found: found.to_string() }.into());

@@ -3,7 +3,7 @@
 use super::verifier::Verifier;
 use super::{Check, Location};
 use crate::ids::{ExchangeId, Verdict};
-use crate::leaf::Round;
+use crate::verdict_leaf::Round;
 
 /// What is remembered of a leaf for the checks that need the whole log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

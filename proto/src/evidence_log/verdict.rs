@@ -2,12 +2,12 @@
 
 use super::{MAX_RECORD, Problem};
 use crate::cbor::{Reader, Writer};
+use crate::cluster_view::View;
 use crate::ids::{Digest, Timestamp};
-use crate::leaf::Leaf;
-use crate::threshold::{Message, Token};
-use crate::view::View;
-use crate::vote::{self, Certificate};
-use crate::{evidence, terms, verify};
+use crate::threshold_signing::{Message, Token};
+use crate::verdict_leaf::Leaf;
+use crate::vote::{self, QuorumCertificate};
+use crate::{evidence, exchange_terms, verify};
 
 const TAG: &str = "fairpost/verdict-record/v1";
 
@@ -65,8 +65,11 @@ impl VerdictRecord {
         map.key(&mut reader, 4)?;
         let evidence = reader.bytes_or_null()?.map(<[u8]>::to_vec);
         map.key(&mut reader, 5)?;
-        let dropped =
-            if reader.null() { None } else { Some(terms::read_millis(&mut reader, "the time of dropping")?) };
+        let dropped = if reader.null() {
+            None
+        } else {
+            Some(exchange_terms::read_millis(&mut reader, "the time of dropping")?)
+        };
         map.key(&mut reader, 6)?;
         let certificate = reader.bytes_or_null()?.map(<[u8]>::to_vec);
         map.key(&mut reader, 7)?;
@@ -83,7 +86,7 @@ impl VerdictRecord {
     }
 
     /// Verifies all but the token against the view of its epoch, at the verifier's time `now`. Returns the token and
-    /// its message, for [`verify_batch`](crate::threshold::PublicKey::verify_batch).
+    /// its message, for [`verify_batch`](crate::threshold_signing::PublicKey::verify_batch).
     ///
     /// # Errors
     ///
@@ -110,7 +113,7 @@ impl VerdictRecord {
             }
         }
         if let Some(certificate) = &self.certificate {
-            let certificate = Certificate::parse(certificate).map_err(|error| error.to_string())?;
+            let certificate = QuorumCertificate::parse(certificate).map_err(|error| error.to_string())?;
             if certificate.leaf() != leaf {
                 return Err("the quorum certificate is for another leaf".into());
             }

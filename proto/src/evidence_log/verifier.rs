@@ -27,18 +27,18 @@ use std::collections::HashMap;
 
 use super::uniqueness::LeafSummary;
 use super::{
-    Check, Counts, End, Entry, Findings, Header, InvalidToken, LeafRecord, Location, Record, SignedRoot,
-    Tokens, Verified,
+    Check, Counts, Entry, FileTrailer, Findings, Header, InvalidToken, LeafRecord, Location, PendingTokens,
+    Record, SignedRoot, VerificationResult,
 };
+use crate::cluster_view::View;
 use crate::cose::{Payload, Signed};
 use crate::evidence;
 use crate::ids::{ClusterId, Digest, KeyId, Timestamp};
-use crate::leaf::{Leaf, Round};
 use crate::merkle;
-use crate::round::Acknowledgement;
 use crate::trust::Trust;
+use crate::verdict_leaf::{Leaf, Round};
 use crate::verify;
-use crate::view::View;
+use crate::voting_round::CertificateAcknowledgement;
 
 /// The entry whose leaves' records come.
 struct Open {
@@ -53,7 +53,7 @@ pub struct Verifier<'t> {
     trust: &'t Trust,
     /// Which of several logs this is, for the tokens.
     log: usize,
-    pub(super) verified: Verified,
+    pub(super) verified: VerificationResult,
     entry: Option<Open>,
     pub(super) seen: Vec<LeafSummary>,
     /// The last time at which statements are said to have been dropped, and whose.
@@ -91,7 +91,7 @@ impl<'t> Verifier<'t> {
                 header.node
             ));
         }
-        let verified = Verified {
+        let verified = VerificationResult {
             log: header.log.clone(),
             sequence: header.sequence,
             time: Timestamp::EPOCH,
@@ -113,7 +113,7 @@ impl<'t> Verifier<'t> {
 
     /// Continues as if it had processed the records of the next section itself. Its tokens must have been verified.
     pub fn append(&mut self, section: Self) {
-        let (own, Verified { log, sequence, time, counts, vouched, findings, notes, .. }) =
+        let (own, VerificationResult { log, sequence, time, counts, vouched, findings, notes, .. }) =
             (&mut self.verified, section.verified);
         (own.log, own.sequence, own.time, own.vouched) = (log, sequence, time, vouched.or(own.vouched));
         own.counts.add(&counts);
@@ -131,7 +131,7 @@ impl<'t> Verifier<'t> {
     }
 
     /// Processes the next record after the header, and adds its token to `tokens`.
-    pub fn take(&mut self, record: Record, tokens: &mut Tokens) {
+    pub fn take(&mut self, record: Record, tokens: &mut PendingTokens) {
         match record {
             // A reader lets no second one through.
             Record::Header(_) => {}
@@ -289,7 +289,7 @@ impl<'t> Verifier<'t> {
         Ok(member.name.clone())
     }
 
-    fn kept(&mut self, kept: &LeafRecord, tokens: &mut Tokens) {
+    fn kept(&mut self, kept: &LeafRecord, tokens: &mut PendingTokens) {
         // A reader lets none through without its entry.
         let Some(open) = &mut self.entry else { return };
         let (sequence, place) = (open.entry.sequence, open.place);
@@ -364,7 +364,7 @@ impl<'t> Verifier<'t> {
         &self,
         leaf: &Leaf,
         hash: Digest,
-        signed: &Signed<Acknowledgement>,
+        signed: &Signed<CertificateAcknowledgement>,
     ) -> Result<(), String> {
         let said = signed.payload();
         self.member(*signed.signer(), said.epoch, said.cluster, signed)?;
@@ -377,7 +377,7 @@ impl<'t> Verifier<'t> {
         Ok(())
     }
 
-    fn end(&mut self, end: &End) {
+    fn end(&mut self, end: &FileTrailer) {
         let (sequence, size, root) =
             (self.verified.sequence, self.verified.log.size(), self.verified.log.root());
         if (end.sequence, end.log_size, end.log_root) != (sequence, size, root) {
@@ -401,7 +401,7 @@ impl<'t> Verifier<'t> {
 
     /// Finishes the verification. All tokens must have been verified. `now` must come from the verifier's own clock:
     /// the log's author could choose a time that justifies deleted statements.
-    pub fn finish(mut self, now: Timestamp) -> Verified {
+    pub fn finish(mut self, now: Timestamp) -> VerificationResult {
         let seen = self.take_seen();
         self.check_once(seen);
         if let Some((when, mark)) = self.dropped

@@ -1,11 +1,11 @@
 //! Whether votes are a quorum's for one leaf.
 
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::ids::{ClusterId, Digest, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::merkle;
-use fairpost_proto::vote::{Certificate, Error, Vote};
+use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::vote::{Error, QuorumCertificate, Vote};
 
 use crate::vectors::second_view;
 use crate::world::{after, signing_key, world};
@@ -19,7 +19,7 @@ fn with_third(change: impl FnOnce(&mut Vote)) -> Result<(), Error> {
     let (world, leaf) = (world(), leaf());
     let votes =
         vec![world.vote(0, &leaf, |_| {}), world.vote(1, &leaf, |_| {}), world.vote(2, &leaf, change)];
-    Certificate::new(leaf, votes).check(&world.genesis)
+    QuorumCertificate::new(leaf, votes).check(&world.genesis)
 }
 
 #[test]
@@ -41,14 +41,14 @@ fn a_member_counts_once_however_often_it_votes() {
     assert!(
         matches!(twice.check(&world.genesis), Err(Error::Order { before, found, .. }) if before == found)
     );
-    assert!(matches!(Certificate::parse(&twice.to_bytes()), Err(Error::Order { .. })));
+    assert!(matches!(QuorumCertificate::parse(&twice.to_bytes()), Err(Error::Order { .. })));
     // Two different votes of one member are no better.
     let votes = vec![
         world.vote(0, &leaf, |_| {}),
         world.vote(1, &leaf, |_| {}),
         world.vote(1, &leaf, |vote| vote.number = 4),
     ];
-    let twice = Certificate::new(leaf, votes);
+    let twice = QuorumCertificate::new(leaf, votes);
     assert!(matches!(twice.check(&world.genesis), Err(Error::Order { .. })));
 }
 
@@ -61,7 +61,7 @@ fn a_stranger_does_not_count() {
     let by = Signed::sign(*vote.payload(), id, &stranger);
     let mut votes = vec![world.vote(0, &leaf, |_| {}), world.vote(1, &leaf, |_| {})];
     votes.push((by, proof.clone()));
-    let error = Certificate::new(leaf, votes).check(&world.genesis).unwrap_err();
+    let error = QuorumCertificate::new(leaf, votes).check(&world.genesis).unwrap_err();
     assert!(matches!(error, Error::NoMember { found, epoch: 0, .. } if found == id), "{error}");
 
     // Nor does one who takes a member's name.
@@ -69,7 +69,7 @@ fn a_stranger_does_not_count() {
     let by = Signed::sign(*vote.payload(), in_name, &stranger);
     let mut votes = vec![world.vote(0, &leaf, |_| {}), world.vote(1, &leaf, |_| {})];
     votes.push((by, proof));
-    let error = Certificate::new(leaf, votes).check(&world.genesis).unwrap_err();
+    let error = QuorumCertificate::new(leaf, votes).check(&world.genesis).unwrap_err();
     assert!(
         matches!(&error, Error::Vote { source: cose::Error::Signature { key, .. }, .. } if *key == in_name),
         "{error}"
@@ -97,7 +97,7 @@ fn a_vote_counts_in_its_cluster_and_its_epoch_only() {
 fn a_member_that_left_does_not_count_in_the_next_view() {
     let (world, leaf) = (world(), leaf());
     let votes = (0..3).map(|place| world.vote(place, &leaf, |vote| vote.epoch = 1)).collect();
-    let error = Certificate::new(leaf, votes).check(&second_view()).unwrap_err();
+    let error = QuorumCertificate::new(leaf, votes).check(&second_view()).unwrap_err();
     let left = key_id(&world.members[0].verifying_key());
     assert!(matches!(error, Error::NoMember { found, epoch: 1, .. } if found == left), "{error}");
 }
@@ -116,7 +116,7 @@ fn a_ballot_without_the_leaf_is_no_vote_for_it() {
         Leaf { evidence: Some(Digest::of(b"other")), ..leaf },
     ] {
         let votes = (0..3).map(|place| world.vote(place, &leaf, |_| {})).collect();
-        let error = Certificate::new(other, votes).check(&world.genesis).unwrap_err();
+        let error = QuorumCertificate::new(other, votes).check(&world.genesis).unwrap_err();
         assert!(matches!(error, Error::Ballot { place: 0, .. }), "{error}");
     }
 }
@@ -151,7 +151,7 @@ fn nothing_in_a_vote_can_be_changed_after_it_was_signed() {
         let (from, to) = (tail(signed.bytes()), tail(other.bytes()));
         assert_eq!(from.0.len(), to.0.len());
         let mixed = replace(&plain, from.0, to.0);
-        let certificate = Certificate::parse(&mixed).unwrap();
+        let certificate = QuorumCertificate::parse(&mixed).unwrap();
         let error = certificate.check(&world.genesis).unwrap_err();
         assert!(matches!(error, Error::Vote { source: cose::Error::Signature { .. }, .. }), "{error}");
     }

@@ -1,23 +1,23 @@
 //! When persons' signatures count: every fault is found, and named with what was expected and what was found.
 
-use fairpost_proto::chain;
+use fairpost_proto::cert_chain;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence::{
-    Answer, Checked, Error, Kind, Nro, Nrr, Refusal, Withdrawal, check, check_at,
+    Error, ExchangeReference, Kind, Nro, Nrr, Refusal, VerifiedEvidence, Withdrawal, check, check_at,
 };
+use fairpost_proto::exchange_terms::Address;
+use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Protocol, Span, Timestamp, Verdict};
-use fairpost_proto::level::Level;
-use fairpost_proto::terms::Address;
 use rcgen::CustomExtension;
 
 use crate::people::Person;
 use crate::world::{CREATED, RECIPIENT, SENDER, after, expires, genesis_with_an_anchor_until, now, world};
 
-fn released(nro: &Signed<Nro>, receipt: &Signed<Nrr>) -> Result<Checked, Error> {
+fn released(nro: &Signed<Nro>, receipt: &Signed<Nrr>) -> Result<VerifiedEvidence, Error> {
     check(&world().genesis, Verdict::Released, nro.bytes(), Some(receipt.bytes()), now())
 }
 
-fn alone(nro: &Signed<Nro>, at: Timestamp) -> Result<Checked, Error> {
+fn alone(nro: &Signed<Nro>, at: Timestamp) -> Result<VerifiedEvidence, Error> {
     check(&world().genesis, Verdict::Expired, nro.bytes(), None, at)
 }
 
@@ -43,7 +43,7 @@ fn each_verdict_rests_on_its_evidence() {
 fn evidence_counts_by_its_clusters_level() {
     let (world, nro) = (world(), world().nro(|_| {}));
     let judge = |level, recipient: &Person| {
-        let receipt = recipient.sign(Nrr(Answer::to(&nro)));
+        let receipt = recipient.sign(Nrr(ExchangeReference::to(&nro)));
         check_at(level, &world.genesis, Verdict::Released, nro.bytes(), Some(receipt.bytes()), now())
     };
     let bare = world.ca.person(RECIPIENT, 0x12, |certificate| certificate.key_usages.clear());
@@ -98,7 +98,7 @@ fn no_kind_passes_for_another() {
 fn a_forged_signature_is_found() {
     let world = world();
     let nro = world.nro(|_| {});
-    let answer = Answer::to(&nro);
+    let answer = ExchangeReference::to(&nro);
     // The certificate is the recipient's, the key is not.
     let forged = Signed::sign(Nrr(answer), world.recipient.chain.clone(), &world.impostor.key);
     let error = released(&nro, &forged).unwrap_err();
@@ -119,7 +119,7 @@ fn an_answer_to_another_exchange_or_nro_is_found() {
     let world = world();
     let nro = world.nro(|_| {});
     let elsewhere = world.nro(|terms| terms.nonce = [8; 16]);
-    let receipt = world.recipient.sign(Nrr(Answer::to(&elsewhere)));
+    let receipt = world.recipient.sign(Nrr(ExchangeReference::to(&elsewhere)));
     let error = released(&nro, &receipt).unwrap_err();
     let (here, there) = (nro.payload().terms.exchange(), elsewhere.payload().terms.exchange());
     assert!(
@@ -130,7 +130,7 @@ fn an_answer_to_another_exchange_or_nro_is_found() {
     // The same terms around another sealed mail: another NRO of the same exchange.
     let other = Nro { terms: nro.payload().terms.clone(), sealed: Digest::of(b"other") };
     let other = world.sender.sign(other);
-    let receipt = world.recipient.sign(Nrr(Answer::to(&other)));
+    let receipt = world.recipient.sign(Nrr(ExchangeReference::to(&other)));
     let error = released(&nro, &receipt).unwrap_err();
     assert!(
         matches!(error, Error::ForeignNro { what: Kind::Receipt, expected, found } if (expected, found) == (nro.digest(), other.digest())),
@@ -147,7 +147,7 @@ fn an_answer_to_another_exchange_or_nro_is_found() {
 fn only_the_key_in_the_terms_signs() {
     let world = world();
     let nro = world.nro(|_| {});
-    let answer = Answer::to(&nro);
+    let answer = ExchangeReference::to(&nro);
     let foreign = |error: Error, kind, named, signed| {
         assert!(
             matches!(&error, Error::ForeignKey { what, expected, found } if (*what, *expected, *found) == (kind, named, signed)),
@@ -241,7 +241,7 @@ fn a_nro_counts_for_an_expiry_years_later() {
     let outcome = check(&world.genesis, Verdict::Refused, nro.bytes(), receipt.as_deref(), at);
     assert!(matches!(
         outcome,
-        Err(Error::Certificate { what: Kind::Refusal, source: chain::Error::Expired { .. }, .. })
+        Err(Error::Certificate { what: Kind::Refusal, source: cert_chain::Error::Expired { .. }, .. })
     ));
 }
 
@@ -249,7 +249,7 @@ fn a_nro_counts_for_an_expiry_years_later() {
 fn certificates_must_be_valid_when_it_is_recorded_and_issued_by_an_anchor() {
     let world = world();
     let nro = world.nro(|_| {});
-    let receipt = Nrr(Answer::to(&nro));
+    let receipt = Nrr(ExchangeReference::to(&nro));
     let refused = |error: Error| match error {
         Error::Certificate { what: Kind::Receipt, address, source } => {
             assert_eq!(address, world.recipient.address);
@@ -258,11 +258,11 @@ fn certificates_must_be_valid_when_it_is_recorded_and_issued_by_an_anchor() {
         other => panic!("{other}"),
     };
     let source = refused(released(&nro, &world.expired.sign(receipt)).unwrap_err());
-    assert!(matches!(source, chain::Error::Expired { place: 0, at, .. } if at == now()), "{source}");
+    assert!(matches!(source, cert_chain::Error::Expired { place: 0, at, .. } if at == now()), "{source}");
     let source = refused(released(&nro, &world.early.sign(receipt)).unwrap_err());
-    assert!(matches!(source, chain::Error::NotYetValid { place: 0, at, .. } if at == now()), "{source}");
+    assert!(matches!(source, cert_chain::Error::NotYetValid { place: 0, at, .. } if at == now()), "{source}");
     let source = refused(released(&nro, &world.foreign.sign(receipt)).unwrap_err());
-    assert!(matches!(source, chain::Error::Path { .. }), "{source}");
+    assert!(matches!(source, cert_chain::Error::Path { .. }), "{source}");
 }
 
 #[test]
@@ -274,7 +274,7 @@ fn an_anchor_that_ends_before_the_deadline_vouches_for_nobody() {
         let nro = world().nro(|terms| terms.cluster = view.cluster());
         let error = check(&view, Verdict::Expired, nro.bytes(), None, now()).unwrap_err();
         assert!(
-            matches!(&error, Error::Certificate { what: Kind::Nro, source: chain::Error::AnchorExpired { at, .. }, .. } if *at == expires()),
+            matches!(&error, Error::Certificate { what: Kind::Nro, source: cert_chain::Error::AnchorExpired { at, .. }, .. } if *at == expires()),
             "{error}"
         );
     }
@@ -290,7 +290,7 @@ fn the_senders_certificate_is_valid_when_it_is_recorded_and_at_the_deadline() {
     let late = world.late.sign(world.nro(|_| {}).payload().clone());
     let error = alone(&late, now()).unwrap_err();
     assert!(
-        matches!(&error, Error::Certificate { what: Kind::Nro, source: chain::Error::NotYetValid { at, .. }, .. } if *at == now()),
+        matches!(&error, Error::Certificate { what: Kind::Nro, source: cert_chain::Error::NotYetValid { at, .. }, .. } if *at == now()),
         "{error}"
     );
     for at in [after(3 * 86_400), expires(), after(40 * 365 * 86_400)] {
@@ -305,7 +305,7 @@ fn the_certificate_is_for_the_address_in_the_terms() {
     let nro = world.nro(|terms| terms.sender.address = address.clone());
     let error = alone(&nro, now()).unwrap_err();
     assert!(
-        matches!(&error, Error::Certificate { what: Kind::Nro, address: asked, source: chain::Error::Address { expected, found } }
+        matches!(&error, Error::Certificate { what: Kind::Nro, address: asked, source: cert_chain::Error::Address { expected, found } }
         if *asked == address && expected == "other@example.org" && *found == [SENDER]),
         "{error}"
     );
@@ -315,7 +315,7 @@ fn the_certificate_is_for_the_address_in_the_terms() {
 fn cmp1_without_a_key_id_takes_any_certificate_for_the_address_and_no_other() {
     let world = world();
     let nro = world.nro(|terms| (terms.protocol, terms.recipient.key) = (Protocol::Cmp1, None));
-    let answer = Answer::to(&nro);
+    let answer = ExchangeReference::to(&nro);
     for person in [&world.recipient, &world.renewed] {
         assert!(released(&nro, &person.sign(Nrr(answer))).is_ok());
         let refusal = person.sign(Refusal(answer));
@@ -323,10 +323,13 @@ fn cmp1_without_a_key_id_takes_any_certificate_for_the_address_and_no_other() {
     }
     for person in [&world.impostor, &world.sender] {
         let error = released(&nro, &person.sign(Nrr(answer))).unwrap_err();
-        assert!(matches!(&error, Error::Certificate { source: chain::Error::Address { .. }, .. }), "{error}");
+        assert!(
+            matches!(&error, Error::Certificate { source: cert_chain::Error::Address { .. }, .. }),
+            "{error}"
+        );
     }
     let error = released(&nro, &world.foreign.sign(Nrr(answer))).unwrap_err();
-    assert!(matches!(&error, Error::Certificate { source: chain::Error::Path { .. }, .. }), "{error}");
+    assert!(matches!(&error, Error::Certificate { source: cert_chain::Error::Path { .. }, .. }), "{error}");
     // The sender is named, as ever.
     let by = world.recipient.sign(Withdrawal(answer));
     let outcome = check(&world.genesis, Verdict::Withdrawn, nro.bytes(), Some(by.bytes()), now());
@@ -338,7 +341,7 @@ fn any_change_of_the_terms_makes_another_exchange() {
     let world = world();
     let plain = world.nro(|_| {}).payload().terms.exchange();
     let mut seen: Vec<ExchangeId> = vec![plain];
-    let mut other = |change: &dyn Fn(&mut fairpost_proto::terms::Fields)| {
+    let mut other = |change: &dyn Fn(&mut fairpost_proto::exchange_terms::UncheckedTerms)| {
         let id = world.nro(|terms| change(terms)).payload().terms.exchange();
         assert!(!seen.contains(&id));
         seen.push(id);

@@ -2,14 +2,14 @@
 
 use std::io::Cursor;
 
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::{
-    Check, Entry, Error, Header, LeafRecord, Problem, Reader, Record, Verified, Writer,
+    Check, Entry, Error, Header, LeafRecord, Problem, Reader, Record, VerificationResult, Writer,
 };
 use fairpost_proto::ids::{ClusterId, Digest, Span, Timestamp, Verdict};
-use fairpost_proto::leaf::Round;
 use fairpost_proto::merkle::Frontier;
+use fairpost_proto::verdict_leaf::Round;
 
 use crate::item::Item;
 use crate::logbook::{
@@ -245,7 +245,7 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
             "acknowledgement of another leaf",
             Box::new(|it| {
                 let leaf = entry(it, 2).leaves[1];
-                let other = fairpost_proto::leaf::Leaf { time: after(1), ..leaf };
+                let other = fairpost_proto::verdict_leaf::Leaf { time: after(1), ..leaf };
                 kept(it, 5).acknowledgements[0] = acknowledge(0, &other);
             }),
             Check::Acknowledgements,
@@ -277,7 +277,7 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
 }
 
 /// A log whose members would have voted for all that these lines say.
-fn of(time: Timestamp, lines: Vec<Line>) -> Verified {
+fn of(time: Timestamp, lines: Vec<Line>) -> VerificationResult {
     let mut book = Logbook::new();
     book.entry(time, lines);
     verified(&file(&book.records).unwrap()).unwrap()
@@ -312,7 +312,7 @@ fn what_a_whole_cluster_did_wrong_is_found() {
     forged.evidence = Some(
         world()
             .impostor
-            .sign(fairpost_proto::evidence::Nrr(fairpost_proto::evidence::Answer::to(&nro(1))))
+            .sign(fairpost_proto::evidence::Nrr(fairpost_proto::evidence::ExchangeReference::to(&nro(1))))
             .bytes()
             .to_vec(),
     );

@@ -4,31 +4,31 @@ mod targets;
 
 use std::sync::LazyLock;
 
-use fairpost_proto::approval::{Approval, ApprovedProposal};
-use fairpost_proto::binding::Binding;
-use fairpost_proto::card::Card;
-use fairpost_proto::ceremony::{NewShares, ResharingTranscript, Transcript};
-use fairpost_proto::change::{ApprovedChange, ChangeApproval};
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::config_change::{ApprovedChange, ChangeApproval};
 use fairpost_proto::cose::{self, Payload, Signed};
-use fairpost_proto::entry::{self, Command, Entry, Head, PartyCommand};
+use fairpost_proto::election_vote::VoteGrant;
 use fairpost_proto::epoch::EpochStart;
 use fairpost_proto::evidence::{self, Nro, Nrr, Refusal, Withdrawal};
-use fairpost_proto::grant::Grant;
+use fairpost_proto::exchange_terms::{Address, ExchangeTerms};
 use fairpost_proto::ids::{Digest, Verdict};
-use fairpost_proto::leaf::Leaf;
+use fairpost_proto::key_ceremony::{NewShares, ResharingTranscript, Transcript};
+use fairpost_proto::leader_suspicion::Suspicion;
+use fairpost_proto::leader_transfer::Transfer;
+use fairpost_proto::log_entry::{self, Command, Entry, EntryHeader, PartyCommand};
 use fairpost_proto::misconduct::{self, Misconduct};
-use fairpost_proto::node_card::{self, NodeCard};
+use fairpost_proto::node_identity_card::{self, NodeCard};
 use fairpost_proto::proof::Proof;
+use fairpost_proto::proposal_approval::{Approval, ApprovedProposal};
+use fairpost_proto::public_key_card::Card;
 use fairpost_proto::request::Request;
-use fairpost_proto::round::{Acknowledgement, Statement};
-use fairpost_proto::suspicion::Suspicion;
-use fairpost_proto::terms::{Address, ExchangeTerms};
-use fairpost_proto::transfer::Transfer;
+use fairpost_proto::tls_binding::Binding;
 use fairpost_proto::trust::Trust;
+use fairpost_proto::verdict_leaf::Leaf;
 use fairpost_proto::verify::verify;
-use fairpost_proto::view::View;
-use fairpost_proto::vote::{Certificate, Vote};
-use fairpost_proto::{armor, card, chain, era, letter};
+use fairpost_proto::vote::{QuorumCertificate, Vote};
+use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
+use fairpost_proto::{armor, cert_chain, log_reset, public_key_card, sealed_mail_header};
 
 use crate::vectors::{
     self, a_node_card, a_transcript, acknowledgement, approved, call, opening, proposal, request, sealed,
@@ -43,7 +43,7 @@ fn parse_all(bytes: &[u8]) -> usize {
     }
     let text = String::from_utf8_lossy(bytes);
     // What is no entry may seem to open a round, or not; an entry says what is in it.
-    let opens = entry::opens_rounds(bytes);
+    let opens = log_entry::opens_rounds(bytes);
     if let Ok(entry) = Entry::parse(bytes) {
         assert_eq!(opens, entry.commands.iter().any(|command| matches!(command, Command::Round(_))));
     }
@@ -55,22 +55,22 @@ fn parse_all(bytes: &[u8]) -> usize {
         signed::<Request>(bytes),
         signed::<Card>(bytes),
         signed::<Vote>(bytes),
-        signed::<Head>(bytes),
-        signed::<Statement>(bytes),
-        signed::<Acknowledgement>(bytes),
+        signed::<EntryHeader>(bytes),
+        signed::<RoundChangeStatement>(bytes),
+        signed::<CertificateAcknowledgement>(bytes),
         signed::<Binding>(bytes),
-        signed::<Grant>(bytes),
+        signed::<VoteGrant>(bytes),
         signed::<NodeCard>(bytes),
         signed::<Approval>(bytes),
         signed::<ChangeApproval>(bytes),
         signed::<Suspicion>(bytes),
         signed::<Transfer>(bytes),
-        signed::<era::Call>(bytes),
-        signed::<era::Start>(bytes),
+        signed::<log_reset::ResetVote>(bytes),
+        signed::<log_reset::EraStart>(bytes),
         signed::<EpochStart>(bytes),
         ExchangeTerms::parse(bytes).is_ok(),
         Leaf::parse(bytes).is_ok(),
-        Certificate::parse(bytes).is_ok(),
+        QuorumCertificate::parse(bytes).is_ok(),
         View::parse_genesis(bytes).is_ok(),
         View::parse_view(bytes, world().cluster()).is_ok(),
         Trust::parse(bytes).is_ok(),
@@ -83,8 +83,8 @@ fn parse_all(bytes: &[u8]) -> usize {
         Misconduct::parse(bytes).is_ok(),
         Entry::parse(bytes).is_ok(),
         Command::parse(bytes).is_ok(),
-        letter::parse_header(bytes).is_ok(),
-        card::check(bytes, world().genesis.anchors(), now()).is_ok(),
+        sealed_mail_header::parse_header(bytes).is_ok(),
+        public_key_card::check(bytes, world().genesis.anchors(), now()).is_ok(),
         Address::parse(&text).is_ok(),
         armor::decode(armor::TRUST, &text).is_ok(),
     ]
@@ -101,8 +101,8 @@ fn an_entry(opens: bool) -> Vec<u8> {
         |verdict| PartyCommand { verdict, nro: nro.bytes().to_vec(), evidence: world.answer(verdict, &nro) };
     let mut commands: Vec<Command> = Verdict::ALL.map(demand).map(Command::Party).to_vec();
     commands.extend(opens.then(|| Command::Round(opening(world, &nro))));
-    let batch = entry::write_batch(&commands);
-    let head = Head {
+    let batch = log_entry::write_batch(&commands);
+    let head = EntryHeader {
         cluster: world.cluster(),
         epoch: 0,
         term: 2,
@@ -112,20 +112,20 @@ fn an_entry(opens: bool) -> Vec<u8> {
         batch: Digest::of(&batch),
     };
     let key = &world.members[0];
-    entry::write(&Signed::sign(head, chain::key_id(&key.verifying_key()), key), &batch)
+    log_entry::write(&Signed::sign(head, cert_chain::key_id(&key.verifying_key()), key), &batch)
 }
 
 fn a_grant() -> Vec<u8> {
     let (world, key) = (world(), &world().members[0]);
-    let candidate = chain::key_id(&world.members[1].verifying_key());
-    let grant = Grant { cluster: world.cluster(), epoch: 0, term: 7, candidate };
-    Signed::sign(grant, chain::key_id(&key.verifying_key()), key).bytes().to_vec()
+    let candidate = cert_chain::key_id(&world.members[1].verifying_key());
+    let grant = VoteGrant { cluster: world.cluster(), epoch: 0, term: 7, candidate };
+    Signed::sign(grant, cert_chain::key_id(&key.verifying_key()), key).bytes().to_vec()
 }
 
 fn an_approval() -> Vec<u8> {
     let key = signing_key(0x41);
     let approval = Approval { proposal: proposal().digest() };
-    Signed::sign(approval, chain::key_id(&key.verifying_key()), &key).bytes().to_vec()
+    Signed::sign(approval, cert_chain::key_id(&key.verifying_key()), &key).bytes().to_vec()
 }
 
 fn an_approved_proposal() -> Vec<u8> {
@@ -134,16 +134,16 @@ fn an_approved_proposal() -> Vec<u8> {
 
 fn a_transfer() -> Vec<u8> {
     let (world, key) = (world(), &world().members[0]);
-    let successor = chain::key_id(&world.members[1].verifying_key());
+    let successor = cert_chain::key_id(&world.members[1].verifying_key());
     let transfer = Transfer { cluster: world.cluster(), epoch: 0, term: 7, successor };
-    Signed::sign(transfer, chain::key_id(&key.verifying_key()), key).bytes().to_vec()
+    Signed::sign(transfer, cert_chain::key_id(&key.verifying_key()), key).bytes().to_vec()
 }
 
 fn a_suspicion() -> Vec<u8> {
     let (world, key) = (world(), &world().members[0]);
-    let suspect = chain::key_id(&world.members[1].verifying_key());
+    let suspect = cert_chain::key_id(&world.members[1].verifying_key());
     let suspicion = Suspicion { cluster: world.cluster(), epoch: 0, term: 7, suspect };
-    Signed::sign(suspicion, chain::key_id(&key.verifying_key()), key).bytes().to_vec()
+    Signed::sign(suspicion, cert_chain::key_id(&key.verifying_key()), key).bytes().to_vec()
 }
 
 fn a_trust_file() -> Vec<u8> {
@@ -177,7 +177,7 @@ fn make_pieces() -> Vec<Vec<u8>> {
         an_entry(false),
         statement(world, 0, |_| {}).bytes().to_vec(),
         acknowledgement(world, 0).bytes().to_vec(),
-        letter::write_header(&nro),
+        sealed_mail_header::write_header(&nro),
         world.proof(&world.cmp2, Verdict::Released).to_bytes(),
         two_votes(Verdict::Withdrawn),
         a_grant(),
@@ -287,9 +287,9 @@ fn no_flipped_bit_of_an_entry_is_its_leaders() {
 fn no_flipped_bit_makes_another_cluster() {
     // Of a card, an approved proposal or change, new shares, or a transcript: all that is in them is signed.
     let card = a_node_card();
-    node_card::check(&card).unwrap();
+    node_identity_card::check(&card).unwrap();
     for bit in bits(&card, 1) {
-        assert!(node_card::check(&flipped(&card, bit)).is_err(), "bit {bit} of the card");
+        assert!(node_identity_card::check(&flipped(&card, bit)).is_err(), "bit {bit} of the card");
     }
     let approved = an_approved_proposal();
     let agreed =
@@ -329,18 +329,20 @@ fn an_object_that_is_too_large_is_not_read() {
         matches!(large(found), cose::Error::TooLarge { most: at_most, found: size } if (at_most, size) == (most, found))
     );
     // A statement has a whole certificate in it.
-    let bound = <Statement as Payload>::MAX_BYTES;
-    let stated = |size: usize| Signed::<Statement>::parse(&vec![0xd2; size]).unwrap_err();
+    let bound = <RoundChangeStatement as Payload>::MAX_BYTES;
+    let stated = |size: usize| Signed::<RoundChangeStatement>::parse(&vec![0xd2; size]).unwrap_err();
     assert!(matches!(stated(bound + 1), cose::Error::TooLarge { most, .. } if most == bound));
     assert!(matches!(stated(bound), cose::Error::Cbor(_)));
     assert!(matches!(large(most), cose::Error::Cbor(_)));
-    let found = entry::MAX_BYTES + 1;
+    let found = log_entry::MAX_BYTES + 1;
     assert!(
-        matches!(Entry::parse(&vec![0; found]), Err(entry::Error::TooLarge { found: size }) if size == found)
+        matches!(Entry::parse(&vec![0; found]), Err(log_entry::Error::TooLarge { found: size }) if size == found)
     );
-    let found = fairpost_proto::view::MAX_BYTES + 1;
+    let found = fairpost_proto::cluster_view::MAX_BYTES + 1;
     let outcome = View::parse_genesis(&vec![0; found]);
-    assert!(matches!(outcome, Err(fairpost_proto::view::Error::TooLarge { found: size }) if size == found));
+    assert!(
+        matches!(outcome, Err(fairpost_proto::cluster_view::Error::TooLarge { found: size }) if size == found)
+    );
 }
 
 #[test]

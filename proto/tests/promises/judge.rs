@@ -2,18 +2,18 @@
 
 use std::io::{self, Cursor};
 
-use fairpost_proto::evidence::{self, Answer, Nro, Nrr};
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::evidence::{self, ExchangeReference, Nro, Nrr};
 use fairpost_proto::ids::{Digest, Timestamp, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
+use fairpost_proto::mail_sealing::{self, MalformedContent};
 use fairpost_proto::misconduct::{self, Misconduct};
 use fairpost_proto::proof::{Claim, Proof};
-use fairpost_proto::sealed::{self, MalformedContent};
-use fairpost_proto::threshold::Message;
+use fairpost_proto::threshold_signing::Message;
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verify::{Error, Opening, Report, verify, verify_with_mail};
-use fairpost_proto::view::View;
-use fairpost_proto::vote::{self, Certificate};
-use fairpost_proto::{chain, cose, threshold};
+use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verify::{ContentCheck, Error, Report, verify, verify_with_mail};
+use fairpost_proto::vote::{self, QuorumCertificate};
+use fairpost_proto::{cert_chain, cose, threshold_signing};
 
 use crate::item::{Item, bytes};
 use crate::vectors::{foreign_trust, sealed as under_token, second_view, two_votes};
@@ -73,7 +73,7 @@ fn all_four_verdicts_are_proved() {
             assert_eq!((report.cluster, report.epoch), (world.cluster(), 0));
             assert_eq!(report.terms, exchange.nro.payload().terms);
             assert_eq!(report.time, proof.certificate.leaf().time);
-            assert_eq!(report.opening, Opening::NotShown);
+            assert_eq!(report.opening, ContentCheck::NotShown);
             let mut voters = report.voters.clone();
             voters.sort();
             assert_eq!(voters, ["server-1", "server-2", "server-3"]);
@@ -86,7 +86,7 @@ fn with_the_mail_its_content_is_shown() {
     let world = world();
     for exchange in [&world.cmp1, &world.cmp2] {
         let (report, mail) = opened(&world.proof(exchange, YES), exchange);
-        assert_eq!(report.unwrap().opening, Opening::Shown { bytes: MAIL.len() as u64 });
+        assert_eq!(report.unwrap().opening, ContentCheck::Shown { bytes: MAIL.len() as u64 });
         assert_eq!(mail, MAIL);
     }
 }
@@ -117,7 +117,10 @@ fn step_1_the_cluster_is_the_trusted_one() {
 fn step_1_the_votes_are_of_a_view_in_the_proof() {
     let (world, leaf) = (world(), *good().certificate.leaf());
     let voted = |members: [usize; 3]| {
-        Certificate::new(leaf, members.map(|place| world.vote(place, &leaf, |vote| vote.epoch = 1)).into())
+        QuorumCertificate::new(
+            leaf,
+            members.map(|place| world.vote(place, &leaf, |vote| vote.epoch = 1)).into(),
+        )
     };
     let later = Proof { certificate: voted([1, 2, 3]), ..good() };
     let error = refused(&later);
@@ -137,7 +140,7 @@ fn step_1_the_votes_are_of_a_view_in_the_proof() {
         world.vote(2, &leaf, |_| {}),
         world.vote(3, &leaf, |vote| vote.epoch = 1),
     ];
-    let error = refused(&Proof { trust, certificate: Certificate::new(leaf, mixed), ..good() });
+    let error = refused(&Proof { trust, certificate: QuorumCertificate::new(leaf, mixed), ..good() });
     assert!(
         matches!(error, Error::Certificate(vote::Error::Epoch { .. } | vote::Error::NoMember { .. })),
         "{error}"
@@ -166,7 +169,7 @@ fn step_2_the_nro_counts() {
 #[test]
 fn step_3_the_evidence_counts() {
     let world = world();
-    let answer = Answer::to(&world.cmp2.nro);
+    let answer = ExchangeReference::to(&world.cmp2.nro);
     let evidence = |evidence: Option<&[u8]>| match refused(&Proof {
         evidence: evidence.map(<[u8]>::to_vec),
         ..good()
@@ -183,12 +186,12 @@ fn step_3_the_evidence_counts() {
     // A certificate that is valid today, or was once, but not when it was recorded.
     let error = evidence(Some(world.expired.sign(Nrr(answer)).bytes()));
     assert!(
-        matches!(error, evidence::Error::Certificate { source: chain::Error::Expired { at, .. }, .. } if at == now()),
+        matches!(error, evidence::Error::Certificate { source: cert_chain::Error::Expired { at, .. }, .. } if at == now()),
         "{error}"
     );
     let error = evidence(Some(world.early.sign(Nrr(answer)).bytes()));
     assert!(
-        matches!(error, evidence::Error::Certificate { source: chain::Error::NotYetValid { at, .. }, .. } if at == now()),
+        matches!(error, evidence::Error::Certificate { source: cert_chain::Error::NotYetValid { at, .. }, .. } if at == now()),
         "{error}"
     );
 }
@@ -271,7 +274,7 @@ fn step_4_a_quorum_voted() {
     // The members voted for another leaf of this exchange.
     let other = Leaf { round: Round::new(2).unwrap(), ..leaf };
     let votes = (0..3).map(|place| world.vote(place, &other, |_| {})).collect();
-    let error = refused(&Proof { certificate: Certificate::new(leaf, votes), ..good() });
+    let error = refused(&Proof { certificate: QuorumCertificate::new(leaf, votes), ..good() });
     assert!(matches!(error, Error::Certificate(vote::Error::Ballot { place: 0, .. })), "{error}");
 }
 
@@ -289,12 +292,12 @@ fn step_5_votes_without_the_token_prove_nothing() {
         token_of(&foreign, &message),
         token_of(&world.shares, &Message::released(foreign_trust(world).cluster(), world.cmp2.id())),
         // One member's share, in the form of a token.
-        threshold::combine(1, &[(0, world.shares[0].sign(&message))]).unwrap(),
+        threshold_signing::combine(1, &[(0, world.shares[0].sign(&message))]).unwrap(),
     ];
     for token in tokens {
         let error = refused(&Proof { token, ..good() });
         assert!(
-            matches!(&error, Error::Token { verdict: YES, exchange, source: threshold::Error::WrongToken { .. } } if *exchange == world.cmp2.id()),
+            matches!(&error, Error::Token { verdict: YES, exchange, source: threshold_signing::Error::WrongToken { .. } } if *exchange == world.cmp2.id()),
             "{error}"
         );
     }
@@ -327,7 +330,7 @@ fn step_6_only_the_very_mail_of_the_nro_is_opened() {
         assert!(matches!(outcome, Err(Error::OtherMail { .. })), "byte {place}");
     }
     let outcome = verify_with_mail(&good(), &world.trust, Cursor::new(b"no mail at all"), io::sink());
-    assert!(matches!(outcome, Err(Error::Sealed(sealed::Error::Magic { .. }))));
+    assert!(matches!(outcome, Err(Error::Sealed(mail_sealing::Error::Magic { .. }))));
 }
 
 #[test]
@@ -344,13 +347,13 @@ fn step_6_in_cmp2_the_proof_discloses_the_lock() {
     // Without one it proves acceptance, as without the mail; but not of another mail, and no fraud.
     let closed = Proof { disclosure: None, ..good() };
     let (report, mail) = opened(&closed, &world.cmp2);
-    assert_eq!((report.unwrap().opening, mail), (Opening::NotShown, vec![]));
+    assert_eq!((report.unwrap().opening, mail), (ContentCheck::NotShown, vec![]));
     assert!(matches!(opened(&closed, &world.garbage2).0, Err(Error::OtherMail { .. })));
     let error = opened(&Proof { claim: Claim::Fraud, ..closed }, &world.cmp2).0.unwrap_err();
     assert!(matches!(error, Error::Disclosure { found: None, .. }), "{error}");
     // In CMP1 the lock lies open, and what else is disclosed does not matter.
     let proof = Proof { disclosure: world.cmp2.disclosure.clone(), ..world.proof(&world.cmp1, YES) };
-    assert!(matches!(opened(&proof, &world.cmp1).0.unwrap().opening, Opening::Shown { .. }));
+    assert!(matches!(opened(&proof, &world.cmp1).0.unwrap().opening, ContentCheck::Shown { .. }));
 }
 
 #[test]
@@ -360,7 +363,7 @@ fn step_6_what_was_not_released_is_not_opened() {
         let proof = world.proof(&world.cmp2, verdict);
         let (report, mail) = opened(&proof, &world.cmp2);
         let report = report.unwrap();
-        assert_eq!((report.verdict, report.opening, mail), (verdict, Opening::NotShown, vec![]));
+        assert_eq!((report.verdict, report.opening, mail), (verdict, ContentCheck::NotShown, vec![]));
         assert!(matches!(opened(&proof, &world.cmp1).0, Err(Error::OtherMail { .. })));
         let (outcome, mail) = opened(&Proof { claim: Claim::Fraud, ..proof }, &world.cmp2);
         assert!(matches!(outcome, Err(Error::NotReleased(found)) if found == verdict));
@@ -380,14 +383,14 @@ fn garbage_under_a_valid_lock_is_no_delivery_and_proves_fraud() {
         let error = opened(&world.proof(exchange, YES), exchange).0.unwrap_err();
         assert!(matches!(&error, Error::Garbage(garbage) if is_it(garbage)), "{error}");
         let report = opened(&claimed(exchange), exchange).0.unwrap();
-        assert!(matches!(&report.opening, Opening::Fraud(garbage) if is_it(garbage)), "{report:?}");
+        assert!(matches!(&report.opening, ContentCheck::Fraud(garbage) if is_it(garbage)), "{report:?}");
         assert_eq!((report.exchange, report.verdict), (exchange.id(), YES));
     }
     let exchange = &world.unopenable;
     let error = opened(&world.proof(exchange, YES), exchange).0.unwrap_err();
     assert!(matches!(error, Error::Garbage(MalformedContent::Lock(_))), "{error}");
     let report = opened(&claimed(exchange), exchange).0.unwrap();
-    assert!(matches!(report.opening, Opening::Fraud(MalformedContent::Lock(_))));
+    assert!(matches!(report.opening, ContentCheck::Fraud(MalformedContent::Lock(_))));
 }
 
 #[test]
@@ -406,13 +409,13 @@ fn an_honest_sender_can_not_be_accused() {
     assert!(matches!(opened(&token, &world.cmp2).0, Err(Error::Token { .. })));
     let cut = &world.cmp2.container[..40];
     let outcome = verify_with_mail(&claimed(&world.cmp2), &world.trust, Cursor::new(cut), io::sink());
-    assert!(matches!(outcome, Err(Error::Sealed(sealed::Error::ContainerCut { .. }))), "{outcome:?}");
+    assert!(matches!(outcome, Err(Error::Sealed(mail_sealing::Error::ContainerCut { .. }))), "{outcome:?}");
 }
 
 #[test]
 fn a_claim_of_fraud_is_not_proved_without_the_mail() {
     let report = judged(&claimed(&world().garbage2)).unwrap();
-    assert_eq!(report.opening, Opening::NotShown);
+    assert_eq!(report.opening, ContentCheck::NotShown);
 }
 
 #[test]

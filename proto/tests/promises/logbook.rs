@@ -2,17 +2,18 @@
 
 use std::io::Cursor;
 
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log::{
-    Ballot, End, Entry, Header, LeafRecord, Reader, Record, Tokens, Verified, Verifier, Writer,
+    Ballot, Entry, FileTrailer, Header, LeafRecord, PendingTokens, Reader, Record, VerificationResult,
+    Verifier, Writer,
 };
 use fairpost_proto::ids::{Digest, Timestamp, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::merkle::{self, Frontier};
-use fairpost_proto::round::Acknowledgement;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::vote::Vote;
+use fairpost_proto::voting_round::CertificateAcknowledgement;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 
@@ -123,11 +124,11 @@ impl Logbook {
     }
 }
 
-pub(crate) fn acknowledge(member: usize, leaf: &Leaf) -> Signed<Acknowledgement> {
+pub(crate) fn acknowledge(member: usize, leaf: &Leaf) -> Signed<CertificateAcknowledgement> {
     let Leaf { exchange, round, .. } = *leaf;
     let (cluster, leaf) = (world().cluster(), leaf.hash());
     let key = &world().members[member];
-    let said = Acknowledgement { cluster, epoch: 0, exchange, round, leaf, number: 9 };
+    let said = CertificateAcknowledgement { cluster, epoch: 0, exchange, round, leaf, number: 9 };
     Signed::sign(said, key_id(&key.verifying_key()), key)
 }
 
@@ -154,7 +155,7 @@ pub(crate) fn file(records: &[Record]) -> Result<Vec<u8>, String> {
 }
 
 /// The file with another end.
-pub(crate) fn file_ending(records: &[Record], change: impl FnOnce(&mut End)) -> Vec<u8> {
+pub(crate) fn file_ending(records: &[Record], change: impl FnOnce(&mut FileTrailer)) -> Vec<u8> {
     let mut writer = Writer::new(Vec::new());
     for record in records {
         writer.put(&record.to_bytes()).unwrap();
@@ -168,17 +169,17 @@ pub(crate) fn file_ending(records: &[Record], change: impl FnOnce(&mut End)) -> 
 }
 
 /// What the verifier says of a file, when all statements in a [`logbook`] may have been dropped; the reader's error, if there is one.
-pub(crate) fn verified(bytes: &[u8]) -> Result<Verified, String> {
+pub(crate) fn verified(bytes: &[u8]) -> Result<VerificationResult, String> {
     verified_at(bytes, due().plus(world().genesis.parameters().retention))
 }
 
 /// The same at another time.
-pub(crate) fn verified_at(bytes: &[u8], now: Timestamp) -> Result<Verified, String> {
+pub(crate) fn verified_at(bytes: &[u8], now: Timestamp) -> Result<VerificationResult, String> {
     let trust = &world().trust;
     let mut reader = Reader::new(Cursor::new(bytes));
     let header = reader.header().map_err(|error| error.to_string())?;
     let mut verifier = Verifier::new(header, trust, 0)?;
-    let mut tokens = Tokens::new(trust.cluster(), trust.public_key());
+    let mut tokens = PendingTokens::new(trust.cluster(), trust.public_key());
     while let Some(record) = reader.next().map_err(|error| error.to_string())? {
         verifier.take(record, &mut tokens);
     }

@@ -1,13 +1,13 @@
 //! Exchanges whose mail is sealed.
 
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
+use fairpost_proto::exchange_terms::{ExchangeTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Protocol, Timestamp};
-use fairpost_proto::letter;
-use fairpost_proto::lock::LockedKey;
-use fairpost_proto::sealed::{self, DecryptionPolicy, Salt, SealParameters, content_commitment, seal};
-use fairpost_proto::terms::{ExchangeTerms, Fields, Recipient, Sender};
-use fairpost_proto::view::View;
+use fairpost_proto::key_encryption::LockedKey;
+use fairpost_proto::mail_sealing::{self, DecryptionPolicy, Salt, SealParameters, content_commitment, seal};
+use fairpost_proto::sealed_mail_header;
 
 use crate::people::Person;
 use crate::world::{CREATED, MAIL, expires, updating, vector_file};
@@ -29,8 +29,8 @@ pub(crate) fn fields(
     recipient: &Person,
     protocol: Protocol,
     nonce: [u8; 16],
-) -> Fields {
-    Fields {
+) -> UncheckedTerms {
+    UncheckedTerms {
         protocol,
         cluster: genesis.cluster(),
         nonce,
@@ -62,7 +62,7 @@ impl Mails<'_> {
         let fields = fields(self.genesis, self.sender, self.recipient, protocol, nonce);
         let terms = ExchangeTerms::new(fields).unwrap();
         let stored = stored_body(name);
-        let fits = |body: &Vec<u8>| sealed::inspect(&body[..], protocol, terms.exchange()).is_ok();
+        let fits = |body: &Vec<u8>| mail_sealing::inspect(&body[..], protocol, terms.exchange()).is_ok();
         let body = match stored.filter(fits) {
             Some(body) => body,
             None => {
@@ -70,10 +70,10 @@ impl Mails<'_> {
                 self.seal(&terms, mail, locked_to)
             }
         };
-        let stanza = sealed::inspect(&body[..], protocol, terms.exchange()).unwrap();
+        let stanza = mail_sealing::inspect(&body[..], protocol, terms.exchange()).unwrap();
         let nro = self.sender.sign(Nro { terms, sealed: Digest::of(&body) });
         let mut container = Vec::new();
-        sealed::write_header(&letter::write_header(&nro), &mut container).unwrap();
+        mail_sealing::write_header(&sealed_mail_header::write_header(&nro), &mut container).unwrap();
         container.extend(body);
         let disclosure = (protocol == Protocol::Cmp2).then(|| stanza.lock_for(&self.sender.sealing).unwrap());
         Exchange { nro, container, disclosure }
@@ -109,7 +109,7 @@ impl Exchange {
 
     /// The age file in the container.
     pub(crate) fn body(&self) -> &[u8] {
-        let header = letter::write_header(&self.nro);
+        let header = sealed_mail_header::write_header(&self.nro);
         &self.container[12 + header.len()..]
     }
 }

@@ -1,11 +1,11 @@
 //! People and the authorities that certify them.
 
 use ed25519_dalek::SigningKey;
-use fairpost_proto::chain::{Anchor, Chain, key_id};
+use fairpost_proto::cert_chain::{Anchor, Chain, key_id};
 use fairpost_proto::cose::{Payload, Signed};
+use fairpost_proto::exchange_terms::Address;
 use fairpost_proto::ids::KeyId;
-use fairpost_proto::sealed::SealingKey;
-use fairpost_proto::terms::Address;
+use fairpost_proto::mail_sealing::SealingKey;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, SanType, date_time_ymd,

@@ -1,6 +1,6 @@
 //! Who may ask for what, and when.
 
-use fairpost_proto::chain;
+use fairpost_proto::cert_chain;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ClusterId, Digest, Protocol, Timestamp, Verdict};
@@ -190,10 +190,10 @@ fn where_the_terms_name_no_key_a_valid_certificate_for_the_address_may_ask() {
             Err(Error::Certificate(source)) => source,
             other => panic!("{method}: {other:?}"),
         };
-        assert!(matches!(refused(&world.impostor), chain::Error::Address { .. }));
-        assert!(matches!(refused(&world.foreign), chain::Error::Path { .. }));
-        assert!(matches!(refused(&world.expired), chain::Error::Expired { .. }));
-        assert!(matches!(refused(&world.early), chain::Error::NotYetValid { .. }));
+        assert!(matches!(refused(&world.impostor), cert_chain::Error::Address { .. }));
+        assert!(matches!(refused(&world.foreign), cert_chain::Error::Path { .. }));
+        assert!(matches!(refused(&world.expired), cert_chain::Error::Expired { .. }));
+        assert!(matches!(refused(&world.early), cert_chain::Error::NotYetValid { .. }));
     }
     // To withdraw is the sender's, by its key, as ever.
     assert!(taken(Method::Withdraw, &nro, &world.sender, now()).is_ok());
@@ -203,5 +203,8 @@ fn where_the_terms_name_no_key_a_valid_certificate_for_the_address_may_ask() {
     let later = after(3 * 365 * 86_400);
     let request = ask(Method::Status, &nro, &world.recipient, |request| request.time = later);
     let error = check(&world.genesis, Method::Status, request.bytes(), &nro, None, later).unwrap_err();
-    assert!(matches!(error, Error::Certificate(chain::Error::Expired { at, .. }) if at == later), "{error}");
+    assert!(
+        matches!(error, Error::Certificate(cert_chain::Error::Expired { at, .. }) if at == later),
+        "{error}"
+    );
 }

@@ -1,9 +1,9 @@
 //! Whether a genesis and the views after it hold together.
 
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::ids::Digest;
-use fairpost_proto::threshold::{self, Message};
+use fairpost_proto::threshold_signing::{self, Message};
 use fairpost_proto::trust::{Error, Trust};
-use fairpost_proto::view::View;
 
 use crate::vectors::{sealed, second_view, successor, trust_file};
 use crate::world::{foreign_deal, token_of, world};
@@ -40,7 +40,7 @@ fn a_token_stands_under_its_own_view_only() {
     let second = second_view();
     let wrong = |error: Error, epoch| {
         assert!(
-            matches!(error, Error::Token { epoch: found, source: threshold::Error::WrongToken { .. } } if found == epoch),
+            matches!(error, Error::Token { epoch: found, source: threshold_signing::Error::WrongToken { .. } } if found == epoch),
             "{error}"
         );
     };

@@ -5,19 +5,19 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use ed25519_dalek::SigningKey;
-use fairpost_proto::chain::{Anchor, key_id};
+use fairpost_proto::cert_chain::{Anchor, key_id};
+use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters, View};
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence::{Answer, Nro, Nrr, Refusal, Withdrawal};
+use fairpost_proto::evidence::{ExchangeReference, Nro, Nrr, Refusal, Withdrawal};
+use fairpost_proto::exchange_terms::{ExchangeTerms, UncheckedTerms};
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Protocol, Timestamp, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::merkle::{self, InclusionProof};
 use fairpost_proto::proof::{Claim, Proof};
-use fairpost_proto::terms::{ExchangeTerms, Fields};
-use fairpost_proto::threshold::{Commitment, KeyShare, Message, Token, combine, deal};
+use fairpost_proto::threshold_signing::{Commitment, KeyShare, Message, Token, combine, deal};
 use fairpost_proto::trust::Trust;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::verify;
-use fairpost_proto::view::{ClusterConfig, Member, Parameters, View};
-use fairpost_proto::vote::{Certificate, Vote};
+use fairpost_proto::vote::{QuorumCertificate, Vote};
 use rand::SeedableRng;
 use rand_chacha::ChaCha20Rng;
 use rcgen::date_time_ymd;
@@ -196,12 +196,12 @@ impl World {
     }
 
     /// The values of CMP2 terms as they should be.
-    pub(crate) fn fields(&self) -> Fields {
+    pub(crate) fn fields(&self) -> UncheckedTerms {
         fields(&self.genesis, &self.sender, &self.recipient, Protocol::Cmp2, [7; 16])
     }
 
     /// An NRO of the sender's over changed terms; its mail does not matter.
-    pub(crate) fn nro(&self, change: impl FnOnce(&mut Fields)) -> Signed<Nro> {
+    pub(crate) fn nro(&self, change: impl FnOnce(&mut UncheckedTerms)) -> Signed<Nro> {
         let mut fields = self.fields();
         change(&mut fields);
         self.sender.sign(Nro { terms: ExchangeTerms::new(fields).unwrap(), sealed: Digest::of(b"sealed") })
@@ -209,7 +209,7 @@ impl World {
 
     /// What is signed for this verdict, by whom it should be; none for Expired.
     pub(crate) fn answer(&self, verdict: Verdict, nro: &Signed<Nro>) -> Option<Vec<u8>> {
-        let answer = Answer::to(nro);
+        let answer = ExchangeReference::to(nro);
         match verdict {
             Verdict::Released => Some(self.recipient.sign(Nrr(answer)).bytes().to_vec()),
             Verdict::Withdrawn => Some(self.sender.sign(Withdrawal(answer)).bytes().to_vec()),
@@ -246,8 +246,8 @@ impl World {
     }
 
     /// The certificate of this leaf by these members.
-    pub(crate) fn certificate(&self, leaf: Leaf, members: &[usize]) -> Certificate {
-        Certificate::new(leaf, members.iter().map(|member| self.vote(*member, &leaf, |_| {})).collect())
+    pub(crate) fn certificate(&self, leaf: Leaf, members: &[usize]) -> QuorumCertificate {
+        QuorumCertificate::new(leaf, members.iter().map(|member| self.vote(*member, &leaf, |_| {})).collect())
     }
 
     /// The proof that this exchange has this verdict, recorded at `time`, with this evidence.

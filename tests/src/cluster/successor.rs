@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use fairpost_node::epochs::layout;
+use fairpost_node::reconfiguration::directory_layout;
 use fairpost_ops::evidence::parse_time;
 use fairpost_ops::operator::Operator;
 use fairpost_proto::ids::Timestamp;
@@ -211,8 +211,8 @@ impl Cluster {
     pub async fn retired(&self, index: usize) -> anyhow::Result<()> {
         let data = self.data(index);
         let has_one = async || {
-            let later = layout::later_epochs(&data).len();
-            (later + usize::from(layout::has_databases(&data)) == 1).then_some(())
+            let later = directory_layout::later_epochs(&data).len();
+            (later + usize::from(directory_layout::has_databases(&data)) == 1).then_some(())
         };
         eventually("the retirement of past epochs", has_one).await.with_context(|| self.log(index))
     }

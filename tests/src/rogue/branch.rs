@@ -10,12 +10,12 @@ use fairpost_node::config::Config;
 use fairpost_node::consensus::message::{CommittedLeaderId, Entry, EntryPayload, LogId, TypeConfig};
 use fairpost_node::consensus::{LogRetention, LogStore, Proposal};
 use fairpost_node::ledger::{self, Block, ExchangeStatus, Exchanges, State};
-use fairpost_node::store::{MemoryBudget, Store, Writer};
-use fairpost_proto::chain;
+use fairpost_node::store::{DatabaseKind, MemoryBudget, Writer};
+use fairpost_proto::cert_chain;
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{self, Command, Head};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
-use fairpost_proto::view::View;
+use fairpost_proto::log_entry::{self, Command, EntryHeader};
 
 use crate::{Cluster, open_ledger};
 
@@ -61,8 +61,9 @@ impl Branch {
         let (ledger, folder) = open_ledger(&config, &cluster.trust)?;
         let state = ledger.state();
         ledger.close().await?;
-        let database = folder.database(Store::Log, LogStore::COLUMNS, &MemoryBudget::default())?;
-        let (writer, thread) = Writer::start(database.clone(), Store::Log, |error| eprintln!("{error}"))?;
+        let database = folder.database(DatabaseKind::Log, LogStore::COLUMNS, &MemoryBudget::default())?;
+        let (writer, thread) =
+            Writer::start(database.clone(), DatabaseKind::Log, |error| eprintln!("{error}"))?;
         let log = LogStore::open(database, writer.clone(), Arc::new(fairpost::now), LogRetention::default())?;
         let last = log.last()?.context("the node's log is empty")?;
         drop(log);
@@ -81,8 +82,8 @@ impl Branch {
         time: Timestamp,
         commands: &[Command],
     ) -> anyhow::Result<Page> {
-        let batch = entry::write_batch(commands);
-        let head = Head {
+        let batch = log_entry::write_batch(commands);
+        let head = EntryHeader {
             cluster: self.view.cluster(),
             epoch: self.view.epoch(),
             term: leader.term,
@@ -99,13 +100,13 @@ impl Branch {
         &mut self,
         identity: &SigningKey,
         leader: CommittedLeaderId<u64>,
-        head: Head,
+        head: EntryHeader,
         batch: &[u8],
     ) -> anyhow::Result<Page> {
-        let signed = Signed::sign(head, chain::key_id(&identity.verifying_key()), identity);
-        let bytes = entry::write(&signed, batch);
+        let signed = Signed::sign(head, cert_chain::key_id(&identity.verifying_key()), identity);
+        let bytes = log_entry::write(&signed, batch);
         let log_id = LogId::new(leader, self.last.index + 1);
-        let parsed = entry::Entry::parse(&bytes)?;
+        let parsed = log_entry::Entry::parse(&bytes)?;
         let Ok(applied) = ledger::apply(&self.view, &self.state, &parsed, log_id.index, &*self);
         let applied = applied?;
         for exchange in &applied.exchanges {

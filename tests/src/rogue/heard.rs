@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fairpost_proto::ids::{ExchangeId, Verdict};
-use fairpost_proto::threshold::Share;
+use fairpost_proto::threshold_signing::SignatureShare;
 use prost::Message;
 
 /// What stands in every mail of a test, as it was before it was sealed.
@@ -25,7 +25,7 @@ pub type Source = (usize, ExchangeId, Verdict);
 struct Record {
     secrets: Vec<(String, Vec<u8>)>,
     leaks: BTreeSet<String>,
-    shares: BTreeMap<Source, Share>,
+    shares: BTreeMap<Source, SignatureShare>,
     messages: u64,
 }
 
@@ -67,7 +67,7 @@ impl Heard {
     }
 
     /// This share came.
-    pub fn share(&self, source: Source, share: Share) {
+    pub fn share(&self, source: Source, share: SignatureShare) {
         self.record().shares.insert(source, share);
     }
 
@@ -77,7 +77,7 @@ impl Heard {
     }
 
     /// The shares of tokens that came.
-    pub fn shares(&self) -> BTreeMap<Source, Share> {
+    pub fn shares(&self) -> BTreeMap<Source, SignatureShare> {
         self.record().shares.clone()
     }
 

@@ -34,12 +34,12 @@ use fairpost_node::config::Config;
 use fairpost_node::consensus::message::Vote;
 use fairpost_node::keys::{KeySource as _, ShareFile, read_private};
 use fairpost_ops::operator::read_key;
-use fairpost_proto::chain;
+use fairpost_proto::cert_chain;
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::grant::Grant;
+use fairpost_proto::election_vote::VoteGrant;
 use fairpost_proto::ids::{ClusterId, ExchangeId, Verdict};
-use fairpost_proto::threshold::{KeyShare, Message, Share};
-use fairpost_proto::view::View;
+use fairpost_proto::threshold_signing::{KeyShare, Message, SignatureShare};
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinHandle;
@@ -95,7 +95,7 @@ pub struct Secret {
 
 impl Secret {
     /// Its share of this token.
-    pub fn share(&self, verdict: Verdict, exchange: ExchangeId) -> Share {
+    pub fn share(&self, verdict: Verdict, exchange: ExchangeId) -> SignatureShare {
         self.share.sign(&Message::Verdict { cluster: self.cluster, verdict, exchange })
     }
 }
@@ -214,9 +214,9 @@ impl Rogue {
         let grant = move |vote: Vote| {
             let (term, candidate) = (vote.leader_id.term, vote.leader_id.node_id as usize);
             let candidate = view.members().get(candidate).map(|member| member.key_id());
-            let signer = chain::key_id(&identity.verifying_key());
+            let signer = cert_chain::key_id(&identity.verifying_key());
             let candidate = candidate.unwrap_or(signer);
-            let grant = Grant { cluster: view.cluster(), epoch: view.epoch(), term, candidate };
+            let grant = VoteGrant { cluster: view.cluster(), epoch: view.epoch(), term, candidate };
             Bytes::copy_from_slice(Signed::sign(grant, signer, &identity).bytes())
         };
         self.following.send_replace(follows.then(|| Arc::new(grant) as _));

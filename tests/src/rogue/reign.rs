@@ -12,9 +12,9 @@ use fairpost_node::consensus::message::{
 };
 use fairpost_node::consensus::transport::{Error, Transport as _};
 use fairpost_node::consensus::{CodecError, Member};
-use fairpost_proto::chain;
+use fairpost_proto::cert_chain;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::grant::Grant;
+use fairpost_proto::election_vote::VoteGrant;
 use futures::future::join_all;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -80,8 +80,9 @@ pub async fn call(
 impl Rogue {
     /// Its own grant for itself.
     pub fn grant(&self, term: u64) -> Bytes {
-        let signer = chain::key_id(&self.identity.verifying_key());
-        let grant = Grant { cluster: self.view.cluster(), epoch: self.view.epoch(), term, candidate: signer };
+        let signer = cert_chain::key_id(&self.identity.verifying_key());
+        let grant =
+            VoteGrant { cluster: self.view.cluster(), epoch: self.view.epoch(), term, candidate: signer };
         Bytes::copy_from_slice(Signed::sign(grant, signer, &self.identity).bytes())
     }
 

@@ -20,8 +20,8 @@ use fairpost_node::consensus::CodecError;
 use fairpost_node::consensus::message::{
     self, AppendResponse, ElectionRequest, ElectionResponse, MessageHeader, Vote,
 };
-use fairpost_proto::entry::Command;
 use fairpost_proto::ids::{ExchangeId, Verdict};
+use fairpost_proto::log_entry::Command;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};

@@ -11,16 +11,16 @@ use fairpost_api::v1::{
     GetVotesRequest, ShareResult,
 };
 use fairpost_node::ledger::Block;
-use fairpost_proto::chain;
+use fairpost_proto::cert_chain;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{Command, Head};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
+use fairpost_proto::log_entry::{Command, EntryHeader};
 use fairpost_proto::merkle;
-use fairpost_proto::round::{Acknowledgement, Statement};
-use fairpost_proto::threshold::{self, Share, Token};
+use fairpost_proto::threshold_signing::{self, SignatureShare, Token};
+use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::verify;
 use fairpost_proto::vote::Vote;
+use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
 use futures::future::try_join_all;
 use futures::stream;
 use tonic::{Code, Request};
@@ -36,14 +36,14 @@ const SHARE: Duration = Duration::from_millis(1500);
 #[derive(Clone, Debug, PartialEq)]
 pub enum Gift {
     /// Its share.
-    Share(Share),
+    Share(SignatureShare),
     /// All of it.
     Token(Token),
 }
 
 impl Rogue {
     fn name(&self) -> KeyId {
-        chain::key_id(&self.identity.verifying_key())
+        cert_chain::key_id(&self.identity.verifying_key())
     }
 
     fn number(&self) -> u64 {
@@ -61,7 +61,7 @@ impl Rogue {
     }
 
     /// This head of an entry, signed by this member.
-    pub fn sign_head(&self, head: Head) -> Signed<Head> {
+    pub fn sign_head(&self, head: EntryHeader) -> Signed<EntryHeader> {
         Signed::sign(head, self.name(), &self.identity)
     }
 
@@ -92,8 +92,13 @@ impl Rogue {
     }
 
     /// Its statement for a round, with no certificate.
-    pub fn state(&self, exchange: ExchangeId, round: Round, receipt: Option<Timestamp>) -> Signed<Statement> {
-        let statement = Statement {
+    pub fn state(
+        &self,
+        exchange: ExchangeId,
+        round: Round,
+        receipt: Option<Timestamp>,
+    ) -> Signed<RoundChangeStatement> {
+        let statement = RoundChangeStatement {
             cluster: self.view.cluster(),
             epoch: self.view.epoch(),
             exchange,
@@ -148,7 +153,7 @@ impl Rogue {
 
     /// Sends a node its acknowledgement of this leaf, and waits until it has taken it in.
     pub async fn acknowledge(&self, cluster: &Cluster, node: usize, leaf: &Leaf) -> anyhow::Result<()> {
-        let acknowledgement = Acknowledgement {
+        let acknowledgement = CertificateAcknowledgement {
             cluster: self.view.cluster(),
             epoch: self.view.epoch(),
             exchange: leaf.exchange,
@@ -192,7 +197,7 @@ impl Rogue {
         node: usize,
         exchange: ExchangeId,
         round: Round,
-    ) -> anyhow::Result<Signed<Statement>> {
+    ) -> anyhow::Result<Signed<RoundChangeStatement>> {
         let mut peer = PeerClient::new(self.channel(cluster, node)?);
         let request = GetStatementRequest { exchange: exchange.as_bytes().to_vec(), round: round.get() };
         let answer =
@@ -206,7 +211,7 @@ impl Rogue {
         cluster: &Cluster,
         node: usize,
         exchange: ExchangeId,
-    ) -> anyhow::Result<Option<(Verdict, Share)>> {
+    ) -> anyhow::Result<Option<(Verdict, SignatureShare)>> {
         Ok(match self.gift_of(cluster, node, exchange).await? {
             Some((verdict, Gift::Share(share))) => Some((verdict, share)),
             _ => None,
@@ -243,7 +248,7 @@ impl Rogue {
         if !given.token.is_empty() {
             return Ok(Some((verdict, Gift::Token(Token::parse(&given.token)?))));
         }
-        let share = Share::parse(&given.share)?;
+        let share = SignatureShare::parse(&given.share)?;
         self.heard.share((node, exchange, verdict), share);
         Ok(Some((verdict, Gift::Share(share))))
     }
@@ -286,20 +291,20 @@ impl Rogue {
         &self,
         cluster: &Cluster,
         exchange: ExchangeId,
-        given: &[(usize, Verdict, Share)],
+        given: &[(usize, Verdict, SignatureShare)],
     ) -> anyhow::Result<BTreeSet<Verdict>> {
         let (q, trust) = (self.view.quorum().q(), &cluster.trust);
         let mut tokens = BTreeSet::new();
         for verdict in Verdict::ALL {
             let others = given.iter().filter(|(_, of, _)| *of == verdict);
-            let mut shares: BTreeMap<u16, Share> =
+            let mut shares: BTreeMap<u16, SignatureShare> =
                 others.map(|(node, _, share)| (*node as u16, *share)).collect();
             shares.insert(self.index as u16, self.secret.share(verdict, exchange));
             if shares.len() < q {
                 continue;
             }
-            let shares: Vec<(u16, Share)> = shares.into_iter().collect();
-            let token = threshold::combine(q, &shares)?;
+            let shares: Vec<(u16, SignatureShare)> = shares.into_iter().collect();
+            let token = threshold_signing::combine(q, &shares)?;
             if verify::check_token(&trust.public_key(), trust.cluster(), verdict, exchange, &token).is_err() {
                 bail!("a node gives a share of {verdict} that does not hold");
             }

@@ -12,10 +12,10 @@ use fairpost::identity::Identity;
 use fairpost_api::v1::State;
 use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence::{Answer, Nro, Nrr};
+use fairpost_proto::evidence::{ExchangeReference, Nro, Nrr};
+use fairpost_proto::exchange_terms::UncheckedTerms;
 use fairpost_proto::ids::{Protocol, Span, Timestamp};
 use fairpost_proto::request::Method;
-use fairpost_proto::terms::Fields;
 use fairpost_tests::{Cluster, People, Settings, call, envelope, eventually, request};
 use futures::FutureExt as _;
 use futures::future::{join_all, select_all};
@@ -97,7 +97,7 @@ fn requests(cluster: &Cluster) -> Requests {
     for _ in 0..MAILS {
         let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
         let nro = sealed.nro();
-        let receipt = people.recipient.sign(Nrr(Answer::to(nro))).unwrap().bytes().to_vec();
+        let receipt = people.recipient.sign(Nrr(ExchangeReference::to(nro))).unwrap().bytes().to_vec();
         add(&people.recipient, Method::Redeem, nro, Some(&receipt));
         add(&people.recipient, Method::Status, nro, None);
         let (invented, nro) = people.invent(cluster, overdue).unwrap();
@@ -107,7 +107,7 @@ fn requests(cluster: &Cluster) -> Requests {
 }
 
 /// Lets deadline and grace have passed: who asks for the status has the exchange decided.
-fn overdue(terms: &mut Fields) {
+fn overdue(terms: &mut UncheckedTerms) {
     let now = terms.created.seconds();
     let ago = |seconds| Timestamp::from_seconds(now - seconds).unwrap();
     (terms.created, terms.expires) = (ago(700), ago(60));
@@ -193,7 +193,7 @@ async fn work(cluster: &Cluster, people: &People, channel: &Channel) {
     for _ in 0..CALLS {
         let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
         let nro = sealed.nro();
-        let receipt = people.recipient.sign(Nrr(Answer::to(nro))).unwrap().bytes().to_vec();
+        let receipt = people.recipient.sign(Nrr(ExchangeReference::to(nro))).unwrap().bytes().to_vec();
         let asked = request(cluster.trust.cluster(), Method::Redeem, nro, Some(&receipt));
         let message = envelope(&people.recipient, asked, nro.bytes(), Some(&receipt)).unwrap();
         // Where the machine stood still for seconds there may be no leader for a moment.

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::{CommandResult, Outcome, PartyRequest, State};
-use fairpost_proto::entry::Command;
-use fairpost_proto::evidence::{Answer, Nrr, Refusal, Withdrawal};
+use fairpost_proto::evidence::{ExchangeReference, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{ExchangeId, Verdict};
+use fairpost_proto::log_entry::Command;
 use fairpost_proto::request::Method;
 use fairpost_tests::rogue::scripted;
 use fairpost_tests::stage::{Place, Stage};
@@ -150,15 +150,15 @@ pub(crate) fn ask(stage: &Stage, method: Method, sealed: &SealedMail, ally: Ally
     let nro = sealed.nro();
     let (party, evidence) = match method {
         Method::Redeem => {
-            let receipt = people.recipient.sign(Nrr(Answer::to(nro))).unwrap();
+            let receipt = people.recipient.sign(Nrr(ExchangeReference::to(nro))).unwrap();
             (&people.recipient, Some(receipt.bytes().to_vec()))
         }
         Method::Refuse => {
-            let refusal = people.recipient.sign(Refusal(Answer::to(nro))).unwrap();
+            let refusal = people.recipient.sign(Refusal(ExchangeReference::to(nro))).unwrap();
             (&people.recipient, Some(refusal.bytes().to_vec()))
         }
         Method::Withdraw => {
-            let withdrawal = people.sender.sign(Withdrawal(Answer::to(nro))).unwrap();
+            let withdrawal = people.sender.sign(Withdrawal(ExchangeReference::to(nro))).unwrap();
             (&people.sender, Some(withdrawal.bytes().to_vec()))
         }
         Method::Status | Method::Proof if ally == Ally::Recipient => (&people.recipient, None),
@@ -212,7 +212,7 @@ pub(crate) async fn says(stage: &Stage, node: usize, sealed: &SealedMail) -> any
 
 /// The verdict of an answer with a token that holds.
 pub(crate) fn proven(stage: &Stage, sealed: &SealedMail, outcome: &Outcome) -> Option<Verdict> {
-    use fairpost_proto::threshold::Token;
+    use fairpost_proto::threshold_signing::Token;
     use fairpost_proto::verify::check_token;
     let verdict = Verdict::ALL
         .into_iter()

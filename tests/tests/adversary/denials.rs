@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fairpost_api::v1::{Outcome, ProofParts, ShareParts, State};
-use fairpost_proto::evidence::{Answer, Refusal};
+use fairpost_proto::evidence::{ExchangeReference, Refusal};
 use fairpost_proto::ids::{Digest, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
-use fairpost_proto::vote::{Certificate, Vote};
+use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_tests::rogue::{Asked, Face};
 use fairpost_tests::stage::Stage;
 use fairpost_tests::{get_proof, mail, open, prove};
@@ -109,7 +109,7 @@ fn old(stage: &Stage, leaf: Leaf) -> Vec<u8> {
         number: 1,
     };
     let vote = stage.rogue.sign(vote);
-    Certificate::new(leaf, vec![(vote, fairpost_proto::merkle::inclusion(&[leaf.hash()], 0).unwrap())])
+    QuorumCertificate::new(leaf, vec![(vote, fairpost_proto::merkle::inclusion(&[leaf.hash()], 0).unwrap())])
         .to_bytes()
 }
 
@@ -125,7 +125,7 @@ async fn lie_to(stage: &mut Stage, ally: Ally, lies: &[Lie]) -> anyhow::Result<T
         let channel = stage.cluster.channel(honest)?;
         let parts = get_proof(&channel, id, &stage.people.sender, sealed.nro()).await?;
         let other = get_proof(&channel, id, &stage.people.sender, stage.before.nro()).await?;
-        let refusal = stage.people.recipient.sign(Refusal(Answer::to(sealed.nro())))?;
+        let refusal = stage.people.recipient.sign(Refusal(ExchangeReference::to(sealed.nro())))?;
         let leaf = Leaf {
             exchange: sealed.exchange(),
             round: Round::FIRST,

@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::request::Method;
-use fairpost_proto::threshold;
+use fairpost_proto::threshold_signing;
 use fairpost_tests::stage::Stage;
 use fairpost_tests::{eventually, mail, open, prove};
 
@@ -73,10 +73,10 @@ async fn whoever_is_lent_a_share_by_a_follower_opens_nothing_that_is_not_proved(
                     let asked = ask(stage, Method::Proof, &sealed, Ally::Recipient);
                     fairpost_tests::get_share(&channel, asked).await.ok()
                 });
-                shares.push((*node as u16, threshold::Share::parse(&parts.await?.share)?));
+                shares.push((*node as u16, threshold_signing::SignatureShare::parse(&parts.await?.share)?));
             }
-            let token = threshold::combine(3, &shares)?;
-            let message = threshold::Message::released(cluster, sealed.exchange());
+            let token = threshold_signing::combine(3, &shares)?;
+            let message = threshold_signing::Message::released(cluster, sealed.exchange());
             stage.cluster.trust.public_key().verify(&message, &token)?;
             // And A proves it, with one node and the rogue silent.
             let report = prove(&stage.client(contact)?, &stage.people, &mut sealed).await;

@@ -9,8 +9,8 @@ use fairpost_api::v1::{
     BallotVote, CastVotesRequest, CompareEntriesRequest, ForwardRequest, GetSharesRequest,
     GetStatementRequest, GetVotesRequest, SuspectRequest,
 };
-use fairpost_proto::entry::{Command, Head, PartyCommand};
 use fairpost_proto::ids::{Digest, Verdict};
+use fairpost_proto::log_entry::{Command, EntryHeader, PartyCommand};
 use fairpost_tests::stage::Stage;
 use fairpost_tests::{eventually, mail, open, prove};
 use futures::stream;
@@ -130,7 +130,7 @@ async fn large(stage: &Stage) -> anyhow::Result<(Vec<Vec<u8>>, GetVotesRequest)>
     let leader = stage.cluster.leader_among(&stage.honest).await?;
     let (view, status) = (stage.cluster.trust.view(), stage.cluster.status(leader).await?);
     let sequence = status.sequence;
-    let head = |term| Head {
+    let head = |term| EntryHeader {
         cluster: view.cluster(),
         epoch: view.epoch(),
         term,

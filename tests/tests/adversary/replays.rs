@@ -3,8 +3,8 @@
 use fairpost_node::consensus::message::{AppendRequest, AppendResponse};
 use fairpost_node::consensus::transport::Error;
 use fairpost_proto::ids::{Span, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::request::Method;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_tests::rogue::append;
 use fairpost_tests::{call, envelope, open, request};
 

@@ -15,7 +15,7 @@ use fairpost::client::{Client, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_node::config::Config;
 use fairpost_proto::ids::{ExchangeId, Protocol, Span, Verdict};
-use fairpost_proto::threshold::Token;
+use fairpost_proto::threshold_signing::Token;
 use fairpost_tests::{
     Cluster, DEADLINE, Ended, People, Settings, binary, ended, eventually, get_proof, has_proofs,
     open_ledger, run, within,

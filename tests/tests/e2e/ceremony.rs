@@ -15,13 +15,13 @@ use fairpost_api::v1::{
     CeremonyProgress, CeremonyStep, GetProgressRequest, GetTranscriptRequest, RaftMessage, ShareState,
     SubmitRequest,
 };
-use fairpost_node::ceremony::read_proposal;
 use fairpost_node::config::Config;
+use fairpost_node::key_ceremony::read_proposal;
 use fairpost_ops::operator;
-use fairpost_proto::approval::ApprovedProposal;
-use fairpost_proto::ceremony::Message;
+use fairpost_proto::cluster_proposal::Proposal;
 use fairpost_proto::ids::{ClusterId, Protocol, Span, Verdict};
-use fairpost_proto::proposal::Proposal;
+use fairpost_proto::key_ceremony::Message;
+use fairpost_proto::proposal_approval::ApprovedProposal;
 use fairpost_tests::{Cluster, Ended, People, Settings, about, eventually, mail, open, prove, run, within};
 use rand::rngs::OsRng;
 use tonic::{Code, Request};
@@ -185,7 +185,7 @@ async fn another_proposal_takes_the_place_of_one_whose_ceremony_waits() {
     let mut approved = ApprovedProposal::new(Proposal::new("another", draft).unwrap());
     let key = operator::read_key(&cluster.path().join("operator/operator.key")).unwrap();
     approved.approve(&key).unwrap();
-    std::fs::write(&path, fairpost_ops::proposal::text(&approved)).unwrap();
+    std::fs::write(&path, fairpost_ops::cluster_proposal::text(&approved)).unwrap();
     for node in 0..4 {
         cluster.launch(node).unwrap();
     }
@@ -321,8 +321,8 @@ async fn a_proposal_that_is_not_approved_starts_nothing() {
     let cluster = prepared(Settings::default(), &[]);
     let proposal = cluster.path().join("cluster.proposal");
     let approved = read_proposal(&proposal).unwrap();
-    let bare = fairpost_proto::approval::ApprovedProposal::new(approved.proposal().clone());
-    std::fs::write(&proposal, fairpost_ops::proposal::text(&bare)).unwrap();
+    let bare = fairpost_proto::proposal_approval::ApprovedProposal::new(approved.proposal().clone());
+    std::fs::write(&proposal, fairpost_ops::cluster_proposal::text(&bare)).unwrap();
     let config = cluster.nodes[0].config.display().to_string();
     let ended = run("fairpostd", ["run", "--config", &config], b"").await.unwrap();
     assert_eq!(ended.code, Some(1), "{}", ended.err);

@@ -12,11 +12,11 @@ use std::time::Duration;
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::{EndEpochRequest, ListRevocationsRequest};
-use fairpost_ops::change::{self, Plan};
 use fairpost_ops::operator::{self, Operator};
-use fairpost_proto::ceremony::NewShares;
-use fairpost_proto::change::ApprovedChange;
+use fairpost_ops::reconfiguration::{self, Plan};
+use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::ids::{Digest, Protocol, Span, Timestamp, Verdict};
+use fairpost_proto::key_ceremony::NewShares;
 use fairpost_tests::{Cluster, People, Settings, beginning, begun, eventually, mail, open, prove, run};
 
 use crate::loss::ctl;
@@ -113,9 +113,9 @@ async fn a_change_takes_the_operators_approval() {
     let cluster = Cluster::make(Settings::default()).unwrap();
     let mut next = cluster.successor(&["n1", "n2", "n3", "n4"]).await.unwrap();
     let path = next.path().join("cluster.change");
-    let approved = change::read(&path).unwrap();
+    let approved = reconfiguration::read(&path).unwrap();
     let alone = ApprovedChange::new(approved.change().clone());
-    std::fs::write(&path, fairpost_ops::change::text(&alone)).unwrap();
+    std::fs::write(&path, fairpost_ops::reconfiguration::text(&alone)).unwrap();
     let refused = cluster.apply(&mut next).await.unwrap();
     assert_eq!(refused.code, Some(1), "{refused:?}");
     assert!(refused.err.contains("has only 0 approvals, but 1"), "{refused:?}");
@@ -366,7 +366,7 @@ fn new_shares_logged(
     Box::pin(async move {
         let timeout = Duration::from_secs(150);
         let plan = Plan { trust: &trust, change: &change, log: &log, timeout, force: false };
-        Box::pin(change::make_shares(&plan, &operator, &key, |_| ())).await.unwrap()
+        Box::pin(reconfiguration::make_shares(&plan, &operator, &key, |_| ())).await.unwrap()
     })
 }
 
@@ -377,7 +377,7 @@ fn end_request(
     from: Timestamp,
 ) -> EndEpochRequest {
     let key = operator::read_key(&cluster.path().join("operator/operator.key")).unwrap();
-    change::end_request((&cluster.trust, change), shares, (0, Digest::of(b"")), from, &key).unwrap()
+    reconfiguration::end_request((&cluster.trust, change), shares, (0, Digest::of(b"")), from, &key).unwrap()
 }
 
 /// Has the first server sign that its epoch ends so. Nobody leads the change any further.
@@ -408,7 +408,7 @@ pub(crate) async fn approved(cluster: &Cluster, words: &[&str]) -> ApprovedChang
     let made = run("fairpostctl", words, b"").await.unwrap();
     std::fs::write(&file, made.out).unwrap();
     ctl(0, &["change", "approve", "--dir", &dir, &file.display().to_string()]).await;
-    change::read(&file).unwrap()
+    reconfiguration::read(&file).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,7 @@
 
 use fairpost::client::Client;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_proto::verify::Opening;
+use fairpost_proto::verify::ContentCheck;
 use fairpost_tests::{Cluster, People, Settings, mail, open, prove, within};
 
 const HOUR: Span = Span::from_seconds(3600);
@@ -39,7 +39,7 @@ async fn released(cluster: &Cluster, people: &People, client: &Client, protocol:
     assert_eq!(open(client, people, &mut sealed).await.unwrap(), mail(), "byte for byte");
     let report = prove(client, people, &mut sealed).await.unwrap();
     assert_eq!((report.verdict, report.exchange), (Verdict::Released, sealed.exchange()));
-    assert_eq!(report.opening, Opening::Shown { bytes: mail().len() as u64 });
+    assert_eq!(report.opening, ContentCheck::Shown { bytes: mail().len() as u64 });
     assert!(report.voters.len() >= 3, "{:?}", report.voters);
 
     // Whatever is asked later, the verdict stands.

@@ -9,9 +9,9 @@ mod requests;
 
 use fairpost::client::Error;
 use fairpost_proto::ids::{Protocol, Verdict};
+use fairpost_proto::mail_sealing::MalformedContent;
 use fairpost_proto::proof::{Claim, Proof};
-use fairpost_proto::sealed::MalformedContent;
-use fairpost_proto::verify::{self, Opening};
+use fairpost_proto::verify::{self, ContentCheck};
 use fairpost_tests::{Cluster, People, Settings, mail};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -46,10 +46,13 @@ async fn garbage_under_a_valid_lock_is_proof_of_fraud(cluster: &Cluster, people:
         let proof = Proof::parse(&caught.proof.unwrap().to_bytes()).unwrap();
         assert_eq!(proof.claim, Claim::Fraud);
         let unseen = verify::verify(&proof, &cluster.trust).unwrap();
-        assert_eq!(unseen.opening, Opening::NotShown, "a claim alone accuses nobody");
+        assert_eq!(unseen.opening, ContentCheck::NotShown, "a claim alone accuses nobody");
         let part = std::io::Cursor::new(&fraud.part);
         let report = verify::verify_with_mail(&proof, &cluster.trust, part, std::io::sink()).unwrap();
-        assert_eq!((report.verdict, report.opening), (Verdict::Released, Opening::Fraud(caught.garbage)));
+        assert_eq!(
+            (report.verdict, report.opening),
+            (Verdict::Released, ContentCheck::Fraud(caught.garbage))
+        );
     }
     // Who was sent what was promised can't claim otherwise.
     let mut honest = people.seal(cluster, Protocol::Cmp2, requests::HOUR).unwrap();

@@ -14,9 +14,9 @@ use fairpost::client::Error;
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::proof::{Claim, Proof};
-use fairpost_proto::threshold::Token;
+use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verify::{self, Opening};
+use fairpost_proto::verify::{self, ContentCheck};
 use fairpost_tests::{Cluster, People, Settings, mail, open, prove, run};
 use serde_json::Value;
 
@@ -116,7 +116,7 @@ async fn released(
     fs::write(desk.join("proof"), &proof).unwrap();
     let parsed = Proof::parse(&proof).unwrap();
     let report = verify::verify_with_mail(&parsed, trust, Cursor::new(&part), std::io::sink()).unwrap();
-    assert_eq!(report.opening, Opening::Shown { bytes: mail().len() as u64 });
+    assert_eq!(report.opening, ContentCheck::Shown { bytes: mail().len() as u64 });
     python.example(0, "verify --cluster cluster.trust --mail sealed proof", desk).await;
     python.example(5, "verify --cluster cluster.trust proof", desk).await;
     python.example(4, "verify --cluster cluster.trust --mail sealed sealed", desk).await;
@@ -170,7 +170,7 @@ async fn seals(python: &Python, cluster: &Cluster, people: &People, desk: &Path)
         let mut sealed = SealedMail::read(part.as_slice()).unwrap();
         assert!(open(&client, people, &mut sealed).await.unwrap() == letter, "{protocol}");
         let report = prove(&client, people, &mut sealed).await.unwrap();
-        assert_eq!(report.opening, Opening::Shown { bytes: length as u64 });
+        assert_eq!(report.opening, ContentCheck::Shown { bytes: length as u64 });
     }
 }
 

@@ -8,8 +8,8 @@ use fairpost::client::Client;
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::{NodeStatus, ShareState, State};
 use fairpost_node::config::Config;
-use fairpost_node::store::Store;
-use fairpost_proto::evidence::{Answer, Nrr};
+use fairpost_node::store::DatabaseKind;
+use fairpost_proto::evidence::{ExchangeReference, Nrr};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_tests::{
@@ -95,7 +95,8 @@ async fn what_a_node_has_begun_it_finishes_before_it_stops(cluster: &mut Cluster
     let leader = cluster.leader().await.unwrap();
     let [asked, others @ ..] = [1, 2, 3].map(|after| (leader + after) % 4);
     let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
-    let (nro, receipt) = (sealed.nro(), people.recipient.sign(Nrr(Answer::to(sealed.nro()))).unwrap());
+    let (nro, receipt) =
+        (sealed.nro(), people.recipient.sign(Nrr(ExchangeReference::to(sealed.nro()))).unwrap());
     let signed = request(cluster.trust.cluster(), Method::Redeem, nro, Some(receipt.bytes()));
     let message = envelope(&people.recipient, signed, nro.bytes(), Some(receipt.bytes())).unwrap();
     let before = cluster.status(leader).await.unwrap().last_log_index;
@@ -239,7 +240,7 @@ async fn a_leader_that_hangs_is_replaced_and_rejoins(cluster: &mut Cluster, peop
 }
 
 /// Stops a node, deletes one of its databases, and starts it again.
-async fn lose(cluster: &mut Cluster, node: usize, store: Store) {
+async fn lose(cluster: &mut Cluster, node: usize, store: DatabaseKind) {
     assert_eq!(cluster.stop(node).await.unwrap().code(), Some(0));
     let data = Config::load(&cluster.nodes[node].config).unwrap().data;
     fs::remove_dir_all(data.join(store.name())).unwrap();
@@ -269,7 +270,7 @@ async fn level(cluster: &Cluster, node: usize) -> NodeStatus {
 }
 
 async fn a_lost_ledger_is_rebuilt_from_the_log(cluster: &mut Cluster, people: &People, first: &SealedMail) {
-    lose(cluster, 0, Store::Ledger).await;
+    lose(cluster, 0, DatabaseKind::Ledger).await;
     cluster.ready(0).await.unwrap();
     let status = level(cluster, 0).await;
     assert!(status.sequence > LOAD as u64 / 4, "{status:?}");
@@ -281,7 +282,7 @@ async fn a_node_without_its_witness_store_signs_nothing(
     people: &People,
     first: &SealedMail,
 ) {
-    lose(cluster, 0, Store::Witness).await;
+    lose(cluster, 0, DatabaseKind::Witness).await;
     let said = async || {
         let status = cluster.status(0).await.ok()?;
         status.not_ready_because.contains("witness database").then_some(status)

@@ -11,9 +11,9 @@ use fairpost_node::config::Config;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::request::Method;
-use fairpost_proto::threshold::{self, Share};
+use fairpost_proto::threshold_signing::{self, SignatureShare};
 use fairpost_proto::verify;
-use fairpost_proto::vote::Certificate;
+use fairpost_proto::vote::QuorumCertificate;
 use fairpost_tests::rogue::Rogue;
 use fairpost_tests::{
     Cluster, People, Settings, binary, certified, ended, envelope, eventually, get_share, request,
@@ -52,13 +52,13 @@ async fn a_party_makes_token_and_proof_of_what_each_node_gives_by_itself() {
         // It may still have to hear of the verdict.
         let share = eventually("a share", async || ask(node, &people.sender, Method::Proof).await.ok());
         let parts = share.await.unwrap();
-        let share = Share::parse(&parts.share).unwrap();
-        let message = threshold::Message::released(trust.cluster(), exchange);
+        let share = SignatureShare::parse(&parts.share).unwrap();
+        let message = threshold_signing::Message::released(trust.cluster(), exchange);
         view.share_keys()[node].verify(&message, &share).unwrap();
         shares.push((node as u16, share));
         given = Some(parts);
     }
-    let token = threshold::combine(view.quorum().q(), &shares).unwrap();
+    let token = threshold_signing::combine(view.quorum().q(), &shares).unwrap();
     verify::check_token(&trust.public_key(), trust.cluster(), Verdict::Released, exchange, &token).unwrap();
     let parts = given.unwrap();
     let proof = Proof {
@@ -66,7 +66,7 @@ async fn a_party_makes_token_and_proof_of_what_each_node_gives_by_itself() {
         trust: trust.clone(),
         nro: parts.nro,
         evidence: Some(parts.evidence),
-        certificate: Certificate::parse(&parts.certificate).unwrap(),
+        certificate: QuorumCertificate::parse(&parts.certificate).unwrap(),
         token,
         disclosure: None,
     };

@@ -10,9 +10,9 @@ use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_api::v1::{ForwardRequest, NodeStatus, State};
 use fairpost_node::config::Config;
-use fairpost_node::store::Store;
-use fairpost_proto::entry::{Command, PartyCommand};
+use fairpost_node::store::DatabaseKind;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
+use fairpost_proto::log_entry::{Command, PartyCommand};
 use fairpost_proto::request::Method;
 use fairpost_tests::{
     Cluster, People, Settings, call, envelope, eventually, get_proof, get_share, mail, open, prove, request,
@@ -182,7 +182,7 @@ async fn a_node_that_has_lost_its_ledger_does_not_deny_what_it_held() {
     cluster.stop(1).await.unwrap();
     lose_ledger(&cluster, 1);
     let data = Config::load(&cluster.nodes[1].config).unwrap().data;
-    fs::remove_dir_all(data.join(Store::Log.name())).unwrap();
+    fs::remove_dir_all(data.join(DatabaseKind::Log.name())).unwrap();
     cluster.launch(1).unwrap();
     denies_nothing(&cluster, &people, &sealed, "is catching up").await;
 }

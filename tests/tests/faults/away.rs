@@ -7,8 +7,8 @@ use fairpost_api::v1::ForwardRequest;
 use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_node::config::Config;
 use fairpost_ops::operator::read_key;
-use fairpost_proto::entry::{Command, PartyCommand};
 use fairpost_proto::ids::Verdict;
+use fairpost_proto::log_entry::{Command, PartyCommand};
 use fairpost_tests::world::World;
 use fairpost_tests::{Settings, eventually, member_channel, peak_memory};
 

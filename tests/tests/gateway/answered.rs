@@ -81,8 +81,9 @@ async fn each_recipients_answer_reaches_the_sender() {
         assert_eq!([&finding["verdict"], &finding["to"]], [verdict, recipient], "{judged:?}");
     }
     for recipient in [ben, carl] {
-        let copy =
-            fairpost::certificate::read(&recipient.download("/certificate").await[..]).unwrap().unwrap();
+        let copy = fairpost::delivery_certificate::read(&recipient.download("/certificate").await[..])
+            .unwrap()
+            .unwrap();
         assert!(copy.posting.is_some() && copy.sealed.is_none() && copy.opening.is_none());
     }
     site.gateway.done().await;

@@ -5,9 +5,9 @@ use std::io::Cursor;
 use fairpost::seal::{Options, seal_to_address};
 use fairpost::{Address, SealedMail};
 use fairpost_proto::evidence::Nro;
+use fairpost_proto::exchange_terms::ExchangeTerms;
 use fairpost_proto::ids::Protocol;
-use fairpost_proto::sealed::{self, DecryptionPolicy, Salt, SealParameters};
-use fairpost_proto::terms::ExchangeTerms;
+use fairpost_proto::mail_sealing::{self, DecryptionPolicy, Salt, SealParameters};
 use fairpost_tests::postfix::{COPY, FORWARDS};
 use fairpost_tests::{People, certified, run};
 use rand::rngs::OsRng;
@@ -77,7 +77,8 @@ async fn gateway_domain_accepts_only_known_addresses() {
 /// The sealed part of a mail that its sender has signed, with something else locked in it.
 fn defraud(site: &Site, people: &People) -> (ExchangeTerms, Vec<u8>) {
     let (salt, trust) = (Salt::generate(&mut OsRng), &site.cluster.trust);
-    let promised = sealed::content_commitment(&salt, &b"Subject: Lease\n\nYou may stay.\n"[..]).unwrap();
+    let promised =
+        mail_sealing::content_commitment(&salt, &b"Subject: Lease\n\nYou may stay.\n"[..]).unwrap();
     let mut fields = people.terms(&site.cluster, Protocol::Cmp1, promised);
     // To whoever is certified for the address, as to people without a card.
     fields.recipient.key = None;
@@ -85,9 +86,10 @@ fn defraud(site: &Site, people: &People) -> (ExchangeTerms, Vec<u8>) {
     let (cluster, key, exchange) = (trust.cluster(), trust.public_key(), terms.exchange());
     let (mut part, mut body) = (Vec::new(), Vec::new());
     let sealing = SealParameters { cluster, key, exchange, access: DecryptionPolicy::Cmp1 };
-    let made = sealed::seal(&sealing, &salt, &b"Subject: Lease\n\nYou have to go.\n"[..], &mut body).unwrap();
+    let made =
+        mail_sealing::seal(&sealing, &salt, &b"Subject: Lease\n\nYou have to go.\n"[..], &mut body).unwrap();
     let nro = people.sender.sign(Nro { terms: terms.clone(), sealed: made.digest }).unwrap();
-    sealed::write_header(&fairpost_proto::letter::write_header(&nro), &mut part).unwrap();
+    mail_sealing::write_header(&fairpost_proto::sealed_mail_header::write_header(&nro), &mut part).unwrap();
     part.extend(body);
     (terms, part)
 }
@@ -126,7 +128,8 @@ async fn recipients_get_certificates_of_other_providers_mails() {
 
     let bea = Browser::visit(&site, to.as_str()).await;
     assert!(bea.accept(&site, to.as_str()).await.contains("/certificate"));
-    let copy = fairpost::certificate::read(&bea.download("/certificate").await[..]).unwrap().unwrap();
+    let copy =
+        fairpost::delivery_certificate::read(&bea.download("/certificate").await[..]).unwrap().unwrap();
     let report = fairpost::verify::verify(&fairpost::Proof::parse(&copy.proof).unwrap(), &site.cluster.trust);
     assert!(report.unwrap().verdict == fairpost::Verdict::Released && copy.sealed == Some(part));
 }

@@ -1,7 +1,7 @@
 //! Mails that tests write, and what they look for in them.
 
 use fairpost::mail::Cover;
-use fairpost_proto::terms::ExchangeTerms;
+use fairpost_proto::exchange_terms::ExchangeTerms;
 
 /// A mail with this sealed part, as another provider sends it.
 pub(crate) fn pack(terms: &ExchangeTerms, part: &[u8]) -> String {

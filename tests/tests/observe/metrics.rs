@@ -88,7 +88,7 @@ fn rejections(folder: &Path, found: &mut BTreeSet<String>) {
 #[test]
 fn every_reason_for_a_rejection_is_listed_and_counted_from_the_start() {
     let mut found = BTreeSet::new();
-    for sources in ["api", "contact", "epochs", "members"] {
+    for sources in ["api", "coordinator", "reconfiguration", "members"] {
         rejections(&root().join("node/src").join(sources), &mut found);
     }
     assert!(found.len() > 20, "{found:?}");

@@ -16,7 +16,7 @@ use super::problem::Problem;
 use super::submit::{from_fields, idempotency_key, json_limit, refused};
 use super::{Shared, body};
 use crate::certify::{self, SubmittedMail};
-use crate::model::{Key, MailObject, is_same};
+use crate::model::{ApiKey, MailObject, is_same};
 
 pub(super) const MAX_RECIPIENTS: usize = 100;
 
@@ -38,7 +38,7 @@ pub(super) struct Batch {
     responses((status = 201, description = "All mails are sealed and stored.", body = Batch)))]
 pub(super) async fn send(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     uri: Uri,
     headers: HeaderMap,
     content: Body,
@@ -82,7 +82,7 @@ pub(super) async fn send(
 /// The mail for one recipient.
 async fn original(
     api: &Shared,
-    key: &Key,
+    key: &ApiKey,
     fields: &Value,
     index: usize,
     mut attempt: RequestSeed,

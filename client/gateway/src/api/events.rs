@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 use super::paging::Page;
 use super::problem::{Code, Problem};
 use super::{Shared, parameters, webhooks};
-use crate::model::{Event, Key, Stage, Task};
+use crate::model::{ApiKey, Event, Stage, Task};
 use crate::store::listing::EventRecord;
 
 /// A list of events.
@@ -46,7 +46,7 @@ struct Filter {
     responses((status = 200, description = "The events.", body = EventList)))]
 pub(super) async fn list(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     uri: Uri,
 ) -> Result<Json<EventList>, Problem> {
     let filter: Filter = parameters(&uri)?;
@@ -80,7 +80,7 @@ pub(super) async fn list(
     responses((status = 202, description = "The event is queued for delivery.", body = Event)))]
 pub(super) async fn resend(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     Path((id, event)): Path<(String, String)>,
 ) -> Result<(StatusCode, Json<Event>), Problem> {
     let (gateway, endpoint) = (&api.gateway, webhooks::own(&api, &key, &id).await?);

@@ -15,7 +15,7 @@ use super::mails::own;
 use super::problem::{Code, Problem};
 use crate::evidence;
 use crate::files::Content;
-use crate::model::{Key, Mail, Task};
+use crate::model::{ApiKey, Mail, Task};
 
 const PDF: &str = "application/pdf";
 const CBOR: &str = "application/cbor";
@@ -29,7 +29,7 @@ const CBOR: &str = "application/cbor";
     responses((status = 200, description = "The certificate.", body = [u8], content_type = "application/pdf")))]
 pub(super) async fn certificate(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
     let mail = own(&api, &key, &id).await?;
@@ -45,7 +45,7 @@ pub(super) async fn certificate(
     responses((status = 200, description = "The proof.", body = [u8], content_type = "application/cbor")))]
 pub(super) async fn proof(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
     let mail = own(&api, &key, &id).await?;
@@ -60,7 +60,7 @@ pub(super) async fn proof(
     responses((status = 200, description = "The sealed mail.", body = [u8], content_type = "application/vnd.fairpost.sealed+cose")))]
 pub(super) async fn sealed(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
     let mail = own(&api, &key, &id).await?;
@@ -83,7 +83,7 @@ pub(super) async fn sealed(
     responses((status = 200, description = "The proof of posting.", body = [u8], content_type = "application/cbor")))]
 pub(super) async fn posting(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
     let mail = own(&api, &key, &id).await?;
@@ -98,7 +98,7 @@ pub(super) async fn posting(
     responses((status = 200, description = "The certificate of posting.", body = [u8], content_type = "application/pdf")))]
 pub(super) async fn posting_certificate(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
     let mail = own(&api, &key, &id).await?;
@@ -116,7 +116,7 @@ pub(super) async fn posting_certificate(
     responses((status = 200, description = "The opening.", body = [u8], content_type = "application/octet-stream")))]
 pub(super) async fn opening(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
     let mail = own(&api, &key, &id).await?;

@@ -12,7 +12,7 @@ use rand::rngs::OsRng;
 use sha2::{Digest as _, Sha256};
 
 use crate::Config;
-use crate::model::{Key, Owner, domain};
+use crate::model::{ApiKey, Owner, domain};
 use crate::store::{self, Database};
 
 /// What the secret of a key begins with, so that scanners for leaked secrets know it.
@@ -31,7 +31,7 @@ pub async fn add(
     config: &Config,
     owner: &str,
     name: &str,
-) -> anyhow::Result<(Key, String)> {
+) -> anyhow::Result<(ApiKey, String)> {
     let owner = read_owner(owner)?;
     let own_domain = match &owner {
         Owner::Address(address) => domain(address),
@@ -52,13 +52,13 @@ pub async fn add(
     OsRng.fill_bytes(&mut secret);
     let secret = format!("{PREFIX}{}", hex::encode(secret));
     let id: String = hex::encode(id).chars().take(12).collect();
-    let key = Key { id: format!("key_{id}"), owner, name, created: fairpost::now(), used: None };
+    let key = ApiKey { id: format!("key_{id}"), owner, name, created: fairpost::now(), used: None };
     database.add_api_key(&key, &hash(&secret)).await?;
     Ok((key, secret))
 }
 
 /// The key with this secret, which is being used now.
-pub(super) async fn find(database: &Database, secret: &str) -> store::Result<Option<Key>> {
+pub(super) async fn find(database: &Database, secret: &str) -> store::Result<Option<ApiKey>> {
     if !secret.starts_with(PREFIX) {
         return Ok(None);
     }

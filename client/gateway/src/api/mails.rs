@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use super::paging::Page;
 use super::problem::{Code, Problem};
 use super::{Shared, parameters};
-use crate::model::{Key, MAX_REMINDERS, Mail, MailObject, Stage, Step, Task, parse_time};
+use crate::model::{ApiKey, MAX_REMINDERS, Mail, MailObject, Stage, Step, Task, parse_time};
 use crate::store::listing::MailFilter;
 use crate::store::millis;
 
@@ -56,7 +56,7 @@ struct Choice {
     responses((status = 200, description = "The mails.", body = MailList)))]
 pub(super) async fn list(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     uri: Uri,
 ) -> Result<Json<MailList>, Problem> {
     let choice: Choice = parameters(&uri)?;
@@ -90,14 +90,14 @@ pub(super) async fn list(
     responses((status = 200, description = "The current state of the mail.", body = MailObject)))]
 pub(super) async fn show(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
 ) -> Result<Json<MailObject>, Problem> {
     Ok(Json(MailObject::new(&own(&api, &key, &id).await?)))
 }
 
 /// The mail of this id, if it is the owner's. Others are not told that there is one.
-pub(super) async fn own(api: &Shared, key: &Key, id: &str) -> Result<Mail, Problem> {
+pub(super) async fn own(api: &Shared, key: &ApiKey, id: &str) -> Result<Mail, Problem> {
     let mail = api.gateway.store.mail(id).await?.filter(|mail| key.owner.owns(&mail.sender));
     let detail =
         format!("There is no mail with the id {id:?}. `GET /v1/mails` lists those that this key may see.");
@@ -115,7 +115,7 @@ pub(super) async fn own(api: &Shared, key: &Key, id: &str) -> Result<Mail, Probl
         (status = 202, description = "The withdrawal is queued for the cluster.", body = MailObject)))]
 pub(super) async fn withdraw(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
 ) -> Result<(StatusCode, Json<MailObject>), Problem> {
     let mail = own(&api, &key, &id).await?;
@@ -145,7 +145,7 @@ pub(super) async fn withdraw(
     responses((status = 202, description = "The reminder is queued.", body = MailObject)))]
 pub(super) async fn remind(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
 ) -> Result<(StatusCode, Json<MailObject>), Problem> {
     let (mail, store, now) = (own(&api, &key, &id).await?, &api.gateway.store, fairpost::now());

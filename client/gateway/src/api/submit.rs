@@ -15,7 +15,7 @@ use super::problem::{Code, Problem};
 use super::{Shared, body, parameters, raw_message};
 use crate::certify::{Refusal, SubmittedMail, certify};
 use crate::i18n::Catalog;
-use crate::model::{Key, MailObject, Owner, is_same};
+use crate::model::{ApiKey, MailObject, Owner, is_same};
 
 /// The media type of a whole mail.
 const WHOLE_MAIL: &str = "message/rfc822";
@@ -48,7 +48,7 @@ struct Wishes {
     responses((status = 201, description = "The mail is sealed and stored. `Location` has its URL.", body = MailObject)))]
 pub(super) async fn hand_in(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     uri: Uri,
     headers: HeaderMap,
     content: Body,
@@ -81,7 +81,7 @@ pub(super) const fn json_limit(max_bytes: u64) -> u64 {
     max_bytes.saturating_mul(7) / 5
 }
 
-pub(super) fn idempotency_key(key: &Key, headers: &HeaderMap) -> Option<String> {
+pub(super) fn idempotency_key(key: &ApiKey, headers: &HeaderMap) -> Option<String> {
     Some(format!("{} {}", key.owner, headers.get(HEADER)?.to_str().ok()?))
 }
 

@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 
 use super::problem::Problem;
 use super::{Shared, parameters};
-use crate::model::Key;
+use crate::model::ApiKey;
 use crate::store::usage::{Usage, is_month};
 
 /// Counts by month and sender.
@@ -33,7 +33,7 @@ struct Filter {
     responses((status = 200, description = "The counts.", body = UsageList)))]
 pub(super) async fn show(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     uri: Uri,
 ) -> Result<Json<UsageList>, Problem> {
     let Filter { month } = parameters(&uri)?;

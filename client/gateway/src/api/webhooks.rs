@@ -14,7 +14,7 @@ use utoipa::ToSchema;
 use super::idempotency::{ApiResponse, once};
 use super::problem::{Code, Problem};
 use super::{Shared, body};
-use crate::model::{Event, Key};
+use crate::model::{ApiKey, Event};
 use crate::store::webhooks::Endpoint;
 use crate::webhooks::signature;
 
@@ -104,7 +104,7 @@ pub(super) struct WebhookList {
     responses((status = 201, description = "The endpoint receives events from now on.", body = Webhook)))]
 pub(super) async fn add(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     uri: Uri,
     headers: HeaderMap,
     content: Body,
@@ -148,7 +148,7 @@ pub(super) async fn add(
     responses((status = 200, description = "All endpoints of the key's owner.", body = WebhookList)))]
 pub(super) async fn list(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
 ) -> Result<Json<WebhookList>, Problem> {
     let endpoints = api.gateway.webhooks.endpoints.list(&key.owner).await?;
     let webhooks = endpoints.iter().map(|endpoint| Webhook::new(endpoint, None)).collect();
@@ -161,13 +161,13 @@ pub(super) async fn list(
     responses((status = 200, description = "The endpoint, and whether deliveries to it succeed.", body = Webhook)))]
 pub(super) async fn show(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
 ) -> Result<Json<Webhook>, Problem> {
     Ok(Json(Webhook::new(&own(&api, &key, &id).await?, None)))
 }
 
-pub(super) async fn own(api: &Shared, key: &Key, id: &str) -> Result<Endpoint, Problem> {
+pub(super) async fn own(api: &Shared, key: &ApiKey, id: &str) -> Result<Endpoint, Problem> {
     let endpoints = api.gateway.webhooks.endpoints.list(&key.owner).await?;
     endpoints.into_iter().find(|endpoint| endpoint.id == id).ok_or_else(|| unknown(id))
 }
@@ -192,7 +192,7 @@ pub(super) struct WebhookTest {
     responses((status = 200, description = "What the endpoint answered.", body = WebhookTest)))]
 pub(super) async fn test(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
 ) -> Result<Json<WebhookTest>, Problem> {
     let failure = api.gateway.webhooks.test(&own(&api, &key, &id).await?).await.map_err(Problem::internal)?;
@@ -211,7 +211,7 @@ pub(super) async fn test(
     responses((status = 200, description = "The endpoint with its new secret.", body = Webhook)))]
 pub(super) async fn roll_secret(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
@@ -233,7 +233,7 @@ pub(super) async fn roll_secret(
     responses((status = 200, description = "The endpoint receives events from now on.", body = Webhook)))]
 pub(super) async fn enable(
     state: State<Shared>,
-    key: Extension<Key>,
+    key: Extension<ApiKey>,
     Path(id): Path<String>,
 ) -> Result<Json<Webhook>, Problem> {
     if !state.gateway.webhooks.endpoints.enable(&key.owner, &id).await? {
@@ -248,7 +248,7 @@ pub(super) async fn enable(
     responses((status = 204, description = "The endpoint is removed.")))]
 pub(super) async fn remove(
     State(api): State<Shared>,
-    Extension(key): Extension<Key>,
+    Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
 ) -> Result<StatusCode, Problem> {
     let is_removed = api.gateway.webhooks.endpoints.remove(&key.owner, &id).await?;

@@ -14,10 +14,10 @@
 
 pub(crate) mod header;
 mod options;
-mod original;
 mod refusal;
 #[cfg(test)]
 mod tests;
+mod validation;
 
 use std::io::{BufWriter, Seek as _, Write as _};
 use std::sync::Arc;
@@ -33,8 +33,8 @@ use crate::Gateway;
 use crate::files::Content;
 use crate::model::{Delivery, Mail, MailOptions, Stage, Task, opening_file, random_id, sealed_file};
 pub use options::{FactorWaiver, OptionName, RequestedOptions};
-use original::ValidatedMail;
 pub use refusal::{Refusal, Status};
+use validation::ValidatedMail;
 
 /// A mail that a customer wants certified, for one recipient.
 #[derive(Debug)]
@@ -116,7 +116,7 @@ async fn examine(
     let original =
         SubmittedMail { sender, recipient, mail: mail.into(), language, requested, key, max_bytes };
     let (config, texts) = (gateway.config.clone(), gateway.texts.clone());
-    let examined = spawn_blocking(move || original::examine(&config, &texts, original)).await;
+    let examined = spawn_blocking(move || validation::examine(&config, &texts, original)).await;
     examined.map_err(|error| Refusal::Later(error.into()))?
 }
 
@@ -288,7 +288,7 @@ struct Lock {
 
 impl Lock {
     /// The sealed part of a draft and its opening, ready to be read.
-    fn seal(self, mut draft: original::Draft) -> anyhow::Result<(Sealed, Content, Content)> {
+    fn seal(self, mut draft: validation::Draft) -> anyhow::Result<(Sealed, Content, Content)> {
         let Self { identity, signer, recipient, trust, lifetime } = self;
         let (to, protocol) = match &signer {
             Signer::Card(card) => (To::Card(card), Protocol::Cmp2),

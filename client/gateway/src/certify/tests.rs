@@ -86,7 +86,7 @@ async fn passphrases_stay_out_of_mail_and_disk() {
     let sealed =
         SealedMail::read(stored_file(&gateway, &mail.sealed_file()).await.unwrap().as_slice()).unwrap();
     let (opening, mut committed) = (stored_file(&gateway, &mail.opening_file()).await.unwrap(), Vec::new());
-    fairpost::opening::check(sealed.terms(), opening.as_slice(), &mut committed).unwrap();
+    fairpost::content_proof::check(sealed.terms(), opening.as_slice(), &mut committed).unwrap();
     assert_eq!(committed, b"From: anna@example.org\r\nSubject: Notice\r\n\r\nJune.\r\n");
     assert!(sealed.terms().recipient.key.is_some() && !format!("{mail:?}").contains("s3cret"));
     assert!(

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use fairpost::client::{Client, Options};
-use fairpost::seal::clock::Clock;
+use fairpost::seal::clock::ClockSkew;
 use fairpost::{Trust, trust};
 use tokio::time::timeout;
 
@@ -45,12 +45,12 @@ async fn latest(trust: Trust, patience: Duration) -> Trust {
 }
 
 async fn reached(check: Check<'_>, cluster: &config::Cluster, trust: &Trust, patience: Duration) -> Finding {
-    match Clock::compare(trust, patience).await {
-        Clock::Right if cluster.weight == 0 => {
+    match ClockSkew::compare(trust, patience).await {
+        ClockSkew::Right if cluster.weight == 0 => {
             check.ok("the cluster answers, and gets no new mails (weight 0)")
         }
-        Clock::Right => check.ok("the cluster answers, and this machine's clock is right"),
-        Clock::Unknown => {
+        ClockSkew::Right => check.ok("the cluster answers, and this machine's clock is right"),
+        ClockSkew::Unknown => {
             let servers: Vec<&str> =
                 trust.view().members().iter().map(|member| member.address.as_str()).collect();
             let found = format!("too few of the cluster's servers answer: {}", servers.join(", "));

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::{Check, Finding, Severity, there};
 
 use crate::vault::Vault;
-use crate::{Config, localhost, provider_ca};
+use crate::{Config, local_access, provider_ca};
 
 /// A CA whose certificate ends within so many days is to be replaced: clusters that know the next one take a while.
 const SOON: u64 = 180;
@@ -77,7 +77,7 @@ fn data(config: &Config) -> Finding {
     let Ok(found) = std::fs::metadata(folder) else {
         return check.fails("the path cannot be inspected", "run this command as the gateway's user");
     };
-    if Some(found.uid()) != localhost::user() {
+    if Some(found.uid()) != local_access::user() {
         let advice = "run the check as the gateway's user, who owns the database: `runuser -u fairpost -- \
                       fairpost-gateway check …`";
         return check.is(Severity::Warning, format!("{} is owned by another user", folder.display()), advice);

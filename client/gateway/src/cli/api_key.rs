@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use fairpost_gateway::api::keys;
-use fairpost_gateway::model::Key;
+use fairpost_gateway::model::ApiKey;
 use fairpost_gateway::store::Database;
 use serde::Serialize;
 
@@ -80,8 +80,8 @@ struct Shown {
     used: Option<String>,
 }
 
-impl From<Key> for Shown {
-    fn from(key: Key) -> Self {
+impl From<ApiKey> for Shown {
+    fn from(key: ApiKey) -> Self {
         Self {
             owner: key.owner.to_string(),
             created: key.created.to_string(),

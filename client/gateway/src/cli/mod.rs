@@ -3,6 +3,7 @@
 mod api_key;
 mod backup;
 mod check;
+mod completions_and_man;
 mod customer;
 mod demo;
 mod export;
@@ -10,7 +11,6 @@ mod init;
 mod key;
 mod output;
 mod run;
-mod shell;
 mod status;
 mod texts;
 
@@ -60,8 +60,8 @@ enum Command {
     ApiKey(api_key::Subcommands),
     #[command(subcommand)]
     Key(key::Subcommands),
-    Completions(shell::Completions),
-    Man(shell::Man),
+    Completions(completions_and_man::Completions),
+    Man(completions_and_man::Man),
 }
 
 /// How the command ends.

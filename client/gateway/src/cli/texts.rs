@@ -2,7 +2,7 @@
 
 use anyhow::Context as _;
 use clap::Args;
-use fairpost::certificate::Language;
+use fairpost::delivery_certificate::Language;
 use fairpost_gateway::i18n::built_in_file;
 
 use super::Exit;

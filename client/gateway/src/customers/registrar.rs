@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use fairpost::certificates::CertificateBundle;
 use fairpost::{Address, Identity, Span, Timestamp, address, ca};
-use fairpost_proto::chain::{Anchor, Chain};
+use fairpost_proto::cert_chain::{Anchor, Chain};
 
 use crate::config::Config;
 use crate::vault::Vault;

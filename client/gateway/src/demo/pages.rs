@@ -19,7 +19,7 @@ use serde::Deserialize;
 use super::mailboxes::Mailboxes;
 use super::submit::Submitter;
 use super::{ANNA, BEN, PASSPHRASE};
-use crate::localhost;
+use crate::local_access;
 
 /// No script runs, nothing is loaded, and only this server's own pages are shown in frames.
 const POLICY: (HeaderName, &str) = (
@@ -56,7 +56,7 @@ pub(super) fn routes(desk: PageState) -> Router {
         .route("/mailbox/{address}", get(mailbox))
         .route("/mail/{number}", get(formatted))
         .route("/mail/{number}/{part}", get(attachment))
-        .layer(middleware::from_fn(localhost::serve_only))
+        .layer(middleware::from_fn(local_access::serve_only))
         .with_state(desk)
 }
 

@@ -9,7 +9,7 @@ use tokio::process::{Child, Command};
 
 use super::GATEWAY;
 use super::servers::run;
-use crate::localhost;
+use crate::local_access;
 
 /// What providers add to their own files.
 const MAIN: &str = include_str!("../../../../ops/postfix/main.cf");
@@ -68,7 +68,7 @@ pub(super) fn is_there() -> Result<(), PostfixUnavailable> {
     if !places.iter().any(|place| Path::new(place).exists()) {
         return Err(PostfixUnavailable::Program);
     }
-    if localhost::user() == Some(0) { Ok(()) } else { Err(PostfixUnavailable::Root) }
+    if local_access::user() == Some(0) { Ok(()) } else { Err(PostfixUnavailable::Root) }
 }
 
 impl Postfix {

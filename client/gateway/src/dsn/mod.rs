@@ -7,24 +7,24 @@
 //! | module | task |
 //! |---|---|
 //! | `parts` | separates the report from the returned original, also in damaged MIME |
-//! | `origin` | tells mail systems from people and autoresponders |
+//! | `author_detection` | tells mail systems from people and autoresponders |
 //! | `status` | reads the machine-readable per-recipient fields |
 //! | `free_text` | decides what a free-text report says, using `phrases` |
 //! | `details` | finds the failed addresses and the reason in free text |
 //! | `address` | normalises and compares addresses |
 
 mod address;
+mod author_detection;
 mod details;
 mod free_text;
-mod origin;
 mod parts;
 mod phrases;
 mod status;
 #[cfg(test)]
 mod tests;
 
+use author_detection::Origin;
 use free_text::ReportText;
-use origin::Origin;
 use parts::ReportParts;
 use status::Entry;
 

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use std::thread::available_parallelism;
 
 use fairpost::authentication::Method;
-use fairpost::certificate::{self, Certificate, Event, EventKind};
+use fairpost::delivery_certificate::{self, Certificate, Event, EventKind};
 use fairpost::{Address, PostingProof, Proof, Timestamp};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::spawn_blocking;
@@ -113,7 +113,7 @@ pub(super) async fn write(
             certificate = certificate.to_be_sealed();
         }
         Ok(match sealed.map(|sealed| certificate.write_with_mail(sealed)) {
-            None | Some(Err(certificate::Error::TooLong)) => certificate.write(),
+            None | Some(Err(delivery_certificate::Error::TooLong)) => certificate.write(),
             Some(written) => written,
         })
     };

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use fairpost::{armor, certificate};
+use fairpost::{armor, delivery_certificate};
 use fluent_bundle::concurrent::FluentBundle;
 use fluent_bundle::resolver::ResolverError;
 use fluent_bundle::resolver::errors::ReferenceKind;
@@ -50,7 +50,7 @@ pub struct Texts {
 struct Language {
     code: String,
     bundle: Bundle,
-    certificate: certificate::Texts,
+    certificate: delivery_certificate::Texts,
     /// The ids that fall back to English.
     missing: Vec<String>,
 }
@@ -123,7 +123,7 @@ impl Texts {
         &self.language.missing
     }
 
-    pub(crate) fn certificate(&self) -> &certificate::Texts {
+    pub(crate) fn certificate(&self) -> &delivery_certificate::Texts {
         &self.language.certificate
     }
 
@@ -164,7 +164,12 @@ impl Language {
         }
         let present: BTreeSet<&str> = ids(built_in).chain(ids(own)).collect();
         let missing = ids(ENGLISH).filter(|id| !present.contains(id)).map(str::to_owned).collect();
-        Ok(Self { code: code.to_owned(), bundle, certificate: certificate::Texts::new(code, own)?, missing })
+        Ok(Self {
+            code: code.to_owned(),
+            bundle,
+            certificate: delivery_certificate::Texts::new(code, own)?,
+            missing,
+        })
     }
 }
 

@@ -38,8 +38,9 @@ fn every_id_in_the_sources_has_a_text() {
     let known: BTreeSet<&str> = ids(ENGLISH).collect();
     let groups: BTreeSet<&str> = known.iter().filter_map(|id| Some(id.split_once('-')?.0)).collect();
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let sources =
-        ["brand.rs", "i18n", "message", "pickup", "queue"].map(|name| sources(&root.join(name))).concat();
+    let sources = ["brand.rs", "i18n", "message", "pickup_pages", "queue"]
+        .map(|name| sources(&root.join(name)))
+        .concat();
     let is_id = |word: &&str| {
         word.split_once('-').is_some_and(|(group, _)| groups.contains(group))
             && word.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-')

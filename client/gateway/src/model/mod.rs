@@ -5,8 +5,8 @@ mod mail;
 mod options;
 mod owner;
 mod report;
+mod sanitize;
 mod task;
-mod text;
 mod timeline;
 
 use fairpost::Address;
@@ -18,10 +18,10 @@ pub(crate) use mail::sender_label;
 pub use mail::{Delivery, Mail, Stage, opening_file, sealed_file};
 pub use options::{Delay, Factor, MAX_REMINDERS, MailOptions};
 pub(crate) use options::{is_same_passphrase, normalize_passphrase};
-pub use owner::{Key, Owner};
+pub use owner::{ApiKey, Owner};
 pub use report::DeliveryReport;
+pub(crate) use sanitize::display_line;
 pub use task::{Progress, Task};
-pub(crate) use text::display_line;
 pub use timeline::{Step, TimelineEntry};
 
 /// The part behind the `@`.

@@ -46,7 +46,7 @@ impl fmt::Display for Owner {
 /// A key, without its secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 
-pub struct Key {
+pub struct ApiKey {
     /// Its id: `key_` and 12 hexadecimal digits.
     pub id: String,
     /// Whose mails it is for.

@@ -23,7 +23,7 @@ use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
 use crate::metrics::{recorder, seconds};
-use crate::{Gateway, localhost, provider_ca, store};
+use crate::{Gateway, local_access, provider_ca, store};
 
 /// The pause between two looks at the database.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -47,7 +47,7 @@ pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Resu
         .route("/healthz", get(health))
         .with_state(Arc::clone(&gateway));
     if listener.local_addr()?.ip().is_loopback() {
-        router = router.layer(middleware::from_fn(localhost::serve_only));
+        router = router.layer(middleware::from_fn(local_access::serve_only));
     }
     let serving = axum::serve(listener, router).with_graceful_shutdown(gateway.stopping());
     tokio::select! {

@@ -3,9 +3,9 @@
 //! | task | what it does |
 //! |---|---|
 //! | `deliver` | submits the invitation to Postfix |
-//! | `post` | fetches the proof of posting |
+//! | `proof_of_posting` | fetches the proof of posting |
 //! | `remind` | reminds the recipient, unless the cluster has a verdict |
-//! | `poll` | asks the cluster for the verdict, with backoff; stores proof and certificate before the mail becomes final |
+//! | `poll_verdict` | asks the cluster for the verdict, with backoff; stores proof and certificate before the mail becomes final |
 //! | `withdraw` | withdraws a mail, for its sender or because it is undeliverable |
 //! | `notify` | notifies the sender of a stage or a report, in the thread of the original mail |
 //! | `cleanup` | each hour: encrypts what an earlier version stored, and archives or removes what is past retention |
@@ -22,8 +22,8 @@
 pub mod cleanup;
 mod deliver;
 mod notify;
-mod poll;
-mod post;
+mod poll_verdict;
+mod proof_of_posting;
 mod remind;
 mod schedule;
 #[cfg(test)]
@@ -150,10 +150,10 @@ async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::
     let Some(mail) = mail else { return Ok(Progress::Done) };
     match task {
         Task::Deliver { .. } => deliver::deliver(gateway, mail).await,
-        Task::Post { .. } => post::post(gateway, mail).await,
+        Task::Post { .. } => proof_of_posting::post(gateway, mail).await,
         Task::Remind { number, .. } => remind::remind(gateway, mail, *number).await,
         Task::NotifyPosted { .. } => notify::posted(gateway, mail).await,
-        Task::Follow { .. } => Box::pin(poll::poll(gateway, mail)).await,
+        Task::Follow { .. } => Box::pin(poll_verdict::poll(gateway, mail)).await,
         Task::Withdraw { .. } => Box::pin(withdraw::withdraw(gateway, mail)).await,
         Task::Notify { stage, .. } => Box::pin(notify::stage(gateway, mail, *stage)).await,
         Task::Report { report, .. } => notify::report(gateway, mail, report).await,

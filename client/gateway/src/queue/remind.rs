@@ -3,7 +3,7 @@
 use fairpost::Span;
 
 use super::deliver::invitation;
-use super::poll::VerdictQuery;
+use super::poll_verdict::VerdictQuery;
 use crate::Gateway;
 use crate::model::{Mail, Progress, Stage, Step};
 use crate::smtp::{self, ReturnPath};

@@ -2,7 +2,7 @@
 
 use fairpost::client::Error;
 
-use super::poll::{VerdictQuery, poll};
+use super::poll_verdict::{VerdictQuery, poll};
 use crate::Gateway;
 use crate::model::{Mail, Progress};
 

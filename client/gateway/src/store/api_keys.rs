@@ -5,10 +5,10 @@ use sqlx::Row as _;
 use sqlx::any::AnyRow;
 
 use super::{Database, Result, address, millis, time};
-use crate::model::{Key, Owner};
+use crate::model::{ApiKey, Owner};
 
 impl Database {
-    pub(crate) async fn add_api_key(&self, key: &Key, hash: &str) -> Result<()> {
+    pub(crate) async fn add_api_key(&self, key: &ApiKey, hash: &str) -> Result<()> {
         let query =
             "INSERT INTO api_keys (id, hash, owner, name, created, used) VALUES ($1, $2, $3, $4, $5, 0)";
         let query = sqlx::query(query).bind(&key.id).bind(hash).bind(key.owner.to_string());
@@ -20,7 +20,7 @@ impl Database {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub async fn api_keys(&self) -> Result<Vec<Key>> {
+    pub async fn api_keys(&self) -> Result<Vec<ApiKey>> {
         self.fetch_all(sqlx::query("SELECT * FROM api_keys ORDER BY created, id"))
             .await?
             .iter()
@@ -37,7 +37,7 @@ impl Database {
         Ok(self.execute(sqlx::query("DELETE FROM api_keys WHERE id = $1").bind(id)).await? > 0)
     }
 
-    pub(crate) async fn api_key(&self, hash: &str) -> Result<Option<Key>> {
+    pub(crate) async fn api_key(&self, hash: &str) -> Result<Option<ApiKey>> {
         let query = sqlx::query("SELECT * FROM api_keys WHERE hash = $1").bind(hash);
         self.fetch_optional(query).await?.as_ref().map(from_row).transpose()
     }
@@ -48,9 +48,9 @@ impl Database {
     }
 }
 
-fn from_row(row: &AnyRow) -> Result<Key> {
+fn from_row(row: &AnyRow) -> Result<ApiKey> {
     let (owner, used): (String, i64) = (row.try_get("owner")?, row.try_get("used")?);
-    Ok(Key {
+    Ok(ApiKey {
         id: row.try_get("id")?,
         owner: if owner.contains('@') {
             Owner::Address(address(row, "owner")?)

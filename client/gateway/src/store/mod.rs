@@ -12,7 +12,7 @@
 //! | `api_keys`, `api_requests`, `api_webhooks`, `api_calls` | keys, idempotent answers, endpoints, pending events |
 //! | `pickup_logins` | an OpenID Connect login that is in progress or finished |
 //! | `api_events`, `usage_counts` | that a mail reached a stage; a part of a sender's monthly counts |
-//! | `directories` | when another provider's card directory last answered |
+//! | `key_directories` | when another provider's card directory last answered |
 //!
 //! SQLite and PostgreSQL get the same SQL: times are milliseconds since 1970 in a `BIGINT`, and placeholders are `$1`.
 //!
@@ -24,18 +24,18 @@
 
 mod api_keys;
 pub(crate) mod api_requests;
-pub(crate) mod codes;
 pub mod customers;
 mod database;
 mod deliveries;
-mod directories;
 mod encryption;
 pub mod erasure;
 mod evidence;
 mod group_commit;
+mod key_directories;
 pub mod listing;
 mod logins;
 mod mails;
+pub(crate) mod one_time_codes;
 mod reports;
 mod retention;
 pub mod schema;

@@ -2,7 +2,7 @@
 //!
 //! # Guarantees
 //!
-//! - HTTPS only, and only to public IP addresses ([`ssrf`](crate::ssrf)). Redirects are not followed.
+//! - HTTPS only, and only to public IP addresses ([`ssrf_guard`](crate::ssrf_guard)). Redirects are not followed.
 //! - Other URLs are called only if the configuration names them (`api.internal_webhooks`), with scheme, host and port.
 
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use anyhow::Context as _;
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Url};
 
-use crate::ssrf::{NOT_PUBLIC, PublicAddresses, is_public};
+use crate::ssrf_guard::{NOT_PUBLIC, PublicAddresses, is_public};
 
 /// How long an endpoint may take to answer.
 pub(super) const PATIENCE: Duration = Duration::from_secs(20);

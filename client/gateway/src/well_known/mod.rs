@@ -18,8 +18,8 @@ use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
 
 use crate::Gateway;
-use crate::cards::PATH;
 use crate::model::address_hash;
+use crate::recipient_keys::PATH;
 use mailboxes::Mailboxes;
 
 /// Answers until the gateway ends.

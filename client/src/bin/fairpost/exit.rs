@@ -2,9 +2,9 @@
 
 use std::process::ExitCode;
 
-use fairpost::certificate::ReadError;
+use fairpost::delivery_certificate::ReadError;
 use fairpost::{client, pades, sealed_mail};
-use fairpost_proto::{evidence, misconduct, posting, proof, verify};
+use fairpost_proto::{evidence, misconduct, proof, proof_of_posting, verify};
 
 /// The codes, for `--help`.
 pub(crate) const HELP: &str = "Exit codes: 0 success, 1 error, 3 no quorum, 4 evidence invalid, 5 valid but \
@@ -76,7 +76,7 @@ pub(crate) fn of(error: &anyhow::Error) -> Exit {
             || cause.is::<proof::Error>()
             || cause.is::<evidence::Error>()
             || cause.is::<misconduct::Error>()
-            || cause.is::<posting::Error>()
+            || cause.is::<proof_of_posting::Error>()
         {
             return Exit::Invalid;
         }

@@ -10,10 +10,10 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use clap::Args;
 pub(crate) use fairpost::arguments::named;
-use fairpost::card::Card;
 use fairpost::client::{Client, Options};
 use fairpost::identity::Identity;
-use fairpost::saved::{self, Kind};
+use fairpost::public_key_card::Card;
+use fairpost::saved_files::{self, Kind};
 use fairpost::sealed_mail::SealedMail;
 use fairpost::secret_file::Destination;
 use fairpost::spool::Spool;
@@ -165,7 +165,7 @@ fn regular(path: &Path, standard: impl AsFd) -> Option<(u64, u64)> {
 
 /// What stands in PEM in a file or standard input, be it a card, certificates, or a mail that brought them.
 fn read_text(path: &Path) -> anyhow::Result<String> {
-    saved::text(open(path)?).with_context(|| shown(path))
+    saved_files::text(open(path)?).with_context(|| shown(path))
 }
 
 /// Says what the file at `path` is if it is something else than `expected`: that helps more than what is wrong with it

@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::Subcommand;
 use fairpost::certificates::{self, CertificateBundle};
-use fairpost::identity::{Certified, CertifyError, Identity};
+use fairpost::identity::{CertifyError, CertifyOutcome, Identity};
 use fairpost::{address, ca};
+use fairpost_proto::exchange_terms::Address;
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::terms::Address;
 
 use crate::exit::{Exit, Usage};
 use crate::files::{named, open, shown, write};
@@ -186,7 +186,7 @@ fn certify(
     bundle: &CertificateBundle,
     cluster: Option<&Path>,
     now: Timestamp,
-) -> anyhow::Result<Certified> {
+) -> anyhow::Result<CertifyOutcome> {
     if let Some(cluster) = cluster {
         return Ok(identity.certify(bundle, Some(&trust_cache::load(cluster)?), now)?);
     }

@@ -11,17 +11,17 @@ macro_rules! say {
     }};
 }
 
+mod completions_and_man;
 mod demo;
 mod duration;
 mod exit;
 mod files;
 mod identity;
 mod pdf;
-mod post;
+mod proof_of_posting;
 mod query;
 mod receive;
 mod seal;
-mod shell;
 mod show;
 mod trust_cache;
 mod verify;
@@ -56,15 +56,15 @@ enum Command {
     Show(receive::Show),
     Open(receive::Open),
     Refuse(receive::Refuse),
-    Post(post::Post),
+    Post(proof_of_posting::Post),
     Withdraw(query::Withdraw),
     Status(query::Status),
     Watch(watch::Watch),
     Proof(query::MakeProof),
     Verify(verify::Verify),
     Demo(demo::Demo),
-    Completions(shell::Completions),
-    Man(shell::Man),
+    Completions(completions_and_man::Completions),
+    Man(completions_and_man::Man),
 }
 
 fn main() -> ExitCode {

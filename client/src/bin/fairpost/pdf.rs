@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use clap::{ArgGroup, Args};
-use fairpost::certificate::{self, Certificate, Language, MAX_SEALED, TimeZone};
+use fairpost::delivery_certificate::{self, Certificate, Language, MAX_SEALED, TimeZone};
 use fairpost::pades::{Key, Sealer};
-use fairpost::{SealedMail, armor, opening, saved};
+use fairpost::{SealedMail, armor, content_proof, saved_files};
 use fairpost_proto::ids::ExchangeId;
 use zeroize::Zeroizing;
 
@@ -103,7 +103,7 @@ impl Pdf {
             certificate = certificate.to_be_sealed();
         }
         let pdf = match mail.map(|mail| certificate.write_with_mail(mail.part()?)) {
-            Some(Err(certificate::Error::TooLong)) => {
+            Some(Err(delivery_certificate::Error::TooLong)) => {
                 say!(
                     "The sealed mail is too large to embed in the certificate: forward it separately, for \
                      `fairpost verify --mail`."
@@ -121,7 +121,7 @@ impl Pdf {
 
     fn read_opening(&self, exchange: ExchangeId) -> anyhow::Result<Option<Vec<u8>>> {
         let Some(path) = &self.opening else { return Ok(None) };
-        let mut found = opening::find(open(path)?, exchange).with_context(|| shown(path))?;
+        let mut found = content_proof::find(open(path)?, exchange).with_context(|| shown(path))?;
         if found.size()? > MAX_SEALED as u64 {
             let message = "the opening is too large to embed in a certificate: leave out --opening, and give it \
                            to `fairpost verify`";
@@ -134,7 +134,7 @@ impl Pdf {
 
     fn sealer(&self) -> anyhow::Result<Option<Sealer>> {
         let Some(path) = &self.seal_cert else { return Ok(None) };
-        let chain = saved::text(open(path)?).with_context(|| shown(path))?;
+        let chain = saved_files::text(open(path)?).with_context(|| shown(path))?;
         let mut sealer = Sealer::new(self.key()?, &chain).with_context(|| shown(path))?;
         if let Some(url) = &self.timestamp_url {
             sealer = sealer.with_timestamps(url)?;

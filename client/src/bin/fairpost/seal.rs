@@ -12,7 +12,7 @@ use clap::{ArgGroup, Args, ValueEnum};
 use fairpost::draft::{Draft, Warning};
 use fairpost::identity::Identity;
 use fairpost::mail::{self, Cover};
-use fairpost::seal::clock::Clock;
+use fairpost::seal::clock::ClockSkew;
 use fairpost::seal::{self, Sealed};
 use fairpost::sealed_mail::SealedMail;
 use fairpost::spool::Spool;
@@ -26,7 +26,7 @@ use crate::exit::{Exit, Usage};
 use crate::files::{
     Cluster, IdentityArgs, ReadSeek, block_on, named, not_both, not_in_place, open_twice, shown,
 };
-use crate::{post, trust_cache};
+use crate::{proof_of_posting, trust_cache};
 use recipient::Recipient;
 use sealed_files::SealedFiles;
 
@@ -187,7 +187,7 @@ impl Seal {
             return Ok((trust, fairpost::now()));
         }
         let (trust, clock) = block_on(async {
-            Ok(tokio::join!(trust_cache::fetch(&trust), Clock::compare(&trust, trust_cache::PATIENCE)))
+            Ok(tokio::join!(trust_cache::fetch(&trust), ClockSkew::compare(&trust, trust_cache::PATIENCE)))
         })?;
         if clock.is_refused() {
             say!(
@@ -240,7 +240,7 @@ impl Seal {
             sealed.exchange
         );
         if let (Some(path), Some(mail)) = (&self.post, header) {
-            post::post(identity, trust, &mail, path).with_context(|| {
+            proof_of_posting::post(identity, trust, &mail, path).with_context(|| {
                 "the mail is sealed, but its posting is not confirmed: run `fairpost post` with it".to_owned()
             })?;
         }

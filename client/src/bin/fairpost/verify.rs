@@ -13,18 +13,18 @@ use fairpost::pades::TrustedCas;
 use fairpost::secret_file::Destination;
 use fairpost::spool::Spool;
 use fairpost::trust::Trust;
-use fairpost::{PostingProof, opening, saved};
+use fairpost::{PostingProof, content_proof, saved_files};
+use fairpost_proto::exchange_terms::ExchangeTerms;
 use fairpost_proto::ids::Verdict;
+use fairpost_proto::mail_sealing;
 use fairpost_proto::misconduct::{self, Misconduct};
 use fairpost_proto::proof::{Claim, Proof};
-use fairpost_proto::sealed;
-use fairpost_proto::terms::ExchangeTerms;
-use fairpost_proto::verify::{self, Opening, Report};
+use fairpost_proto::verify::{self, ContentCheck, Report};
 use serde::Serialize;
 
 use crate::exit::{self, Exit, Usage};
 use crate::files::{Cluster, named, not_both, not_in_place, open, shown, write};
-use crate::post;
+use crate::proof_of_posting;
 use crate::show::{OutputFormat, VERSION, meaning, names, table, word};
 use evidence::{Evidence, find_sealed, no_proof, read_evidence};
 use extra_checks::ExtraChecks;
@@ -133,8 +133,9 @@ impl Verify {
     }
 
     fn trusted_cas(&self) -> anyhow::Result<Option<TrustedCas>> {
-        let read =
-            |path: &Path| -> anyhow::Result<_> { Ok(TrustedCas::from_pem(&saved::text(open(path)?)?)?) };
+        let read = |path: &Path| -> anyhow::Result<_> {
+            Ok(TrustedCas::from_pem(&saved_files::text(open(path)?)?)?)
+        };
         self.seal_ca.as_deref().map(|path| read(path).with_context(|| shown(path))).transpose()
     }
 
@@ -154,7 +155,9 @@ impl Verify {
         annex: &mut ExtraChecks,
     ) -> anyhow::Result<Option<Spool>> {
         let opening = match (&self.opening, &evidence.opening) {
-            (Some(path), _) => opening::find(open(path)?, terms.exchange()).with_context(|| shown(path))?,
+            (Some(path), _) => {
+                content_proof::find(open(path)?, terms.exchange()).with_context(|| shown(path))?
+            }
             (None, Some(embedded)) => Spool::of(embedded.as_slice())?,
             (None, None) => return Ok(None),
         };
@@ -193,7 +196,9 @@ impl Verify {
         };
         let judgement = match judgement {
             // A full disk says nothing of the proof.
-            Err(verify::Error::Sealed(sealed::Error::Read(error) | sealed::Error::Write(error))) => {
+            Err(verify::Error::Sealed(
+                mail_sealing::Error::Read(error) | mail_sealing::Error::Write(error),
+            )) => {
                 return Err(error.into());
             }
             judgement => judgement,
@@ -205,9 +210,9 @@ impl Verify {
             annex.add_authentication(Authentication::of_proof(&proof));
             let committed = self.committed_mail(evidence, &report.terms, annex)?;
             self.write_mail(match report.opening {
-                Opening::Shown { .. } => opened,
-                Opening::NotShown => committed,
-                Opening::Fraud(_) => None,
+                ContentCheck::Shown { .. } => opened,
+                ContentCheck::NotShown => committed,
+                ContentCheck::Fraud(_) => None,
             })?;
         }
         let sheet = PostingReport::new(&proof, report.as_ref(), judgement.as_ref().err());
@@ -248,7 +253,7 @@ impl Verify {
         if let Ok(posted) = &judged {
             self.write_mail(self.committed_mail(evidence, &posted.terms, annex)?)?;
         }
-        let sheet = post::PostingReport::new(judged.as_ref().ok());
+        let sheet = proof_of_posting::PostingReport::new(judged.as_ref().ok());
         self.print(&sheet, sheet.table(), annex)?;
         judged.map(|_| Exit::Yes)
     }
@@ -343,9 +348,9 @@ fn look_inside(
         None => {}
     }
     Ok(match (&report.opening, report.verdict) {
-        (Opening::NotShown, Verdict::Released) => Exit::NotShown,
+        (ContentCheck::NotShown, Verdict::Released) => Exit::NotShown,
         // The sender itself can turn its proof of delivery into this claim: who asks for the one must not take the other for it.
-        (Opening::Fraud(_), _) => Exit::Fraud,
+        (ContentCheck::Fraud(_), _) => Exit::Fraud,
         // Of the other verdicts nothing can be opened, so nothing is missing.
         _ => Exit::Yes,
     })
@@ -470,17 +475,17 @@ fn passed(place: usize, report: &Report) -> (&'static str, String) {
         },
         (3, _) => format!("voted for by {}; recorded at {}", names(&report.voters), report.time),
         (4, _) => format!("the cluster's, for {}", report.verdict),
-        (_, Opening::Shown { bytes }) => format!("{bytes} bytes, as the sender signed them"),
-        (_, Opening::Fraud(garbage)) => {
+        (_, ContentCheck::Shown { bytes }) => format!("{bytes} bytes, as the sender signed them"),
+        (_, ContentCheck::Fraud(garbage)) => {
             format!("the sealed content differs from what the sender signed: {garbage}")
         }
-        (_, Opening::NotShown) if report.verdict == Verdict::Released => {
+        (_, ContentCheck::NotShown) if report.verdict == Verdict::Released => {
             return (
                 "not done",
                 "content not shown: give --mail, and a proof that discloses the lock".to_owned(),
             );
         }
-        (_, Opening::NotShown) => return ("not done", "nothing to open".to_owned()),
+        (_, ContentCheck::NotShown) => return ("not done", "nothing to open".to_owned()),
     };
     ("passed", detail)
 }
@@ -491,7 +496,7 @@ impl Finding {
         Self {
             verdict: word(Some(report.verdict)),
             meaning: match report.opening {
-                Opening::Fraud(_) => {
+                ContentCheck::Fraud(_) => {
                     "the recipient accepted in time, and the mail is not what its sender signed"
                 }
                 _ => meaning(report.verdict),
@@ -507,10 +512,10 @@ impl Finding {
             epoch: report.epoch,
             voters: report.voters.clone(),
             content: match (&report.opening, report.verdict) {
-                (Opening::Shown { .. }, _) => "shown",
-                (Opening::Fraud(_), _) => "fraud",
-                (Opening::NotShown, Verdict::Released) => "not shown",
-                (Opening::NotShown, _) => "none",
+                (ContentCheck::Shown { .. }, _) => "shown",
+                (ContentCheck::Fraud(_), _) => "fraud",
+                (ContentCheck::NotShown, Verdict::Released) => "not shown",
+                (ContentCheck::NotShown, _) => "none",
             },
         }
     }

@@ -4,7 +4,7 @@ use std::io::Read as _;
 
 use fairpost::identity::Identity;
 use fairpost_proto::ids::{Protocol, Span, Timestamp};
-use fairpost_proto::{letter, sealed};
+use fairpost_proto::{mail_sealing, sealed_mail_header};
 
 use super::Desk;
 
@@ -24,9 +24,9 @@ fn show_warns_of_a_sender_that_nobody_vouches_for() {
     let mut mail = desk.sealed();
     let nro = sender.sign(mail.nro().payload().clone()).unwrap();
     let mut forged = Vec::new();
-    sealed::write_header(&letter::write_header(&nro), &mut forged).unwrap();
+    mail_sealing::write_header(&sealed_mail_header::write_header(&nro), &mut forged).unwrap();
     let part = mail.part().unwrap();
-    sealed::read_header(&mut *part).unwrap();
+    mail_sealing::read_header(&mut *part).unwrap();
     part.read_to_end(&mut forged).unwrap();
     desk.write("forged", &forged);
     let shown = desk.json(4, "show -o json --cluster cluster.trust forged");

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use fairpost::certificate::Certificate;
 use fairpost::client::{Client, Options};
+use fairpost::delivery_certificate::Certificate;
 use fairpost::seal::{To, seal_with_opening};
 use fairpost::{PostingProof, Proof, SealedMail, Verdict};
 use fairpost_proto::proof::Claim;

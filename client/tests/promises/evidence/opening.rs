@@ -2,11 +2,11 @@
 
 use std::io::Cursor;
 
-use fairpost::certificate::{self, Certificate};
+use fairpost::delivery_certificate::{self, Certificate};
 use fairpost::seal::{self, To};
-use fairpost::{Identity, Protocol, SealedMail, Verdict, opening};
+use fairpost::{Identity, Protocol, SealedMail, Verdict, content_proof};
+use fairpost_proto::exchange_terms::ExchangeTerms;
 use fairpost_proto::ids::Digest;
-use fairpost_proto::terms::ExchangeTerms;
 
 use super::{Case, LETTER, assert_has, attached, replaced};
 
@@ -17,7 +17,10 @@ async fn opening_has_the_documented_format() {
     assert_eq!(case.opening[..40], [b"FPOPEN1\n", &mail.exchange().as_bytes()[..]].concat());
     assert_eq!((Digest::of(&case.opening[40..]), &case.opening[72..]), (mail.terms().content, LETTER));
     for length in 0..case.opening.len() {
-        assert!(opening::check(mail.terms(), &case.opening[..length], std::io::sink()).is_err(), "{length}");
+        assert!(
+            content_proof::check(mail.terms(), &case.opening[..length], std::io::sink()).is_err(),
+            "{length}"
+        );
     }
 }
 
@@ -28,7 +31,7 @@ fn openings_match_their_vectors() {
     for vector in vectors {
         let (bytes, mut mail) =
             (|field: &str| hex::decode(vector[field].as_str().unwrap()).unwrap(), Vec::new());
-        match opening::check(
+        match content_proof::check(
             &ExchangeTerms::parse(&bytes("terms")).unwrap(),
             bytes("opening").as_slice(),
             &mut mail,
@@ -75,7 +78,7 @@ async fn wrong_openings_are_rejected() {
         assert_has(found["commitment"]["problem"].as_str().unwrap(), &[cause]);
         assert!(!case.folder.join("mail.eml").exists());
         let refused = case.certificate(&proof).opening(opening).write();
-        assert!(matches!(refused, Err(certificate::Error::Opening(_))));
+        assert!(matches!(refused, Err(delivery_certificate::Error::Opening(_))));
     }
     let edited = replaced(&case.certificate(&proof).write().unwrap(), b"lease ends", b"lease goes");
     assert_eq!(case.verify(&edited, "").0, 4);
@@ -114,8 +117,12 @@ async fn commands_prove_an_unanswered_mail() {
     case.fairpost(&format!("{seal} --to-address bob@example.net --output out --opening out")).expect(0);
     for name in ["recipient@example.org", "bob@example.net"] {
         let mail = SealedMail::read(case.read(&format!("out/{name}.eml")).as_slice()).unwrap();
-        opening::check(mail.terms(), case.read(&format!("out/{name}.opening")).as_slice(), std::io::sink())
-            .unwrap();
+        content_proof::check(
+            mail.terms(),
+            case.read(&format!("out/{name}.opening")).as_slice(),
+            std::io::sink(),
+        )
+        .unwrap();
     }
 }
 

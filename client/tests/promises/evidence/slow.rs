@@ -1,6 +1,6 @@
 //! PDFs that are built to keep a reader busy.
 
-use fairpost::certificate::{self, ReadError};
+use fairpost::delivery_certificate::{self, ReadError};
 
 use super::{attached, keep};
 
@@ -30,7 +30,7 @@ const HEAD: &str = "%PDF-1.7\n1 0 obj<</Type/Catalog>>endobj\n";
 fn slow_pdfs_are_refused() {
     for (name, pdf) in [("slow.pdf", unterminated()), ("slow.eml", attached(&repeated_object()))] {
         keep(name, &pdf);
-        let read = certificate::read(pdf.as_slice());
+        let read = delivery_certificate::read(pdf.as_slice());
         assert!(matches!(read, Err(ReadError::TooSlow)), "{name}: {read:?}");
     }
 }

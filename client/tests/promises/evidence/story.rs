@@ -3,13 +3,13 @@
 use std::io::Cursor;
 
 use fairpost::authentication::{Authentication, Method};
-use fairpost::certificate::{self, Brand, Certificate, Event, EventKind, Language, Logo, TimeZone};
-use fairpost::saved::Kind;
+use fairpost::delivery_certificate::{self, Brand, Certificate, Event, EventKind, Language, Logo, TimeZone};
+use fairpost::saved_files::Kind;
 use fairpost::{Identity, Proof, SealedMail, Span, Verdict, ca};
-use fairpost_proto::evidence::{Answer, Nrr};
+use fairpost_proto::evidence::{ExchangeReference, Nrr};
+use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::Digest;
-use fairpost_proto::leaf::Leaf;
-use fairpost_proto::level::Level;
+use fairpost_proto::verdict_leaf::Leaf;
 
 use super::{Case, assert_has, keep, replaced, run};
 
@@ -126,7 +126,8 @@ async fn recipient_copy_hides_unreleased_content() {
         proofs.iter().map(|proof| case.certificate(proof)).chain([of_posting]).enumerate()
     {
         let pdf = branded(certificate.subject("Lease").for_recipient(), &case.sealed);
-        let (words, contents) = (case.words(&pdf), certificate::read(pdf.as_slice()).unwrap().unwrap());
+        let (words, contents) =
+            (case.words(&pdf), delivery_certificate::read(pdf.as_slice()).unwrap().unwrap());
         let is_released = place == 0;
         for secret in ["Kündigung", "notice", "Lease"] {
             assert_eq!(words.contains(secret), is_released, "{secret}: {words}");
@@ -141,7 +142,7 @@ async fn posting_of_another_mail_is_rejected() {
     let case = Case::new().await;
     let (other, proof) = (case.another().await, case.proof(Verdict::Expired));
     let refused = case.certificate(&proof).posting(&other.posting).write();
-    assert!(matches!(refused, Err(certificate::Error::OtherPosting { .. })));
+    assert!(matches!(refused, Err(delivery_certificate::Error::OtherPosting { .. })));
     let pdf = case.certificate(&proof).write().unwrap();
     let (code, found) = case.verify(&replaced(&pdf, &case.posting.to_bytes(), &other.posting.to_bytes()), "");
     assert_eq!((code, &found["posting"]["valid"]), (4, &false.into()), "{found}");
@@ -163,7 +164,7 @@ async fn authentication_is_read_from_the_receipt() {
     let (address, key) = (recipient.address().clone(), recipient.verifying_key());
     let issued = ca::issue_authenticated(&case.folder.join("ca"), &address, &key, &stated, 60, now).unwrap();
     recipient.install(&issued, now).unwrap();
-    let receipt = recipient.sign(Nrr(Answer::to(mail.nro()))).unwrap();
+    let receipt = recipient.sign(Nrr(ExchangeReference::to(mail.nro()))).unwrap();
     let anchors = &case.world.trust.view().constitution().anchors;
     receipt.signer().verify_at(Level::FIRST, anchors, address.as_str(), now).unwrap();
     let plain = case.proof(Verdict::Released);

@@ -17,8 +17,8 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use ed25519_dalek::SigningKey;
-use fairpost::card::Card;
 use fairpost::identity::Identity;
+use fairpost::public_key_card::Card;
 use fairpost::seal::{self, Sealed};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::tls::{Credentials, Incoming, IncomingOptions, server_config};
@@ -26,19 +26,19 @@ use fairpost_api::v1::VerdictToken;
 use fairpost_api::v1::cluster_server::ClusterServer;
 use fairpost_api::v1::exchange_server::ExchangeServer;
 use fairpost_api::v1::tokens_server::TokensServer;
-use fairpost_proto::chain::{self, Anchor};
+use fairpost_proto::cert_chain::{self, Anchor};
+use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters, View};
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence::{Answer, Nro, Nrr, Refusal, Withdrawal};
+use fairpost_proto::evidence::{ExchangeReference, Nro, Nrr, Refusal, Withdrawal};
+use fairpost_proto::exchange_terms::Address;
 use fairpost_proto::ids::{Digest, ExchangeId, Protocol, Span, Timestamp, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::merkle;
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::request::Method;
-use fairpost_proto::terms::Address;
-use fairpost_proto::threshold::{self, KeyShare, Message, Token};
+use fairpost_proto::threshold_signing::{self, KeyShare, Message, Token};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::view::{ClusterConfig, Member, Parameters, View};
-use fairpost_proto::vote::{Certificate, Vote};
+use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::vote::{QuorumCertificate, Vote};
 use futures::stream::StreamExt as _;
 use rand::rngs::OsRng;
 use tokio::sync::watch;
@@ -130,7 +130,7 @@ impl World {
             Some(before) => {
                 (before.trust.view().constitution().commitment.clone(), Arc::clone(&before.shares))
             }
-            None => threshold::deal(3, 4, &mut OsRng)
+            None => threshold_signing::deal(3, 4, &mut OsRng)
                 .map(|(commitment, shares)| (commitment, Arc::new(shares)))
                 .unwrap(),
         };
@@ -203,7 +203,7 @@ impl World {
 
     /// The same, with the two copies of the lock that CMP2 has for these.
     pub fn garbage_for(&self, protocol: Protocol, copies: [&Identity; 2]) -> Vec<u8> {
-        use fairpost_proto::sealed::{self, DecryptionPolicy, Salt, SealParameters};
+        use fairpost_proto::mail_sealing::{self, DecryptionPolicy, Salt, SealParameters};
         let (made, _) = self.seal(protocol);
         let [recipient, sender] = copies.map(|identity| identity.sealing_key().public());
         let access = match protocol {
@@ -214,10 +214,11 @@ impl World {
         let mut body = Vec::new();
         let salt = Salt::generate(&mut OsRng);
         let sealing = SealParameters { cluster, key, exchange, access };
-        let digest = sealed::seal(&sealing, &salt, &b"something else"[..], &mut body).unwrap().digest;
+        let digest = mail_sealing::seal(&sealing, &salt, &b"something else"[..], &mut body).unwrap().digest;
         let nro = self.sender.sign(Nro { terms: made.terms, sealed: digest }).unwrap();
         let mut container = Vec::new();
-        sealed::write_header(&fairpost_proto::letter::write_header(&nro), &mut container).unwrap();
+        mail_sealing::write_header(&fairpost_proto::sealed_mail_header::write_header(&nro), &mut container)
+            .unwrap();
         container.extend(body);
         container
     }
@@ -227,11 +228,11 @@ impl World {
     }
 
     /// The votes of the first three members.
-    pub fn certificate(&self, leaf: Leaf) -> Certificate {
+    pub fn certificate(&self, leaf: Leaf) -> QuorumCertificate {
         self.votes(leaf, 3)
     }
 
-    fn votes(&self, leaf: Leaf, count: usize) -> Certificate {
+    fn votes(&self, leaf: Leaf, count: usize) -> QuorumCertificate {
         let hash = leaf.hash();
         let votes = self.keys.iter().take(count).map(|key| {
             let vote = Vote {
@@ -243,15 +244,15 @@ impl World {
                 ballot: merkle::root(&[hash]),
                 number: 1,
             };
-            let signed = Signed::sign(vote, chain::key_id(&key.verifying_key()), key);
+            let signed = Signed::sign(vote, cert_chain::key_id(&key.verifying_key()), key);
             (signed, merkle::inclusion(&[hash], 0).unwrap())
         });
-        Certificate::new(leaf, votes.collect())
+        QuorumCertificate::new(leaf, votes.collect())
     }
 
     /// What the recipient or sender signs for this verdict.
     pub fn evidence(&self, nro: &Signed<Nro>, verdict: Verdict) -> Option<Vec<u8>> {
-        let answer = Answer::to(nro);
+        let answer = ExchangeReference::to(nro);
         match verdict {
             Verdict::Released => Some(self.recipient.sign(Nrr(answer)).unwrap().bytes().to_vec()),
             Verdict::Withdrawn => Some(self.sender.sign(Withdrawal(answer)).unwrap().bytes().to_vec()),
@@ -416,5 +417,5 @@ fn leaf(nro: &Signed<Nro>, verdict: Verdict, evidence: Option<&[u8]>, time: Time
 
 fn combine(shares: &[KeyShare], message: &Message) -> Token {
     let shares: Vec<_> = (0..).zip(shares).map(|(index, share)| (index, share.sign(message))).collect();
-    threshold::combine(3, &shares).unwrap()
+    threshold_signing::combine(3, &shares).unwrap()
 }

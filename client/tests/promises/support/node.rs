@@ -12,13 +12,13 @@ use fairpost_api::v1::{
     HandInTokensRequest, HandInTokensResponse, Outcome, PartyRequest, PostingParts, ProofParts, ShareParts,
     State,
 };
-use fairpost_proto::chain;
+use fairpost_proto::cert_chain;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence::{self, Answer, Nro, Nrr};
+use fairpost_proto::evidence::{self, ExchangeReference, Nro, Nrr};
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
-use fairpost_proto::posting::Posting;
+use fairpost_proto::proof_of_posting::PostingConfirmation;
 use fairpost_proto::request::{self, Method};
-use fairpost_proto::threshold::Message;
+use fairpost_proto::threshold_signing::Message;
 use futures::stream::{self, BoxStream};
 use tokio::sync::watch;
 use tonic::{Code, Request, Response, Status};
@@ -150,7 +150,7 @@ impl Node {
         let evidence = match self.behaviour {
             Behaviour::Withholding => None,
             Behaviour::InventedNro => said.map(|_| {
-                let answer = Answer { exchange, nro: Digest::of(b"invented") };
+                let answer = ExchangeReference { exchange, nro: Digest::of(b"invented") };
                 self.world.recipient.sign(Nrr(answer)).unwrap().bytes().to_vec()
             }),
             _ => self.maybe_forged(evidence),
@@ -274,9 +274,10 @@ impl ExchangeService for Node {
         let lies = self.behaviour == Behaviour::WrongToken;
         let nro = if lies { Digest::of(b"another mail") } else { nro.digest() };
         let view = self.world.trust.view();
-        let posting = Posting { cluster: view.cluster(), epoch: view.epoch(), nro, time: fairpost::now() };
+        let posting =
+            PostingConfirmation { cluster: view.cluster(), epoch: view.epoch(), nro, time: fairpost::now() };
         let key = &self.world.keys[self.place];
-        let signed = Signed::sign(posting, chain::key_id(&key.verifying_key()), key);
+        let signed = Signed::sign(posting, cert_chain::key_id(&key.verifying_key()), key);
         Ok(Response::new(PostingParts { posting: signed.bytes().to_vec() }))
     }
 

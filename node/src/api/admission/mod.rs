@@ -22,11 +22,11 @@
 //! All stages but the first queue requests round-robin: among sources, then among the clients of a source. Limits apply
 //! per connection until its first valid signature, because anybody can put another's name on a request, and then per
 //! signing key. At the second stage they always apply per connection. All recipients without a certificate whom one
-//! sender names count as one client ([`Party`]), because the sender may have invented them.
+//! sender names count as one client ([`ClientKey`]), because the sender may have invented them.
 //!
-//! Excess requests get `RESOURCE_EXHAUSTED`, `RetryInfo` and the reason `OVERLOADED` (`refusals`). If a client ignores
-//! the retry delay until no more of its rejections can be held back, its connection is closed. A connection with a
-//! valid signature stays open, because its other requests would be lost.
+//! Excess requests get `RESOURCE_EXHAUSTED`, `RetryInfo` and the reason `OVERLOADED` (`retry_backoff`). If a client
+//! ignores the retry delay until no more of its rejections can be held back, its connection is closed. A connection
+//! with a valid signature stays open, because its other requests would be lost.
 //!
 //! # Relies on
 //!
@@ -37,7 +37,7 @@
 //! Memory is bounded. A flood from one client delays another by one turn at each stage (`tests/abuse`).
 
 pub mod layer;
-mod refusals;
+mod retry_backoff;
 #[cfg(test)]
 mod tests;
 pub(crate) mod window;
@@ -56,11 +56,11 @@ use tokio::time::sleep;
 use tonic::{Request, Status};
 
 use self::layer::ArrivalPermit;
-use self::refusals::{RETRY, Refusals};
+use self::retry_backoff::{RETRY, Refusals};
 use self::window::Window;
 use super::error;
 use crate::config::Limits;
-pub use crate::contact::Party;
+pub use crate::coordinator::ClientKey;
 use crate::host::fair_queue::{LimitScope, QueueFull, QueueLimits};
 use crate::host::fair_semaphore::{FairPermit, FairSemaphore, off_thread};
 
@@ -83,7 +83,7 @@ pub(crate) enum ClientId {
     /// Somebody over the connection with this number, who has not proven anything yet.
     Connection(u64),
     /// Somebody whose request was found to hold.
-    Party(Party),
+    Party(ClientKey),
 }
 
 #[derive(Clone)]
@@ -113,7 +113,9 @@ impl Client {
         // Parsing has a price as well: who has proven nothing is not even asked for a name.
         let claimed = connection.has_proven_any().then(|| signer(signed)).flatten();
         let proven = claimed.filter(|key| connection.has_proven(key));
-        proven.map_or(ClientId::Connection(connection.number()), |key| ClientId::Party(Party::Certified(key)))
+        proven.map_or(ClientId::Connection(connection.number()), |key| {
+            ClientId::Party(ClientKey::Certified(key))
+        })
     }
 }
 
@@ -213,7 +215,7 @@ impl Admission {
 
     /// Waits for the turn at work of whoever's request it is that this client has sent, and that was found to hold.
     pub(crate) async fn work(&self, client: &Client, who: ClientId) -> Result<WorkPermit, Status> {
-        if let (Some(connection), ClientId::Party(Party::Certified(key))) = (&client.connection, who) {
+        if let (Some(connection), ClientId::Party(ClientKey::Certified(key))) = (&client.connection, who) {
             connection.prove(key);
         }
         match self.work.take(client.source, who).await {
@@ -244,10 +246,10 @@ impl Admission {
             arrival.leave();
         }
         let what = match (full, who) {
-            (QueueFull::Lane, Some(ClientId::Party(Party::Certified(_)))) => {
+            (QueueFull::Lane, Some(ClientId::Party(ClientKey::Certified(_)))) => {
                 "too many concurrent requests for this signing key"
             }
-            (QueueFull::Lane, Some(ClientId::Party(Party::NamedBy(_)))) => {
+            (QueueFull::Lane, Some(ClientId::Party(ClientKey::NamedBy(_)))) => {
                 "too many concurrent requests from this sender's recipients without a certificate"
             }
             (QueueFull::Lane, _) => "too many concurrent requests on this connection",

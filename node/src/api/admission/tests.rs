@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::LazyLock;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use fairpost_proto::chain;
+use fairpost_proto::cert_chain;
 use fairpost_proto::ids::{Digest, ExchangeId};
 use fairpost_proto::request::Method;
 use futures::FutureExt as _;
@@ -65,14 +65,14 @@ async fn a_key_is_a_client_where_a_signature_of_it_has_held_and_nowhere_else() {
     let nobody = |client: &Client| ClientId::Connection(client.connection.as_ref().unwrap().number());
     assert_eq!(here.claims(&own), nobody(&here));
     let [sender, recipient] =
-        [&world.sender, &world.recipient].map(|person| chain::key_id(&person.key.verifying_key()));
-    let party = ClientId::Party(Party::Certified(sender));
+        [&world.sender, &world.recipient].map(|person| cert_chain::key_id(&person.key.verifying_key()));
+    let party = ClientId::Party(ClientKey::Certified(sender));
     drop(admission.work(&here, party).await.unwrap());
     assert_eq!(here.claims(&own), party);
     assert_eq!(here.claims(&foreign), nobody(&here));
     assert_eq!(elsewhere.claims(&own), nobody(&elsewhere));
     // Whom only a sender names has proven nothing for anybody.
-    drop(admission.work(&elsewhere, ClientId::Party(Party::NamedBy(recipient))).await.unwrap());
+    drop(admission.work(&elsewhere, ClientId::Party(ClientKey::NamedBy(recipient))).await.unwrap());
     assert_eq!(elsewhere.claims(&foreign), nobody(&elsewhere));
 }
 

@@ -15,11 +15,11 @@ use tonic::Status;
 
 use super::{AuditSource, replaced};
 use crate::api::error::{self, internal};
-use crate::history::{entry_of, kept_of};
-use crate::host::background::Pace;
+use crate::history_replication::{entry_of, kept_of};
+use crate::host::background::Pacer;
 use crate::host::shutdown::halted;
 use crate::ledger::Block;
-use crate::witness::tally::Tally;
+use crate::signing::vote_tally::Tally;
 
 /// How many bytes are read and sent together, about: at most a record more.
 pub(in crate::api) const PIECE: usize = 256 * 1024;
@@ -174,8 +174,8 @@ pub(in crate::api) fn stream(
 }
 
 /// The same pieces, with rests between them while the cluster makes new verdicts.
-pub(super) fn paced<T: Send + 'static>(pieces: BoxStream<'static, T>, pace: Pace) -> BoxStream<'static, T> {
-    let next = async |(mut pieces, mut pace): (BoxStream<'static, T>, Pace)| {
+pub(super) fn paced<T: Send + 'static>(pieces: BoxStream<'static, T>, pace: Pacer) -> BoxStream<'static, T> {
+    let next = async |(mut pieces, mut pace): (BoxStream<'static, T>, Pacer)| {
         pace.rest().await;
         Some((pieces.next().await?, (pieces, pace)))
     };

@@ -5,13 +5,13 @@
 
 use fairpost_api::v1::{ExchangeStage, ExchangeSummary, ListExchangesRequest, ListExchangesResponse};
 use fairpost_proto::ids::{Timestamp, Verdict};
-use fairpost_proto::leaf::Leaf;
+use fairpost_proto::verdict_leaf::Leaf;
 use tonic::Status;
 
 use super::{AuditSource, code};
 use crate::api::error::{bad_field, internal};
 use crate::ledger::{Block, Exchanges as _};
-use crate::witness::tally::Tally;
+use crate::signing::vote_tally::Tally;
 
 /// The most exchanges in an answer.
 const MOST: u32 = 1000;

@@ -22,8 +22,8 @@ use fairpost_api::v1::{
     ExchangeDetails, ExportEvidenceRequest, ExportEvidenceResponse, GetExchangeRequest, ListExchangesRequest,
     ListExchangesResponse,
 };
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::ids::{KeyId, Verdict};
-use fairpost_proto::view::View;
 use futures::stream::BoxStream;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -34,11 +34,11 @@ use tracing::{info, warn};
 use super::auth::Authenticator;
 use super::epoch_engines::{Engines, named_epoch};
 use super::error::{self, Answer};
-use crate::history;
+use crate::history_replication;
 use crate::host::fair_semaphore::off_thread;
 use crate::members::wire;
+use crate::signing::{self, token_replication};
 use crate::store::Ledger;
-use crate::witness::{self, token_replication};
 
 /// How many calls of one operator may be under way, and of all together.
 const CALLS: (usize, usize) = (8, 16);
@@ -54,14 +54,14 @@ pub struct AuditSource {
     pub name: String,
     pub view: Arc<View>,
     pub ledger: Ledger,
-    pub witness: witness::Handle,
+    pub witness: signing::Handle,
     pub copies: token_replication::Handle,
 }
 
 pub struct AuditService {
     gate: Authenticator,
     engines: Engines,
-    history: history::Handle,
+    history: history_replication::Handle,
     calls: Arc<ConcurrencyLimit<KeyId>>,
     exports: Arc<ConcurrencyLimit<KeyId>>,
     halted: watch::Receiver<bool>,
@@ -71,7 +71,7 @@ impl AuditService {
     pub fn new(
         gate: Authenticator,
         engines: Engines,
-        history: history::Handle,
+        history: history_replication::Handle,
         halted: watch::Receiver<bool>,
     ) -> Self {
         let (calls, exports) =
@@ -149,7 +149,7 @@ impl Audit for AuditService {
 /// The exchange as the epoch has it in which it has come furthest.
 fn search(
     engines: &Engines,
-    history: &history::Handle,
+    history: &history_replication::Handle,
     exchange: &fairpost_proto::ids::ExchangeId,
     addresses: bool,
 ) -> Result<ExchangeDetails, Status> {

@@ -3,19 +3,19 @@
 use fairpost_api::v1::{ExchangeDetails, ExchangeRound, ExchangeStage, ExportEvidenceRequest};
 use fairpost_proto::evidence_log::{Entry, Header, frame};
 use fairpost_proto::ids::ExchangeId;
-use fairpost_proto::vote::Certificate;
+use fairpost_proto::vote::QuorumCertificate;
 use tonic::Status;
 
 use super::export::{PIECE, Pieces, span};
 use super::show::describe;
 use super::{code, replaced};
 use crate::api::error::{self, internal};
-use crate::history;
+use crate::history_replication;
 use crate::host::clock;
 use crate::store::{self, Completeness, History};
 
 pub(in crate::api) struct PastExport {
-    history: history::Handle,
+    history: history_replication::Handle,
     store: History,
     epoch: u32,
     /// The header, until it was sent.
@@ -28,13 +28,13 @@ pub(in crate::api) struct PastExport {
 
 impl PastExport {
     /// Whether the history has a log of this epoch to give.
-    pub(super) fn is_available(history: &history::Handle, epoch: u32) -> bool {
+    pub(super) fn is_available(history: &history_replication::Handle, epoch: u32) -> bool {
         let state = history.state(epoch);
         state.origin.is_some() && state.completeness != Completeness::Unfinished
     }
 
     pub(in crate::api) fn begin(
-        history: history::Handle,
+        history: history_replication::Handle,
         epoch: u32,
         asked: &ExportEvidenceRequest,
     ) -> Result<Self, Status> {
@@ -82,20 +82,20 @@ impl Pieces for PastExport {
     }
 }
 
-fn failure(history: &history::Handle, error: store::Error) -> Status {
+fn failure(history: &history_replication::Handle, error: store::Error) -> Status {
     history.note_failure(&error);
     internal(error)
 }
 
 /// The exchange, if a past epoch has a verdict on it here.
 pub(super) fn details(
-    history: &history::Handle,
+    history: &history_replication::Handle,
     id: &ExchangeId,
     addresses: bool,
 ) -> Result<Option<ExchangeDetails>, Status> {
     let Some(record) = history.find(id).map_err(internal)? else { return Ok(None) };
     let (leaf, trust) = (record.leaf, history.trust());
-    let certificate = record.certificate.as_deref().and_then(|bytes| Certificate::parse(bytes).ok());
+    let certificate = record.certificate.as_deref().and_then(|bytes| QuorumCertificate::parse(bytes).ok());
     let mut round = ExchangeRound {
         round: leaf.round.get(),
         verdict: code(leaf.verdict),
@@ -116,8 +116,10 @@ pub(super) fn details(
         round.ordered_millis = entry.time.millis();
     }
     for member in trust.view_of(record.epoch).into_iter().flat_map(|view| view.members()) {
-        let is_certifying =
-            certificate.iter().flat_map(Certificate::votes).any(|vote| *vote.signer() == member.key_id());
+        let is_certifying = certificate
+            .iter()
+            .flat_map(QuorumCertificate::votes)
+            .any(|vote| *vote.signer() == member.key_id());
         let is_for_it = logged.as_ref().and_then(|(entry, place)| {
             Some(entry.votes.iter().find(|ballot| *ballot.vote.signer() == member.key_id())?.has(*place))
         });

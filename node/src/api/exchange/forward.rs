@@ -17,7 +17,7 @@ use tracing::debug;
 
 use crate::api::epoch_engines::ActiveEngine;
 use crate::api::error;
-use crate::history::{self, Peer};
+use crate::history_replication::{self, Peer};
 
 const FORWARDED: &str = "fairpost-forwarded";
 /// The sender's epoch, by which version 0.1.0-2 tells the direction.
@@ -42,7 +42,7 @@ pub(super) struct Forwarder {
 
 impl Forwarder {
     pub(super) fn new(
-        history: &history::Handle,
+        history: &history_replication::Handle,
         request: &Request<PartyRequest>,
         engine: &ActiveEngine,
         direction: EpochDirection,

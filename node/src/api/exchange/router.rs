@@ -6,7 +6,7 @@
 //! |---|---|
 //! | belongs to the newest epoch that runs here | that engine |
 //! | has its verdict in this member's history | the history |
-//! | passed to that engine by [state transfer](crate::epochs::state_transfer) from the previous epoch | that engine |
+//! | passed to that engine by [state transfer](crate::reconfiguration::state_transfer) from the previous epoch | that engine |
 //! | belongs to an earlier epoch that still runs here | that engine |
 //! | belongs to any other epoch | another member (`forward`) |
 //!
@@ -23,8 +23,8 @@ use fairpost_api::v1::{Outcome, PartyRequest, PostingParts, ProofParts, SharePar
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
-use fairpost_proto::level::Level;
 use fairpost_proto::request::Method;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::time::timeout;
@@ -35,8 +35,8 @@ use super::{dropped_by_policy, request_timeout, state};
 use crate::api::admission::{Admission, Client};
 use crate::api::epoch_engines::{ActiveEngine, Engines, not_begun};
 use crate::api::error::{self, Answer};
-use crate::contact;
-use crate::history;
+use crate::coordinator;
+use crate::history_replication;
 use crate::host::clock;
 use crate::ledger::{Owner, Ownership};
 
@@ -45,7 +45,7 @@ const WATCHED: Duration = Duration::from_secs(300);
 
 pub struct ExchangeRouter {
     pub engines: Engines,
-    pub history: history::Handle,
+    pub history: history_replication::Handle,
     pub admission: Arc<Admission>,
     /// How long a request may take whose caller sets no deadline, or a later one.
     pub limit: Duration,
@@ -176,7 +176,7 @@ impl ExchangeRouter {
         // A later level accepts all that an earlier one did.
         let checked = self.admission.check(&client, &key, move || {
             let view = trust.view_of(epoch).unwrap_or(trust.view());
-            contact::admit(view, Level::NEWEST, method, &signed, &nro, evidence.as_deref())
+            coordinator::admit(view, Level::NEWEST, method, &signed, &nro, evidence.as_deref())
         });
         checked.await?;
         match record.dropped {

@@ -9,15 +9,15 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{self, Head};
 use fairpost_proto::ids::KeyId;
+use fairpost_proto::log_entry::{self, EntryHeader};
 use openraft::EntryPayload;
 
 use super::{
     AFTER_ALL, BACK, CUT, ENTRIES, Error, LogStore, META, PURGED, VOTE, damaged, put_committed, read_entry,
 };
 use crate::consensus::codec::Encode as _;
-use crate::consensus::reset_numbering;
+use crate::consensus::log_reset_numbering;
 use crate::consensus::types::{Entry, LogId, Vote};
 use crate::store::{Database, Durability, Order, WriteOps};
 
@@ -26,7 +26,7 @@ type Place = (KeyId, u64, u64);
 
 /// The heads of what was cut off.
 #[derive(Debug, Default)]
-pub(super) struct TruncatedHeaders(HashMap<Place, Signed<Head>>);
+pub(super) struct TruncatedHeaders(HashMap<Place, Signed<EntryHeader>>);
 
 impl TruncatedHeaders {
     pub(super) fn read(db: &Database) -> Result<Self, Error> {
@@ -40,12 +40,12 @@ impl TruncatedHeaders {
     }
 }
 
-fn place(head: &Signed<Head>) -> Place {
+fn place(head: &Signed<EntryHeader>) -> Place {
     (*head.signer(), head.payload().term, head.payload().sequence)
 }
 
 /// Whether these are two different heads of one leader for one term and sequence.
-pub(in crate::consensus) fn contradict(first: &Signed<Head>, second: &Signed<Head>) -> bool {
+pub(in crate::consensus) fn contradict(first: &Signed<EntryHeader>, second: &Signed<EntryHeader>) -> bool {
     place(first) == place(second) && first.digest() != second.digest()
 }
 
@@ -117,7 +117,7 @@ impl LogStore {
     fn end(&self, index: Option<u64>) -> Result<Option<LogId>, Error> {
         let purged: Option<LogId> = self.meta(PURGED)?;
         let Some(index) = index else {
-            if let Some(beginning) = purged.filter(reset_numbering::is_beginning) {
+            if let Some(beginning) = purged.filter(log_reset_numbering::is_beginning) {
                 return Ok(Some(beginning));
             }
             let mut last = None;
@@ -176,7 +176,7 @@ impl LogStore {
             let (key, value) = stored?;
             let index = u64::decode(key.clone()).map_err(|source| damaged("an index", source))?;
             if let EntryPayload::Normal(proposal) = read_entry(index, value)?.payload
-                && let Some(head) = entry::head(&proposal.0)
+                && let Some(head) = log_entry::head(&proposal.0)
             {
                 // Another entry may have been cut off from the same place before.
                 ops.put(CUT, [&key[..], head.digest().as_bytes()].concat(), head.bytes().to_vec());
@@ -188,17 +188,17 @@ impl LogStore {
     }
 
     /// The heads of all that was cut off here.
-    pub fn cut_off(&self) -> Vec<Signed<Head>> {
+    pub fn cut_off(&self) -> Vec<Signed<EntryHeader>> {
         self.severed.read().0.values().cloned().collect()
     }
 
     /// The head of an entry that was cut off here and this one's, if they are two of one leader for one term and sequence.
-    pub(in crate::consensus) fn truncated_headers(&self, entry: &Entry) -> Option<[Signed<Head>; 2]> {
+    pub(in crate::consensus) fn truncated_headers(&self, entry: &Entry) -> Option<[Signed<EntryHeader>; 2]> {
         if self.severed.read().0.is_empty() {
             return None;
         }
         let EntryPayload::Normal(proposal) = &entry.payload else { return None };
-        let found = entry::head(&proposal.0)?;
+        let found = log_entry::head(&proposal.0)?;
         let held = self.severed.read().0.get(&place(&found)).filter(|held| contradict(held, &found)).cloned();
         held.map(|held| [held, found])
     }
@@ -208,12 +208,16 @@ impl LogStore {
     /// # Errors
     ///
     /// If the disk fails, or what it says is damaged.
-    pub fn head(&self, index: u64) -> Result<Option<Signed<Head>>, Error> {
-        Ok(self.proposal(index)?.and_then(|bytes| entry::head(&bytes)))
+    pub fn head(&self, index: u64) -> Result<Option<Signed<EntryHeader>>, Error> {
+        Ok(self.proposal(index)?.and_then(|bytes| log_entry::head(&bytes)))
     }
 
     /// Another head of the same leader for the same term and sequence: one that was cut off here, or this one, which is `held`.
-    pub fn contradicting(&self, head: &Signed<Head>, held: Option<&Signed<Head>>) -> Option<Signed<Head>> {
+    pub fn contradicting(
+        &self,
+        head: &Signed<EntryHeader>,
+        held: Option<&Signed<EntryHeader>>,
+    ) -> Option<Signed<EntryHeader>> {
         let severed = self.severed.read().0.get(&place(head)).cloned();
         severed.into_iter().chain(held.cloned()).find(|other| contradict(other, head))
     }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fairpost_api::v1::CommandResult;
-use fairpost_proto::entry::Command;
+use fairpost_proto::log_entry::Command;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tracing::Span;
 
@@ -120,8 +120,8 @@ impl FairQueue {
 
 #[cfg(test)]
 mod tests {
-    use fairpost_proto::entry::PartyCommand;
     use fairpost_proto::ids::Verdict;
+    use fairpost_proto::log_entry::PartyCommand;
 
     use super::*;
 

@@ -3,20 +3,20 @@
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use fairpost_proto::approval::ApprovedProposal;
-use fairpost_proto::proposal::Proposal;
+use fairpost_proto::cluster_proposal::Proposal;
+use fairpost_proto::proposal_approval::ApprovedProposal;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::mocks::{self, Hub, WAIT, Wire, fixed_clock, may_call, members, options, settle};
-use crate::ceremony::leader_probe::ProbeRequester;
-use crate::ceremony::service::{MessageProposer, PeerLinks};
-use crate::ceremony::state_machine::CeremonyMachine;
-use crate::ceremony::testing;
 use crate::consensus::vote_grants::tests::electorate;
 use crate::consensus::{Handle, start};
+use crate::key_ceremony::leader_probe::ProbeRequester;
+use crate::key_ceremony::service::{MessageProposer, PeerLinks};
+use crate::key_ceremony::state_machine::CeremonyMachine;
+use crate::key_ceremony::testing;
 use crate::testing::{World, until};
 
 /// Who takes messages and orders none, and everybody's way to the log.

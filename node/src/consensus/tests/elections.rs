@@ -10,8 +10,8 @@ use tokio::time::timeout;
 
 use super::cluster::Cluster;
 use super::mocks::{Hub, Server, WAIT, fixed_clock, members, works};
-use crate::consensus::guard::tests::stamped;
 use crate::consensus::log_store::Clock;
+use crate::consensus::message_filter::tests::stamped;
 use crate::consensus::types::LogId;
 use crate::testing::until;
 

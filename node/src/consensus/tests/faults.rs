@@ -17,19 +17,19 @@ use super::mocks::{
     options, shown_in_front, works,
 };
 use crate::consensus::apply_backlog::MOST;
-use crate::consensus::guard::tests::stamped;
-use crate::consensus::guard::{AHEAD, Violation};
 use crate::consensus::log_store::LogStore;
 use crate::consensus::message::{
     self, AppendRequest, ElectionRequest, ElectionResponse, InstallRequest, InstallResponse, MessageHeader,
 };
+use crate::consensus::message_filter::tests::stamped;
+use crate::consensus::message_filter::{AHEAD, Violation};
 use crate::consensus::snapshot::tests::packed;
 use crate::consensus::types::{
     Entry, LogId, Member, Membership, Proposal, SnapshotMeta, StoredMembership, Vote,
 };
 use crate::consensus::vote_grants::tests::{electorate, granted};
 use crate::consensus::{CHUNK_BYTES, Error, Handle, LogRetention, Options, Refusal, SnapshotError, start};
-use crate::store::{self, Database, Store, Writer};
+use crate::store::{self, Database, DatabaseKind, Writer};
 
 /// The first node of a cluster of this size, alone.
 async fn one_of(size: u64) -> (tempfile::TempDir, Arc<Hub>, Server) {
@@ -426,12 +426,12 @@ async fn a_slow_member_takes_in_no_more() {
 }
 
 /// A single leader whose log, or ledger, is on a disk that breaks.
-async fn breaking(breaks: Store) -> (tempfile::TempDir, Handle, Arc<AtomicBool>) {
+async fn breaking(breaks: DatabaseKind) -> (tempfile::TempDir, Handle, Arc<AtomicBool>) {
     let folder = tempfile::tempdir().unwrap();
     let broken = Arc::new(AtomicBool::new(false));
     let log = open(&folder.path().join("log"), LogStore::COLUMNS).await;
     let ledger = open(&folder.path().join("ledger"), Book::COLUMNS).await;
-    let writer = |db: &Database, which: Store| {
+    let writer = |db: &Database, which: DatabaseKind| {
         let (broken, path) = (Arc::clone(&broken), db.path().to_owned());
         let write = move |_| {
             let full = || store::Error::DiskFull { path: path.clone(), reason: "No space left".into() };
@@ -439,9 +439,10 @@ async fn breaking(breaks: Store) -> (tempfile::TempDir, Handle, Arc<AtomicBool>)
         };
         Writer::start_with(Disk(db.clone(), write), which, |_| {}).unwrap().0
     };
-    let book = Book::new(ledger.clone(), writer(&ledger, Store::Ledger));
-    let log = LogStore::open(log.clone(), writer(&log, Store::Log), fixed_clock(1), LogRetention::default())
-        .unwrap();
+    let book = Book::new(ledger.clone(), writer(&ledger, DatabaseKind::Ledger));
+    let log =
+        LogStore::open(log.clone(), writer(&log, DatabaseKind::Log), fixed_clock(1), LogRetention::default())
+            .unwrap();
     let wire = Wire { from: 1, hub: Arc::default() };
     let handle = start(options(1), electorate(1, 1), log, Arc::new(book), wire).await.unwrap();
     handle.initialize(members(1)).await.unwrap();
@@ -451,7 +452,7 @@ async fn breaking(breaks: Store) -> (tempfile::TempDir, Handle, Arc<AtomicBool>)
 
 #[tokio::test]
 async fn a_full_disk_ends_raft_and_it_says_so() {
-    for store in [Store::Log, Store::Ledger] {
+    for store in [DatabaseKind::Log, DatabaseKind::Ledger] {
         let (_folder, handle, broken) = breaking(store).await;
         proposed(&handle, b"one").await.unwrap();
         assert!(works(&handle).await);

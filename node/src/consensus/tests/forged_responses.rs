@@ -11,13 +11,13 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::mocks::{WAIT, book, fixed_clock, known, log, members, options, shown_in_front, works};
-use crate::consensus::guard::AHEAD;
-use crate::consensus::machine::{self, RecordSink, SnapshotSource};
 use crate::consensus::message::{
     self, AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, InstallResponse, MessageHeader,
 };
+use crate::consensus::message_filter::AHEAD;
 use crate::consensus::network::{Network, OutgoingSnapshots};
 use crate::consensus::snapshot::SnapshotData;
+use crate::consensus::state_machine_trait::{self, RecordSink, SnapshotSource};
 use crate::consensus::transport::{Error, Transport};
 use crate::consensus::types::{LogId, Vote};
 use crate::consensus::vote_grants::tests::{electorate, granted};
@@ -156,7 +156,7 @@ impl Transport for Taker {
 struct Blank;
 
 impl SnapshotSource for Blank {
-    fn read(&self, _: &[u8], _: &mut RecordSink<'_>) -> Result<(), machine::Error> {
+    fn read(&self, _: &[u8], _: &mut RecordSink<'_>) -> Result<(), state_machine_trait::Error> {
         Ok(())
     }
 }

@@ -14,11 +14,11 @@ use super::mocks::{Server, fixed_clock, in_front, member, shown_in_front, works}
 use crate::consensus::Refusal;
 use crate::consensus::codec::tests::entries;
 use crate::consensus::codec::{self, Encode};
-use crate::consensus::guard::{self, Violation};
 use crate::consensus::message::{
     self, AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, InstallRequest, InstallResponse,
     MessageHeader,
 };
+use crate::consensus::message_filter::{self, Violation};
 use crate::consensus::snapshot;
 use crate::consensus::types::{
     Entry, LogId, Member, Membership, Proposal, SnapshotMeta, StoredMembership, Vote,
@@ -144,7 +144,7 @@ fn what_the_guard_lets_through() {
     let append = |bytes: &[u8]| -> Result<(), String> {
         let read: AppendRequest =
             message::decode(bytes.to_vec().into()).map_err(|error| error.to_string())?;
-        guard::check_append(2, &read).map_err(|error| error.to_string())?;
+        message_filter::check_append(2, &read).map_err(|error| error.to_string())?;
         // What openraft goes on from.
         let numbers = [read.prev_log_id, read.leader_commit].into_iter().flatten();
         for id in numbers.chain(read.entries.iter().map(|entry| entry.log_id)) {
@@ -156,14 +156,14 @@ fn what_the_guard_lets_through() {
     let elect = |bytes: &[u8]| -> Result<(), String> {
         let read: ElectionRequest =
             message::decode(bytes.to_vec().into()).map_err(|error| error.to_string())?;
-        guard::check_vote(2, &read).map_err(|error| error.to_string())?;
+        message_filter::check_vote(2, &read).map_err(|error| error.to_string())?;
         assert!(read.vote.leader_id.term < u64::MAX);
         Ok(())
     };
     let install = |bytes: &[u8]| -> Result<(), String> {
         let read: InstallRequest =
             message::decode(bytes.to_vec().into()).map_err(|error| error.to_string())?;
-        guard::check_install(2, &read).map_err(|error| error.to_string())?;
+        message_filter::check_install(2, &read).map_err(|error| error.to_string())?;
         let members = read.meta.last_membership.log_id();
         for id in read.meta.last_log_id.into_iter().chain(*members) {
             assert!(id.index < u64::MAX && id.leader_id.term < u64::MAX, "{id}");
@@ -208,7 +208,7 @@ async fn a_false_leader_does_not_stop_raft() {
         if case % 2 == 0 {
             handle.initialize(BTreeMap::from([(1, member(1)), (2, member(2))])).await.unwrap();
         }
-        for term in [9, 10, guard::MAX_NUMBER] {
+        for term in [9, 10, message_filter::MAX_NUMBER] {
             let story = message::encode(&false_leaders_story(&mut runner, term)).unwrap();
             let alone = handle.append_entries(2, in_front(&story)).await;
             assert!(matches!(alone, Err(Refusal::Guarded(Violation::NotGranted { .. }))), "{alone:?}");

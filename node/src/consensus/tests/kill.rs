@@ -16,7 +16,7 @@ use super::mocks::{Disk, fixed_clock, open};
 use crate::consensus::LogRetention;
 use crate::consensus::log_store::LogStore;
 use crate::consensus::types::{Entry, LogId, Proposal, Vote};
-use crate::store::{Store, Writer};
+use crate::store::{DatabaseKind, Writer};
 
 const ROUNDS: usize = 15;
 /// Tells a process of this test that it is the one to be killed, and where its log is.
@@ -36,7 +36,7 @@ async fn log(folder: &Path) -> LogStore {
         thread::sleep(Duration::from_millis(3));
         Ok(())
     });
-    let (writer, _) = Writer::start_with(slow, Store::Log, |_| {}).unwrap();
+    let (writer, _) = Writer::start_with(slow, DatabaseKind::Log, |_| {}).unwrap();
     LogStore::open(db, writer, fixed_clock(1), LogRetention::default()).unwrap()
 }
 

@@ -9,7 +9,7 @@ use crate::consensus::LogRetention;
 use crate::consensus::log_store::{Error, LogStore};
 use crate::consensus::types::{Entry, LogId, Proposal, Vote};
 use crate::consensus::vote_grants::TermGrants;
-use crate::store::{Column, Database, Durability, Handle, Store, WriteOps, Writer};
+use crate::store::{Column, Database, DatabaseKind, Durability, Handle, WriteOps, Writer};
 use crate::testing::until;
 
 const ENTRIES: Column = Column::new("entries");
@@ -21,7 +21,7 @@ fn entry(term: u64, index: u64, bytes: usize) -> Entry {
 
 async fn database(folder: &tempfile::TempDir) -> (Database, Handle) {
     let db = open(&folder.path().join("log"), LogStore::COLUMNS).await;
-    let (writer, _) = Writer::start(db.clone(), Store::Log, |_| {}).unwrap();
+    let (writer, _) = Writer::start(db.clone(), DatabaseKind::Log, |_| {}).unwrap();
     (db, writer)
 }
 
@@ -160,7 +160,7 @@ async fn all_that_is_written_is_synced() {
     let (db, _) = database(&folder).await;
     let noted = Noted::default();
     let disk = Disk(db.clone(), note(&noted));
-    let (writer, _) = Writer::start_with(disk, Store::Log, |_| {}).unwrap();
+    let (writer, _) = Writer::start_with(disk, DatabaseKind::Log, |_| {}).unwrap();
     let mut log =
         LogStore::open(db.clone(), writer.clone(), fixed_clock(1), LogRetention::default()).unwrap();
     let last = LogId::new(CommittedLeaderId::new(1, 1), 1);

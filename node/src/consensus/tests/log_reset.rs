@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use fairpost_proto::cose::Signed;
-use fairpost_proto::era::{self, Call, EraId, LedgerPoint, Start};
 use fairpost_proto::ids::Digest;
+use fairpost_proto::log_reset::{self, EraId, EraStart, LedgerPoint, ResetVote};
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::{CommittedLeaderId, EntryPayload};
 
 use super::truncation::Node;
 use crate::consensus::codec::Encode as _;
-use crate::consensus::reset_numbering::{beginning, first_vote, is_beginning};
+use crate::consensus::log_reset_numbering::{beginning, first_vote, is_beginning};
 use crate::consensus::types::{Entry, LogId, Member};
 use crate::ledger::Exchanges as _;
 use crate::recovery::{apply_log_reset as begins, fork};
@@ -21,11 +21,11 @@ const ENTRIES: u64 = 6;
 /// The start of an era with the calls of three members whose ledgers have these landmarks.
 fn start(world: &World, number: u32, landmarks: &[LedgerPoint]) -> Vec<u8> {
     let era = EraId::new(&world.view, number);
-    let call = Call { era, clock: after(0), landmarks: landmarks.to_vec() };
+    let call = ResetVote { era, clock: after(0), landmarks: landmarks.to_vec() };
     let call = |member: usize| Signed::sign(call.clone(), world.key(member), &world.identities[member]);
     let calls = (0..3).map(|member| call(member).bytes().to_vec()).collect();
-    let starter = usize::from(era::starter(&world.view, number));
-    let start = Start { era, chosen: 0, calls };
+    let starter = usize::from(log_reset::starter(&world.view, number));
+    let start = EraStart { era, chosen: 0, calls };
     Signed::sign(start, world.key(starter), &world.identities[starter]).bytes().to_vec()
 }
 
@@ -51,7 +51,7 @@ async fn an_era_begins_whenever_a_node_is_killed() {
             let (last, left) = fork::newest(to, 1, ledger, held).unwrap();
             witness.leave(&left).await.unwrap();
             let footing =
-                crate::consensus::reset_numbering::ResetPosition::new(3, is_whole, parts.voters.clone())
+                crate::consensus::log_reset_numbering::ResetPosition::new(3, is_whole, parts.voters.clone())
                     .unwrap();
             ledger.undo_into(last, &footing).await.unwrap();
         }

@@ -21,18 +21,20 @@ use crate::consensus::failure_detector::FailureDetector;
 use crate::consensus::follower_acks::FollowerAcks;
 use crate::consensus::leader_transfer::Transfers;
 use crate::consensus::log_store::{Clock, LogStore};
-use crate::consensus::machine::{
-    self, AppliedPosition, CommittedEntry, Machine, Records, Snapshot, SnapshotSource, Snapshots,
-    StagedSnapshot,
-};
 use crate::consensus::message::{self, AppendRequest, AppendResponse, ElectionResponse, MessageHeader};
 use crate::consensus::network::PeerState;
+use crate::consensus::state_machine_trait::{
+    self, AppliedPosition, CommittedEntry, ReplicatedStateMachine, Snapshot, SnapshotRecords, SnapshotSource,
+    SnapshotStager, StagedSnapshot,
+};
 use crate::consensus::transport::{Error, Transport};
 use crate::consensus::types::Vote;
 use crate::consensus::vote_grants::VoteGrants;
 use crate::consensus::vote_grants::tests::electorate;
 use crate::consensus::{self, Handle, LogRetention, Member, Options, Refusal, start};
-use crate::store::{self, Column, Database, Durability, MemoryBudget, Order, Sink, Store, WriteOps, Writer};
+use crate::store::{
+    self, Column, Database, DatabaseKind, Durability, MemoryBudget, Order, Sink, WriteOps, Writer,
+};
 
 const PAGES: Column = Column::new("pages");
 const META: Column = Column::new("meta");
@@ -59,8 +61,8 @@ struct Steps {
     go_on: std::sync::mpsc::Receiver<()>,
 }
 
-fn failed(error: store::Error) -> machine::Error {
-    machine::Error::new("keeping the book", error)
+fn failed(error: store::Error) -> state_machine_trait::Error {
+    state_machine_trait::Error::new("keeping the book", error)
 }
 
 impl Book {
@@ -104,8 +106,8 @@ impl Book {
     }
 }
 
-impl Machine for Book {
-    async fn apply(&self, entries: Vec<CommittedEntry>) -> Result<Vec<Bytes>, machine::Error> {
+impl ReplicatedStateMachine for Book {
+    async fn apply(&self, entries: Vec<CommittedEntry>) -> Result<Vec<Bytes>, state_machine_trait::Error> {
         // A test that has ended lets it go on.
         let _ = self.stands_still.subscribe().wait_for(|still| !still).await;
         let mut outcomes = Vec::new();
@@ -129,12 +131,12 @@ impl Machine for Book {
         Ok(outcomes)
     }
 
-    fn applied(&self) -> Result<AppliedPosition, machine::Error> {
+    fn applied(&self) -> Result<AppliedPosition, state_machine_trait::Error> {
         let read = |key: &str| self.db.get(META, key).map(|value| value.map(Bytes::from)).map_err(failed);
         Ok(AppliedPosition { position: read("position")?, membership: read("membership")? })
     }
 
-    fn snapshot(&self) -> Result<Snapshot, machine::Error> {
+    fn snapshot(&self) -> Result<Snapshot, state_machine_trait::Error> {
         if let Some(held) = &*self.held.lock() {
             return Ok(held.clone());
         }
@@ -147,7 +149,7 @@ impl Machine for Book {
         Ok(Snapshot { applied, source: Arc::new(Pages(pages)) })
     }
 
-    async fn sync(&self) -> Result<(), machine::Error> {
+    async fn sync(&self) -> Result<(), state_machine_trait::Error> {
         self.writer.write(WriteOps::new(), Durability::Synced).await.map_err(failed)
     }
 }
@@ -155,24 +157,31 @@ impl Machine for Book {
 struct Pages(Vec<Vec<u8>>);
 
 impl SnapshotSource for Pages {
-    fn read(&self, _: &[u8], sink: &mut machine::RecordSink<'_>) -> Result<(), machine::Error> {
+    fn read(
+        &self,
+        _: &[u8],
+        sink: &mut state_machine_trait::RecordSink<'_>,
+    ) -> Result<(), state_machine_trait::Error> {
         self.0.iter().try_for_each(|page| sink(page))
     }
 }
 
-impl Snapshots for Book {
+impl SnapshotStager for Book {
     fn stage(
         &self,
         applied: AppliedPosition,
-        mut records: Records,
-    ) -> BoxFuture<'_, Result<Box<dyn StagedSnapshot>, machine::Error>> {
+        mut records: SnapshotRecords,
+    ) -> BoxFuture<'_, Result<Box<dyn StagedSnapshot>, state_machine_trait::Error>> {
         Box::pin(async move {
             let mut pages = Vec::new();
             while let Some(page) = records.next().await? {
                 let lacks = Arc::clone(&self.lacks);
                 records.accept(move || lacks.load(Ordering::SeqCst));
                 if page.ends_with(b"lie") {
-                    return Err(machine::Error::new("taking a snapshot", "it has a page with a lie"));
+                    return Err(state_machine_trait::Error::new(
+                        "taking a snapshot",
+                        "it has a page with a lie",
+                    ));
                 }
                 pages.push(page);
             }
@@ -201,13 +210,17 @@ fn step(steps: &Mutex<Option<Steps>>) {
 }
 
 impl StagedSnapshot for Copied {
-    fn check(&self) -> Result<(), machine::Error> {
+    fn check(&self) -> Result<(), state_machine_trait::Error> {
         step(&self.steps);
         let parted = self.parted.load(Ordering::SeqCst);
-        if parted { Err(machine::Error::new("taking a snapshot", "another page has come")) } else { Ok(()) }
+        if parted {
+            Err(state_machine_trait::Error::new("taking a snapshot", "another page has come"))
+        } else {
+            Ok(())
+        }
     }
 
-    fn install(self: Box<Self>) -> BoxFuture<'static, Result<(), machine::Error>> {
+    fn install(self: Box<Self>) -> BoxFuture<'static, Result<(), state_machine_trait::Error>> {
         Box::pin(async move {
             let steps = Arc::clone(&self.steps);
             tokio::task::spawn_blocking(move || step(&steps)).await.unwrap();
@@ -560,13 +573,13 @@ pub(in crate::consensus) async fn open(path: &Path, columns: &[Column]) -> Datab
 
 pub(in crate::consensus) async fn log(folder: &Path, clock: Clock) -> LogStore {
     let db = open(&folder.join("log"), LogStore::COLUMNS).await;
-    let (writer, _) = Writer::start(db.clone(), Store::Log, |_| {}).unwrap();
+    let (writer, _) = Writer::start(db.clone(), DatabaseKind::Log, |_| {}).unwrap();
     LogStore::open(db, writer, clock, LogRetention::default()).unwrap()
 }
 
 pub(in crate::consensus) async fn book(folder: &Path) -> Arc<Book> {
     let db = open(&folder.join("ledger"), Book::COLUMNS).await;
-    let (writer, _) = Writer::start(db.clone(), Store::Ledger, |_| {}).unwrap();
+    let (writer, _) = Writer::start(db.clone(), DatabaseKind::Ledger, |_| {}).unwrap();
     Arc::new(Book::new(db, writer))
 }
 
@@ -609,8 +622,8 @@ impl Server {
         std::fs::create_dir_all(folder).unwrap();
         let log = open(&folder.join("log"), LogStore::COLUMNS).await;
         let ledger = open(&folder.join("ledger"), Book::COLUMNS).await;
-        let log_writer = Writer::start(log.clone(), Store::Log, |_| {}).unwrap();
-        let ledger_writer = Writer::start(ledger.clone(), Store::Ledger, |_| {}).unwrap();
+        let log_writer = Writer::start(log.clone(), DatabaseKind::Log, |_| {}).unwrap();
+        let ledger_writer = Writer::start(ledger.clone(), DatabaseKind::Ledger, |_| {}).unwrap();
         let log = LogStore::open(log, log_writer.0.clone(), clock, keep).unwrap();
         let book = Arc::new(Book::new(ledger, ledger_writer.0.clone()));
         let wire = Wire { from: id, hub: Arc::clone(hub) };

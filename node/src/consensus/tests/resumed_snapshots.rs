@@ -4,16 +4,18 @@ use std::future::ready;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::Verdict;
-use fairpost_proto::level::Level;
 use futures::future::BoxFuture;
 
 use super::truncation::Node;
-use crate::consensus::machine::{Machine as _, Records, Snapshot, Snapshots as _, StagedSnapshot};
+use crate::consensus::state_machine_trait::{
+    ReplicatedStateMachine as _, Snapshot, SnapshotRecords, SnapshotStager as _, StagedSnapshot,
+};
 use crate::ledger::ClaimedPosition;
-use crate::machine::LedgerMachine;
 use crate::members::Members;
 use crate::messages::ReceivedVote;
+use crate::state_machine::LedgerMachine;
 use crate::store::Ledger;
 use crate::testing::{LIFETIME, World, after};
 
@@ -60,7 +62,7 @@ async fn send(from: &Node, to: &LedgerMachine, most: usize) -> (usize, Option<Bo
     read.unwrap();
     let count = sent.len();
     sent.push(None);
-    let (feed, records) = Records::channel();
+    let (feed, records) = SnapshotRecords::channel();
     let feeding = async move {
         for record in sent.into_iter().take(most) {
             // Whoever has refused it takes no more.

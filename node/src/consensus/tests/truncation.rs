@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{self, Command, PartyCommand};
 use fairpost_proto::evidence::Nro;
+use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
-use fairpost_proto::level::Level;
+use fairpost_proto::log_entry::{self, Command, PartyCommand};
 use fairpost_proto::merkle;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
@@ -21,19 +21,19 @@ use super::mocks::{self, Disk, Noted, WAIT, fixed_clock, note, open};
 use crate::consensus::codec::Encode as _;
 use crate::consensus::equivocation;
 use crate::consensus::log_store::LogStore;
-use crate::consensus::machine::{CommittedEntry, Machine as _, Snapshot};
+use crate::consensus::state_machine_trait::{CommittedEntry, ReplicatedStateMachine as _, Snapshot};
 use crate::consensus::types::{Entry, LogId, Proposal, Vote};
-use crate::keys::NoShare;
-use crate::ledger::{Exchanges as _, State, round};
-use crate::machine::{LedgerMachine, SnapshotBoundary};
+use crate::keys::MissingKeyShare;
+use crate::ledger::{Exchanges as _, State, voting_round};
 use crate::members::NoMembers;
 use crate::recovery::fork::equivocation::EntryHeaders;
 use crate::recovery::fork::{self, Resubmitter, TruncationStep};
 use crate::recovery::retention;
-use crate::store::{self, Durability, Ledger, Store, Writer};
+use crate::signing::store::{Receipt, Store as WitnessStore};
+use crate::signing::{self, misbehavior};
+use crate::state_machine::{LedgerMachine, SnapshotBoundary};
+use crate::store::{self, DatabaseKind, Durability, Ledger, Writer};
 use crate::testing::{LIFETIME, World, after};
-use crate::witness::store::{Receipt, Store as WitnessStore};
-use crate::witness::{self, blame};
 
 pub(super) struct Node {
     pub(super) world: World,
@@ -53,7 +53,7 @@ impl Node {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
         let ledger = world.ledger(folder.path());
         let mut log = mocks::log(folder.path(), fixed_clock(7_000)).await;
-        let witness = witness::tests::open(folder.path(), &world, 0).await.store;
+        let witness = signing::tests::open(folder.path(), &world, 0).await.store;
         let machine = LedgerMachine::new(Arc::new(world.view.clone()), ledger.clone(), Arc::new(NoMembers));
         // Raft's own entries, before and in between.
         let blank = |index| Entry { log_id: log_id(index), payload: EntryPayload::Blank };
@@ -387,9 +387,10 @@ async fn what_opened_a_round_is_left_without_what_nobody_has_read() {
     for leaf in opened {
         let opening = node.witness.left_opening(&leaf.exchange, leaf.round).unwrap().unwrap();
         assert!(opening.size() < BALLAST, "{}: {} bytes", leaf.verdict, opening.size());
-        let nro = round::nro(&opening).unwrap();
+        let nro = voting_round::nro(&opening).unwrap();
         let again =
-            round::open(Level::NEWEST, &node.world.view, &nro, Round::FIRST, &opening, leaf.time).unwrap();
+            voting_round::open(Level::NEWEST, &node.world.view, &nro, Round::FIRST, &opening, leaf.time)
+                .unwrap();
         assert_eq!(again, leaf);
     }
 }
@@ -553,14 +554,14 @@ async fn what_was_cut_off_still_convicts() {
 async fn heads_that_contradict_each_other_convict_and_others_do_not() {
     let node = Node::with(2).await;
     let world = &node.world;
-    let options = blame::Options { trust: Arc::new(world.trust()), clock: || after(20) };
-    let (_, blame) = blame::Service::open(options, node.witness.clone()).unwrap();
+    let options = misbehavior::Options { trust: Arc::new(world.trust()), clock: || after(20) };
+    let (_, blame) = misbehavior::Service::open(options, node.witness.clone()).unwrap();
     let (view, ledger, log) = (Arc::new(world.view.clone()), node.ledger.clone(), node.log.clone());
     let heads = EntryHeaders { view, ledger, log, blame: blame.clone() };
     // Of the first entry, as this leader would have stamped it.
     let first = |leader, seconds| {
         let command = world.command(1, Verdict::Released);
-        entry::head(&world.entry(leader, &State::empty(), after(seconds), &[command])).unwrap()
+        log_entry::head(&world.entry(leader, &State::empty(), after(seconds), &[command])).unwrap()
     };
     let forged = Signed::sign(*first(0, 14).payload(), *first(0, 14).signer(), &world.identities[1]);
     for harmless in [first(0, 13), first(1, 14), forged] {
@@ -604,8 +605,9 @@ async fn what_the_witness_store_drops_and_notes_is_synced() {
     let db = open(&folder.path().join("witness"), WitnessStore::COLUMNS).await;
     let noted = Noted::default();
     let disk = Disk(db.clone(), note(&noted));
-    let (writer, _) = Writer::start_with(disk, Store::Witness, |_| {}).unwrap();
-    let mut share = NoShare { commitment: world.view.constitution().commitment.clone(), damage: None };
+    let (writer, _) = Writer::start_with(disk, DatabaseKind::Witness, |_| {}).unwrap();
+    let mut share =
+        MissingKeyShare { commitment: world.view.constitution().commitment.clone(), damage: None };
     let (witness, _) = WitnessStore::open(db, writer, &mut share).await.unwrap();
     noted.lock().clear();
     witness.note(KeyId::new([7; 32]), 1, &[1]);

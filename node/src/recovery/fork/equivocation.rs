@@ -22,9 +22,9 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::Head;
-use fairpost_proto::view::View;
+use fairpost_proto::log_entry::EntryHeader;
 use futures::future::join_all;
 use tracing::{debug, warn};
 
@@ -32,8 +32,8 @@ use super::Error;
 use crate::consensus::LogStore;
 use crate::members::{Members, wire};
 use crate::messages::signer::signed_by;
+use crate::signing::misbehavior;
 use crate::store::Ledger;
-use crate::witness::blame;
 
 /// How long after a member gave no answer it is asked again; that doubles each time, up to the longest.
 const AGAIN: Duration = Duration::from_secs(1);
@@ -46,13 +46,13 @@ pub struct EntryHeaders {
     /// Where in the log an entry stands.
     pub ledger: Ledger,
     pub log: LogStore,
-    pub blame: blame::Handle,
+    pub blame: misbehavior::Handle,
 }
 
 impl EntryHeaders {
     /// Convicts whoever signed one of these heads and, for the same term and sequence, another that is or was here. Gives those
     /// from here.
-    pub fn compare(&self, heads: &[Signed<Head>]) -> Result<Vec<Signed<Head>>, Error> {
+    pub fn compare(&self, heads: &[Signed<EntryHeader>]) -> Result<Vec<Signed<EntryHeader>>, Error> {
         let (mut others, mut read) = (Vec::new(), HashMap::new());
         for head in heads {
             if signed_by(&self.view, head).is_err() {
@@ -72,7 +72,7 @@ impl EntryHeaders {
     }
 
     /// The head of the entry with this sequence, if that is in the log.
-    fn held(&self, sequence: u64) -> Result<Option<Signed<Head>>, Error> {
+    fn held(&self, sequence: u64) -> Result<Option<Signed<EntryHeader>>, Error> {
         let Some(block) = self.ledger.block(sequence)? else { return Ok(None) };
         Ok(self.log.head(block.index)?)
     }
@@ -87,7 +87,7 @@ impl EntryHeaders {
         join_all(members.map(|(member, _)| self.show_to(member, &cut, &*others))).await;
     }
 
-    async fn show_to(&self, member: u16, cut: &[Signed<Head>], others: &dyn Members) {
+    async fn show_to(&self, member: u16, cut: &[Signed<EntryHeader>], others: &dyn Members) {
         for heads in cut.chunks(wire::HEADS) {
             let mut pause = AGAIN;
             let answer = loop {

@@ -1,17 +1,17 @@
 //! Resubmits operators' commands from a truncated fork, because the operators were told that they succeeded.
 
-use fairpost_proto::entry::{Command, Entry};
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::Digest;
-use fairpost_proto::level::Level;
+use fairpost_proto::log_entry::{Command, Entry};
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::upgrade::ApprovedUpgrade;
-use fairpost_proto::view::View;
 use tracing::{debug, info};
 
 use super::{AGAIN, Error, Resubmitter};
 use crate::ledger::Exchanges as _;
+use crate::signing::store::Store;
 use crate::store::Ledger;
-use crate::witness::store::Store;
 
 /// What a command brings about.
 enum Aim {

@@ -50,16 +50,16 @@ struct Cluster<'w> {
 }
 
 impl Cluster<'_> {
-    fn sign(&self, member: u16, number: u32, landmarks: Vec<LedgerPoint>) -> Signed<Call> {
-        let call = Call { era: EraId::new(&self.view, number), clock: after(0), landmarks };
+    fn sign(&self, member: u16, number: u32, landmarks: Vec<LedgerPoint>) -> Signed<ResetVote> {
+        let call = ResetVote { era: EraId::new(&self.view, number), clock: after(0), landmarks };
         let member = usize::from(member);
         Signed::sign(call, self.world.key(member), &self.world.identities[member])
     }
 
-    fn begun(&self, starter: u16, start: Start) -> EraOrigin {
+    fn begun(&self, starter: u16, start: EraStart) -> EraOrigin {
         let starter = usize::from(starter);
         let signed = Signed::sign(start, self.world.key(starter), &self.world.identities[starter]);
-        era::check(&self.view, &signed).unwrap()
+        log_reset::check(&self.view, &signed).unwrap()
     }
 
     /// A member goes back to what it has of where this era begins.
@@ -101,9 +101,9 @@ impl Cluster<'_> {
             }
             let number = own[0].payload().era.number;
             let agree = all.iter().all(|(_, call)| call.payload().era.number == number);
-            if liar == Liar::Parts && agree && era::starter(&self.view, number) == LIAR {
+            if liar == Liar::Parts && agree && log_reset::starter(&self.view, number) == LIAR {
                 let calls = all.iter().map(|(_, call)| call.bytes().to_vec()).collect();
-                let start = Start { era: EraId::new(&self.view, number), chosen: u64::from(LIAR), calls };
+                let start = EraStart { era: EraId::new(&self.view, number), chosen: u64::from(LIAR), calls };
                 let beginning = self.begun(LIAR, start);
                 if self.members[0].calls.begins(LIAR, &beginning, 0, after(0)) {
                     self.begin(0, &beginning);

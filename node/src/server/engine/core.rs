@@ -4,37 +4,37 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ed25519_dalek::VerifyingKey;
-use fairpost_proto::chain;
+use fairpost_proto::cert_chain;
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::ids::ClusterId;
-use fairpost_proto::view::View;
 use tokio::sync::watch;
 use tracing::warn;
 
 use super::{Setting, Tasks};
 use crate::api::raft::{RaftTransport, connections};
-use crate::ceremony::Paths;
 use crate::consensus::{self, VoterSet, purge, sequencer};
-use crate::contact::RequestCoordinator;
-use crate::contact::leader_probes::{self, LeaderProbes};
-use crate::contact::progress_timers::Timers;
-use crate::epochs::change_driver;
-use crate::epochs::epoch_files::{ConfirmedView, Files};
-use crate::epochs::state_transfer::StateImporter;
+use crate::coordinator::RequestCoordinator;
+use crate::coordinator::leader_probes::{self, LeaderProbes};
+use crate::coordinator::progress_timers::Timers;
 use crate::host::clock;
+use crate::key_ceremony::Paths;
 use crate::keys::{KeySource, ShareAvailability};
 use crate::ledger::HandoverStage;
-use crate::machine::{self, LedgerMachine};
 use crate::members::{MemberClients, Members};
+use crate::reconfiguration::change_driver;
+use crate::reconfiguration::epoch_files::{ConfirmedView, Files};
+use crate::reconfiguration::state_transfer::StateImporter;
 use crate::recovery::fork::equivocation::EntryHeaders;
 use crate::recovery::log_reset::PendingCommands;
 use crate::recovery::{apply_log_reset, fork, log_reset, retention};
 use crate::server::Error;
 use crate::server::options::raft_options;
 use crate::server::raft_log_access::WitnessLogReader;
+use crate::signing::collect_shares::Collector;
+use crate::signing::records::SigningState;
+use crate::signing::{self, ForkSignals, combine_shares, misbehavior, token_replication, voting_rounds};
+use crate::state_machine::{self, LedgerMachine};
 use crate::store::WriteMode;
-use crate::witness::collect_shares::Collector;
-use crate::witness::records::SigningState;
-use crate::witness::{self, ForkSignals, blame, combine_shares, rounds, token_replication};
 
 /// How many entries without a certificate the witness keeps in memory: a few kilobytes each.
 const INCOMPLETE: usize = 4096;
@@ -55,9 +55,9 @@ pub(super) struct Core {
 /// Raft's log and the witness store, after what the last run has planned for them.
 struct Stores {
     log: consensus::LogStore,
-    witness: witness::store::Store,
+    witness: signing::store::Store,
     signing: SigningState,
-    era: Option<fairpost_proto::era::EraOrigin>,
+    era: Option<fairpost_proto::log_reset::EraOrigin>,
 }
 
 pub(super) async fn start(
@@ -71,21 +71,21 @@ pub(super) async fn start(
     let (begun, next) = restore_tenure(setting)?;
     let Stores { log, witness: witness_store, signing, era } =
         Box::pin(recover(setting, share.as_mut())).await?;
-    let (blaming, blame) = blame::Service::open(
-        blame::Options { trust: Arc::clone(trust), clock: clock::now },
+    let (blaming, blame) = misbehavior::Service::open(
+        misbehavior::Options { trust: Arc::clone(trust), clock: clock::now },
         witness_store.clone(),
     )?;
     let peers = MemberClients::start(&view, index, &host.credentials)?;
     let members = Arc::clone(&peers) as Arc<dyn Members>;
     let machine = LedgerMachine::new(Arc::clone(&view), ledger.clone(), Arc::clone(&members));
-    let machine = machine.ending(machine::SnapshotBoundary::new(witness_store.clone(), log.clone()));
+    let machine = machine.ending(state_machine::SnapshotBoundary::new(witness_store.clone(), log.clone()));
     let machine = machine.agreeing(
         era.as_ref().map(apply_log_reset::agreed).transpose().map_err(apply_log_reset::Error::from)?,
     );
     let strange = machine.highest_conflict();
     let raft = Box::pin(start_raft(setting, &log, machine, &peers)).await?;
 
-    let options = witness::actor::Options {
+    let options = signing::actor::Options {
         view: Arc::clone(&view),
         index,
         identity: Arc::clone(identity),
@@ -99,12 +99,12 @@ pub(super) async fn start(
         clock: clock::now,
         incomplete: INCOMPLETE,
     };
-    let (witnessing, witness) = witness::actor::Actor::new(options, witness_store.clone(), signing);
+    let (witnessing, witness) = signing::actor::Actor::new(options, witness_store.clone(), signing);
     let inheritance = open_inheritance(setting, begun.as_ref(), (witness.clone(), witness_store.clone()))?;
     let blame = witness.blame().clone();
     raft.on_equivocation(Arc::new(move |both| blame.entries(both)));
     peers.answer_to(witness.clone());
-    witness::actor::announce(&witness);
+    signing::actor::announce(&witness);
     tasks.spawn_vital("the signing task (witness) failed", witnessing.run(tasks.halted()));
     tasks.spawn_vital("failed to store the records of misbehaving members", blaming.run(tasks.halted()));
     tasks.spawn(watch_convicted(witness.blame().watch_convicted(), raft.clone()));
@@ -172,10 +172,10 @@ fn restore_tenure(setting: &Setting<'_>) -> Result<(Option<ConfirmedView>, Optio
 fn open_inheritance(
     Setting { host, trust, disks, .. }: &Setting<'_>,
     begun: Option<&ConfirmedView>,
-    witness: (witness::Handle, witness::store::Store),
+    witness: (signing::Handle, signing::store::Store),
 ) -> Result<Option<Arc<StateImporter>>, Error> {
     let Some(begun) = begun.filter(|begun| begun.has_closings()) else { return Ok(None) };
-    let member = (chain::key_id(&host.succession.identity.verifying_key()), &host.credentials);
+    let member = (cert_chain::key_id(&host.succession.identity.verifying_key()), &host.credentials);
     let inheritance = StateImporter::open((trust, begun.from), member, witness, host.history.clone())?;
     if let Some(inheritance) = &inheritance {
         disks.ledger.tenure().inherit_by(Arc::<StateImporter>::downgrade(inheritance));
@@ -194,7 +194,7 @@ async fn recover(setting: &Setting<'_>, share: &mut dyn KeySource) -> Result<Sto
         config.log.keep().within(view.parameters().retention),
     )?;
     let (witness, signing) =
-        witness::store::Store::open(disks.witness.clone(), disks.witness_writer.clone(), share).await?;
+        signing::store::Store::open(disks.witness.clone(), disks.witness_writer.clone(), share).await?;
     // Where this node alone elects, nobody else can have had a vote that it has forgotten.
     if view.quorum().majority() > 1
         && log.is_new()?
@@ -249,7 +249,7 @@ async fn start_raft(
 fn start_contact(
     setting: &Setting<'_>,
     view: &Arc<View>,
-    (consensus, peers, witness): (consensus::Handle, Arc<MemberClients>, witness::Handle),
+    (consensus, peers, witness): (consensus::Handle, Arc<MemberClients>, signing::Handle),
     tasks: &mut Tasks,
 ) -> (RequestCoordinator, token_replication::Handle) {
     let Setting { host, config, index, disks, .. } = *setting;
@@ -271,7 +271,7 @@ fn start_contact(
         Arc::clone(&members),
     );
     let collector = Collector::new(witness.clone(), combiner, copies.clone(), Arc::clone(&members));
-    let (stuck, reports) = rounds::reports();
+    let (stuck, reports) = voting_rounds::reports();
     tasks.spawn(sequencing.run());
     tasks.spawn(combining.run());
     tasks.spawn(copying.run(collector.clone(), witness.clone(), tasks.halted()));
@@ -291,8 +291,8 @@ fn start_contact(
         space: disks.space.clone(),
         waiting: PendingCommands::default(),
     };
-    let options = rounds::Options { witness, collector, members, lead: Arc::new(contact.clone()) };
-    tasks.spawn(rounds::Service::new(options, reports).run(tasks.halted()));
+    let options = voting_rounds::Options { witness, collector, members, lead: Arc::new(contact.clone()) };
+    tasks.spawn(voting_rounds::Service::new(options, reports).run(tasks.halted()));
     (contact, copies)
 }
 
@@ -308,7 +308,7 @@ fn has_worked(signing: &SigningState, signed: u64, made: &Paths, identity: &Veri
         || match signing {
             SigningState::Lost { .. } | SigningState::Damaged { .. } => true,
             // One whose whole state is lost took the transcript from the others, and has no share any more.
-            SigningState::NoShare => made.had_share(chain::key_id(identity)),
+            SigningState::NoShare => made.had_share(cert_chain::key_id(identity)),
             _ => false,
         }
 }

@@ -23,17 +23,17 @@ use crate::api::epoch_engines::ActiveEngine;
 use crate::api::exchange::ExchangeService;
 use crate::api::peer::PeerService;
 use crate::api::raft::RaftService;
-use crate::api::tokens::TokensService;
+use crate::api::verdict_tokens::TokensService;
 use crate::api::watch::Watchers;
-use crate::ceremony::Paths;
-use crate::ceremony::service::{CeremonyService, Stage};
-use crate::epochs::change_driver::ChangeDriver;
-use crate::epochs::epoch_files::Files;
-use crate::epochs::handover::{self, EpochHandover};
-use crate::epochs::next_epoch::NextEpoch;
-use crate::epochs::sign_next_view::NextViewSigner;
+use crate::disk_space;
+use crate::key_ceremony::Paths;
+use crate::key_ceremony::service::{CeremonyService, Stage};
+use crate::reconfiguration::change_driver::ChangeDriver;
+use crate::reconfiguration::epoch_files::Files;
+use crate::reconfiguration::handover::{self, EpochHandover};
+use crate::reconfiguration::next_epoch::NextEpoch;
+use crate::reconfiguration::sign_next_view::NextViewSigner;
 use crate::server::Error;
-use crate::space;
 use crate::telemetry::health::{self, Health};
 use crate::telemetry::{Acknowledgements, CountVerdicts, LocalStatus, Verdicts, sampled_gauges};
 
@@ -69,7 +69,7 @@ pub(super) fn start(
     tasks.spawn(sampled_gauges::Service { index, own: own.clone() }.run(tasks.halted()));
     let (counting, verdicts) = CountVerdicts::new(contact.ledger.clone());
     tasks.spawn(counting.run());
-    let spacing = space::Service {
+    let spacing = disk_space::Service {
         space: disks.space.clone(),
         consensus: contact.consensus.clone(),
         drain: host.drain.clone(),

@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::evidence_log::{Entry, VerdictRecord};
 use fairpost_proto::ids::{Digest, ExchangeId};
 use fairpost_proto::merkle::Frontier;
-use fairpost_proto::view::View;
 
 use super::{
     Completeness, ENTRIES, EpochState, FRONTIER_EVERY, FRONTIERS, History, INDEX, KEPT, Location,

@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Formatter};
 
 use super::html::{Day, EscapedText, Number};
 use super::{Icon, Look};
-use crate::telemetry::assess::{KeyShareStatus, MemberStatus, Report, clean};
+use crate::telemetry::cluster_health::{KeyShareStatus, MemberStatus, Report, clean};
 
 pub(super) struct Table<'a> {
     pub(super) report: &'a Report,

@@ -21,7 +21,7 @@ use fairpost_proto::ids::Timestamp;
 use sha2::{Digest as _, Sha256};
 
 use self::html::EscapedText;
-use super::assess::{ClusterHealth, Report};
+use super::cluster_health::{ClusterHealth, Report};
 use super::verdicts::RecentVerdicts;
 use crate::telemetry::health::Check;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::html::{Day, EscapedText, HumanDuration, Number};
 use super::{Document, Icon};
-use crate::telemetry::assess::{self, Alarm, ClusterHealth, Report};
+use crate::telemetry::cluster_health::{self, Alarm, ClusterHealth, Report};
 use crate::telemetry::verdicts::{KINDS, RecentVerdicts};
 
 pub(super) struct Epoch<'a>(pub(super) Option<&'a Report>);
@@ -113,7 +113,7 @@ impl Display for Seats<'_> {
             };
             write!(f, "<li class=\"{class}\">{}</li>", EscapedText(&node.name))?;
         }
-        let assess::QuorumStatus { members, usable, quorum, .. } = self.0.quorum;
+        let cluster_health::QuorumStatus { members, usable, quorum, .. } = self.0.quorum;
         write!(f, "</ul><p class=\"note\">{usable} of {members} can sign; a verdict requires {quorum}.</p>")?;
         if self.0.quorum.faults == 0 {
             f.write_str("<p class=\"note\">Crash-tolerant only: no compromised server is tolerated.</p>")?;

@@ -1,7 +1,7 @@
 //! Tests of the page rendered for a given report.
 
 use super::*;
-use crate::telemetry::assess::{Alarm, KeyShareStatus, MemberStatus, QuorumStatus};
+use crate::telemetry::cluster_health::{Alarm, KeyShareStatus, MemberStatus, QuorumStatus};
 
 fn member(number: usize) -> MemberStatus {
     MemberStatus {

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use ed25519_dalek::VerifyingKey;
-use fairpost_proto::chain;
+use fairpost_proto::cert_chain;
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
@@ -47,11 +47,12 @@ impl Pin {
             Self::FirstContact => return Ok(()),
         };
         let found = peer.identity_key_id();
-        match identities.iter().find(|identity| chain::key_id(identity) == found) {
+        match identities.iter().find(|identity| cert_chain::key_id(identity) == found) {
             Some(identity) => Ok(peer.speaks_for(identity)?),
-            None => {
-                Err(Error::OtherIdentity { expected: identities.iter().map(chain::key_id).collect(), found })
-            }
+            None => Err(Error::OtherIdentity {
+                expected: identities.iter().map(cert_chain::key_id).collect(),
+                found,
+            }),
         }
     }
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use ed25519_dalek::SigningKey;
-use fairpost_proto::binding::{self, Binding};
-use fairpost_proto::chain;
+use fairpost_proto::cert_chain;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, KeyId, Span, Timestamp};
+use fairpost_proto::tls_binding::{self, Binding};
 use rcgen::{
     CertificateParams, CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData as _,
@@ -84,7 +84,7 @@ impl Credentials {
     ) -> Result<Self, CredentialsError> {
         let mut key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let tls_key = KeyId::new(*Digest::of(&key.subject_public_key_info()).as_bytes());
-        let signer = chain::key_id(&identity.verifying_key());
+        let signer = cert_chain::key_id(&identity.verifying_key());
         let binding = Signed::sign(Binding { tls_key, created: now }, signer, identity);
         let certificate = parameters(names, signer, &binding, now)?.self_signed(&key)?.der().clone();
         let secret = Zeroizing::new(key.serialize_der());
@@ -197,7 +197,7 @@ fn parameters(
     parameters.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     parameters.custom_extensions =
-        vec![CustomExtension::from_oid_content(binding::OID, peer::wrap(binding)?)];
+        vec![CustomExtension::from_oid_content(tls_binding::OID, peer::wrap(binding)?)];
     Ok(parameters)
 }
 
@@ -238,18 +238,18 @@ mod tests {
     }
 
     fn extension(content: Vec<u8>) -> CustomExtension {
-        CustomExtension::from_oid_content(binding::OID, content)
+        CustomExtension::from_oid_content(tls_binding::OID, content)
     }
 
     #[test]
     fn a_certificate_speaks_for_the_identity_that_signed_its_binding_and_for_no_other() {
         let parsed = PeerCertificate::from_der(generate(1).certificate_der()).unwrap();
-        assert_eq!(parsed.identity_key_id(), chain::key_id(&identity(1).verifying_key()));
+        assert_eq!(parsed.identity_key_id(), cert_chain::key_id(&identity(1).verifying_key()));
         assert_eq!(parsed.binding().payload().created, now());
         assert!(parsed.speaks_for(&identity(1).verifying_key()).is_ok());
         assert!(matches!(
             parsed.speaks_for(&identity(2).verifying_key()),
-            Err(binding::Error::Cose(fairpost_proto::cose::Error::Signature { .. }))
+            Err(tls_binding::Error::Cose(fairpost_proto::cose::Error::Signature { .. }))
         ));
     }
 
@@ -309,7 +309,7 @@ mod tests {
     fn a_binding_for_another_key_is_refused() {
         let stolen = generate(1).certificate().binding().clone();
         let found = PeerCertificate::from_der(&certificate(vec![extension(peer::wrap(&stolen).unwrap())]));
-        let Err(peer::Error::Binding(binding::Error::Key { found, expected })) = found else {
+        let Err(peer::Error::Binding(tls_binding::Error::Key { found, expected })) = found else {
             panic!("{found:?}")
         };
         assert_eq!(found, stolen.payload().tls_key);

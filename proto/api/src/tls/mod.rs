@@ -3,8 +3,8 @@
 //! # Specification
 //!
 //! There is no CA. A peer that wants to authenticate signs, with an Ed25519 identity key, a binding for a TLS key
-//! ([`fairpost_proto::binding`]); a self-signed certificate for that TLS key carries it. TLS proves possession of the
-//! TLS key, and the binding says which identity it speaks for.
+//! ([`fairpost_proto::tls_binding`]); a self-signed certificate for that TLS key carries it. TLS proves possession of
+//! the TLS key, and the binding says which identity it speaks for.
 //!
 //! - A client names the identity that it wants at the other end ([`Pin`]), and gets a connection to nobody else.
 //! - A server asks for a certificate but does not require one. It accepts any that proves possession and carries a

@@ -1,40 +1,42 @@
 //! Every decoder of the formats, as a target of [`fairpost_hostile`]. What the targets have to keep is said there.
 
 use fairpost_hostile::{Target, run};
-use fairpost_proto::approval::{Approval, ApprovedProposal};
-use fairpost_proto::binding::Binding;
-use fairpost_proto::card::{self, Card};
-use fairpost_proto::ceremony::{
-    self, Action, Ceremony, Kind, MemberSecrets, Message, NewShares, ResharingTranscript, Transcript,
-};
-use fairpost_proto::chain::{Anchor, Chain, key_id};
-use fairpost_proto::change::{ApprovedChange, ChangeApproval};
+use fairpost_proto::cert_chain::{Anchor, Chain, key_id};
+use fairpost_proto::cluster_proposal::Proposal;
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::config_change::{ApprovedChange, ChangeApproval};
 use fairpost_proto::cose::{self, Payload, Signed, Signer};
-use fairpost_proto::entry::{self, Command, Entry, Head, PartyCommand};
+use fairpost_proto::election_vote::VoteGrant;
 use fairpost_proto::epoch::EpochStart;
 use fairpost_proto::escrow::{Escrow, KeyPart};
-use fairpost_proto::evidence::{self, Answer, Nro, Nrr, Refusal, Withdrawal};
+use fairpost_proto::evidence::{self, ExchangeReference, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::evidence_log::{self, Record};
-use fairpost_proto::grant::Grant;
+use fairpost_proto::exchange_terms::{Address, ExchangeTerms};
 use fairpost_proto::ids::{Digest, KeyId, Protocol, Timestamp, Verdict};
-use fairpost_proto::leaf::Leaf;
-use fairpost_proto::lock::{self, LockedKey};
+use fairpost_proto::key_ceremony::{
+    self, Action, Ceremony, Kind, MemberSecrets, Message, NewShares, ResharingTranscript, Transcript,
+};
+use fairpost_proto::key_encryption::{self, LockedKey};
+use fairpost_proto::leader_suspicion::Suspicion;
+use fairpost_proto::leader_transfer::Transfer;
+use fairpost_proto::log_entry::{self, Command, Entry, EntryHeader, PartyCommand};
+use fairpost_proto::mail_sealing::{self, SealingPublicKey};
 use fairpost_proto::merkle::{self, ConsistencyProof, Frontier, InclusionProof};
 use fairpost_proto::misconduct::{self, Misconduct};
-use fairpost_proto::node_card::{self, NodeCard};
+use fairpost_proto::node_identity_card::{self, NodeCard};
 use fairpost_proto::proof::Proof;
-use fairpost_proto::proposal::Proposal;
+use fairpost_proto::proposal_approval::{Approval, ApprovedProposal};
+use fairpost_proto::public_key_card::{self, Card};
 use fairpost_proto::request::Request;
-use fairpost_proto::round::{Acknowledgement, Statement};
-use fairpost_proto::sealed::{self, SealingPublicKey};
-use fairpost_proto::suspicion::Suspicion;
-use fairpost_proto::terms::{Address, ExchangeTerms};
-use fairpost_proto::threshold::{self, Commitment, KeyShare, PublicKey, Share, SharePublicKey, Token};
-use fairpost_proto::transfer::Transfer;
+use fairpost_proto::threshold_signing::{
+    self, Commitment, KeyShare, PublicKey, SharePublicKey, SignatureShare, Token,
+};
+use fairpost_proto::tls_binding::Binding;
 use fairpost_proto::trust::Trust;
-use fairpost_proto::view::View;
-use fairpost_proto::vote::{Certificate, Vote};
-use fairpost_proto::{armor, era, letter};
+use fairpost_proto::verdict_leaf::Leaf;
+use fairpost_proto::vote::{QuorumCertificate, Vote};
+use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
+use fairpost_proto::{armor, log_reset, sealed_mail_header};
 
 use super::{a_grant, a_suspicion, a_transfer, a_trust_file, an_entry};
 use crate::logbook::{file, found, logbook};
@@ -185,7 +187,7 @@ fn what_people_and_servers_sign() {
     let world = world();
     let nro = world.nro(|_| {});
     let receipt = world.answer(Verdict::Released, &nro).unwrap();
-    let answer = Answer::to(&nro);
+    let answer = ExchangeReference::to(&nro);
     let card = Card {
         address: world.recipient.address.clone(),
         sealing_key: world.recipient.sealing.public(),
@@ -206,20 +208,22 @@ fn what_people_and_servers_sign() {
         signed::<Request>("request", world.recipient.sign(request(world, &nro, Some(&receipt))).bytes()),
         signed::<Card>("card", world.recipient.sign(card).bytes()),
         signed::<Binding>("tls-binding", &by_server(binding)),
-        signed::<Grant>("grant", &a_grant()),
+        signed::<VoteGrant>("grant", &a_grant()),
         signed::<Suspicion>("suspicion", &a_suspicion()),
         signed::<Transfer>("transfer", &a_transfer()),
-        signed::<era::Call>("era-call", vectors::call(1, 0).bytes()).places(&["era", "landmark", "history"]),
-        signed::<era::Start>("era-start", vectors::start(1, &[0, 1, 2]).bytes()).places(&["era", "calls"]),
+        signed::<log_reset::ResetVote>("era-call", vectors::call(1, 0).bytes())
+            .places(&["era", "landmark", "history"]),
+        signed::<log_reset::EraStart>("era-start", vectors::start(1, &[0, 1, 2]).bytes())
+            .places(&["era", "calls"]),
         signed::<EpochStart>("epoch-start", vectors::epoch_start(0, now()).bytes())
             .places(&["the start", "epoch"]),
         signed::<Vote>("vote", world.vote(0, &world.leaf(Verdict::Released), |_| {}).0.bytes()),
-        signed::<Statement>("statement", statement(world, 0, |_| {}).bytes()).seed(
+        signed::<RoundChangeStatement>("statement", statement(world, 0, |_| {}).bytes()).seed(
             statement(world, 0, |statement| (statement.certificate, statement.receipt) = (None, None))
                 .bytes(),
         ),
-        signed::<Acknowledgement>("acknowledgement", acknowledgement(world, 0).bytes()),
-        signed::<Head>("entry-head", Entry::parse(&an_entry(true)).unwrap().head.bytes()),
+        signed::<CertificateAcknowledgement>("acknowledgement", acknowledgement(world, 0).bytes()),
+        signed::<EntryHeader>("entry-head", Entry::parse(&an_entry(true)).unwrap().head.bytes()),
     ]);
 }
 
@@ -276,13 +280,13 @@ fn what_is_said_and_kept_in_a_key_ceremony() {
     // Points and coefficients are larger in memory than on the wire.
     let target = |target: Target| target.places(CEREMONY).memory(24, 512 << 10);
     run(vec![
-        target(signed::<ceremony::Begin>("ceremony-begin", &said(Kind::Begin))),
-        target(signed::<ceremony::Join>("ceremony-join", &said(Kind::Join))),
-        target(signed::<ceremony::Dealing>("ceremony-dealing", &said(Kind::Dealing))),
-        target(signed::<ceremony::Report>("ceremony-report", &said(Kind::Report))),
-        target(signed::<ceremony::Opening>("ceremony-opening", &said(Kind::Opening))),
-        target(signed::<ceremony::Qualified>("ceremony-set", &said(Kind::Qualified))),
-        target(signed::<ceremony::Proof>("ceremony-proof", &said(Kind::Proof))),
+        target(signed::<key_ceremony::BeginAttempt>("ceremony-begin", &said(Kind::Begin))),
+        target(signed::<key_ceremony::JoinAttempt>("ceremony-join", &said(Kind::Join))),
+        target(signed::<key_ceremony::Dealing>("ceremony-dealing", &said(Kind::Dealing))),
+        target(signed::<key_ceremony::DealingReport>("ceremony-report", &said(Kind::Report))),
+        target(signed::<key_ceremony::ComplaintAnswer>("ceremony-opening", &said(Kind::Opening))),
+        target(signed::<key_ceremony::QualifiedSetVote>("ceremony-set", &said(Kind::Qualified))),
+        target(signed::<key_ceremony::KeyShareProof>("ceremony-proof", &said(Kind::Proof))),
         target(Target::one_encoding("ceremony-message", |bytes| {
             Message::parse(bytes).map(|message| message.bytes().to_vec())
         }))
@@ -376,7 +380,7 @@ fn what_comes_before_and_after_a_key_ceremony() {
     let files: &[&str] = &["approv", "transcript"];
     run(vec![
         card(signed::<NodeCard>("node-card", &vectors::a_node_card())),
-        card(Target::new("check-node-card", node_card::check)).seed(vectors::a_node_card()),
+        card(Target::new("check-node-card", node_identity_card::check)).seed(vectors::a_node_card()),
         signed::<Approval>("approval", &approval).places(&["the proposal"]),
         heavy(Target::one_encoding("approved-proposal", |bytes| {
             ApprovedProposal::parse(bytes).map(|approved| approved.to_bytes())
@@ -410,18 +414,19 @@ fn what_the_cluster_keeps_and_hands_out() {
             .seed(command.to_bytes())
             .seed(Command::Round(opening(world, &nro)).to_bytes()),
         records(Target::one_encoding("entry", |bytes| {
-            Entry::parse(bytes).map(|entry| entry::write(&entry.head, &entry::write_batch(&entry.commands)))
+            Entry::parse(bytes)
+                .map(|entry| log_entry::write(&entry.head, &log_entry::write_batch(&entry.commands)))
         }))
         .seed(an_entry(true)),
         records(Target::one_encoding("certificate", |bytes| {
-            Certificate::parse(bytes).map(|certificate| certificate.to_bytes())
+            QuorumCertificate::parse(bytes).map(|certificate| certificate.to_bytes())
         }))
         .seed(world.certificate(world.leaf(Verdict::Released), &[0, 1, 2]).to_bytes()),
         Target::one_encoding("letter", |bytes| {
-            letter::parse_header(bytes).map(|nro| letter::write_header(&nro))
+            sealed_mail_header::parse_header(bytes).map(|nro| sealed_mail_header::write_header(&nro))
         })
         .places(SIGNED)
-        .seed(letter::write_header(&nro)),
+        .seed(sealed_mail_header::write_header(&nro)),
     ]);
 }
 
@@ -528,7 +533,7 @@ fn what_a_judge_and_a_server_check() {
         })
         .seed(receipt)
         .places(&["receipt", "NRR"]),
-        Target::new("check-card", move |bytes| card::check(bytes, world.genesis.anchors(), now()))
+        Target::new("check-card", move |bytes| public_key_card::check(bytes, world.genesis.anchors(), now()))
             .seed(world.recipient.sign(card).bytes())
             .places(&["card"]),
         Target::new("judge", move |bytes| judge(bytes, &world.trust, None))
@@ -544,7 +549,7 @@ fn what_a_sealed_mail_is_made_of() {
     let world = world();
     let body = |container: &[u8]| {
         let mut rest = container;
-        sealed::read_header(&mut rest).unwrap();
+        mail_sealing::read_header(&mut rest).unwrap();
         rest.to_vec()
     };
     let places: &[&str] = &[
@@ -561,17 +566,18 @@ fn what_a_sealed_mail_is_made_of() {
     ];
     let inspected = |name, exchange: &crate::world::Exchange, protocol| {
         let id = exchange.nro.payload().terms.exchange();
-        Target::new(name, move |bytes| sealed::inspect(bytes, protocol, id))
+        Target::new(name, move |bytes| mail_sealing::inspect(bytes, protocol, id))
             .seed(body(&exchange.container))
             .places(places)
     };
     let opened = |name, exchange: &'static crate::world::Exchange, protocol| {
         let terms = &exchange.nro.payload().terms;
-        let stanza = sealed::inspect(&body(&exchange.container)[..], protocol, terms.exchange()).unwrap();
+        let stanza =
+            mail_sealing::inspect(&body(&exchange.container)[..], protocol, terms.exchange()).unwrap();
         let lock = stanza.lock_for(&world.recipient.sealing).unwrap();
         let token = world.token(Verdict::Released, terms.exchange());
         let content = terms.content;
-        Target::new(name, move |bytes| sealed::open(bytes, &lock, &token, content, std::io::sink()))
+        Target::new(name, move |bytes| mail_sealing::open(bytes, &lock, &token, content, std::io::sink()))
             .seed(body(&exchange.container))
             .places(places)
             .memory(8, 1 << 20)
@@ -579,10 +585,10 @@ fn what_a_sealed_mail_is_made_of() {
     run(vec![
         Target::one_encoding("container", |bytes| {
             let mut rest = bytes;
-            let header = sealed::read_header(&mut rest)?;
+            let header = mail_sealing::read_header(&mut rest)?;
             let mut again = Vec::new();
-            sealed::write_header(&header, &mut again)?;
-            Ok::<_, sealed::Error>([&again, rest].concat())
+            mail_sealing::write_header(&header, &mut again)?;
+            Ok::<_, mail_sealing::Error>([&again, rest].concat())
         })
         .seed(world.cmp1.container.clone())
         .places(places),
@@ -597,7 +603,8 @@ fn what_a_sealed_mail_is_made_of() {
 fn what_is_a_point_a_key_or_a_certificate() {
     let world = world();
     let token = world.token(Verdict::Released, world.leaf(Verdict::Released).exchange);
-    let message = threshold::Message::released(world.cluster(), world.leaf(Verdict::Released).exchange);
+    let message =
+        threshold_signing::Message::released(world.cluster(), world.leaf(Verdict::Released).exchange);
     let share = world.shares[0].sign(&message);
     let lock = world.cmp2.disclosure.clone().unwrap();
     let small = |target: Target| {
@@ -635,7 +642,7 @@ fn what_is_a_point_a_key_or_a_certificate() {
         }))
         .seed(token.to_bytes()),
         small(Target::one_encoding("share", |bytes| {
-            Share::parse(bytes).map(|share| share.to_bytes().to_vec())
+            SignatureShare::parse(bytes).map(|share| share.to_bytes().to_vec())
         }))
         .seed(share.to_bytes()),
         small(Target::one_encoding("commitment", |bytes| {
@@ -655,7 +662,7 @@ fn what_is_a_point_a_key_or_a_certificate() {
         .seed(lock.to_bytes()),
         small(Target::new("unlock", move |bytes| {
             LockedKey::parse(bytes)?.unlock(&token)?;
-            Ok::<_, lock::Error>(())
+            Ok::<_, key_encryption::Error>(())
         }))
         .seed(lock.to_bytes()),
         small(Target::one_encoding("sealing-key", |bytes| {

@@ -1,13 +1,13 @@
 //! The ceremony that makes a proposal's key.
 
 use ed25519_dalek::SigningKey;
-use fairpost_proto::ceremony::{
-    Action, Ceremony, Dealing, Kind, MemberSecrets, Message, Opening, Proof, Report,
-};
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{Payload, Signed};
 use fairpost_proto::ids::KeyId;
-use fairpost_proto::threshold::KeyShare;
+use fairpost_proto::key_ceremony::{
+    Action, Ceremony, ComplaintAnswer, Dealing, DealingReport, KeyShareProof, Kind, MemberSecrets, Message,
+};
+use fairpost_proto::threshold_signing::KeyShare;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 use serde_json::json;
@@ -332,7 +332,7 @@ fn ceremonies_go_as_in_the_vectors() {
     let Message::Opening(opening) = convicted(message) else { panic!("no opening") };
     let (_, other) = first(&log, Kind::Dealing);
     let Message::Dealing(dealt) = convicted(other) else { panic!("no dealing") };
-    let wrong = Opening { row: row_of(&dealt), ..opening.payload().clone() };
+    let wrong = ComplaintAnswer { row: row_of(&dealt), ..opening.payload().clone() };
     let (name, meaning) =
         ("opening-wrong", "The row does not fit: its dealer is named, and its dealing is out.");
     let fields = |message: Vec<u8>, place: usize, member: &str, misdeed: &str| json!({ "after": place, "message": hex::encode(message), "names": member, "misdeed": misdeed });
@@ -343,7 +343,7 @@ fn ceremonies_go_as_in_the_vectors() {
     );
     let (place, message) = first(&log, Kind::Report);
     let Message::Report(report) = convicted(message) else { panic!("no report") };
-    let other = Report { complaints: vec![2], ..report.payload().clone() };
+    let other = DealingReport { complaints: vec![2], ..report.payload().clone() };
     made.valid(
         "report-contradicted",
         "Another report by the same member: both together convict it.",
@@ -361,7 +361,7 @@ fn ceremonies_go_as_in_the_vectors() {
         "proof-wrong",
         "A share under another key: its author is named, and it does not count.",
         fields(
-            sign(Proof { share, ..proof.payload().clone() }, &key_of(message)),
+            sign(KeyShareProof { share, ..proof.payload().clone() }, &key_of(message)),
             place,
             &name_of(message),
             "gave a share of the genesis token that is none",
@@ -405,8 +405,8 @@ fn identity_points(count: usize) -> Item {
 }
 
 /// Any row that does not fit the dealing.
-fn row_of(dealt: &Signed<Dealing>) -> fairpost_proto::threshold::Row {
-    let row = fairpost_proto::threshold::Row::parse(&[1; 96]).unwrap();
+fn row_of(dealt: &Signed<Dealing>) -> fairpost_proto::threshold_signing::PolynomialRow {
+    let row = fairpost_proto::threshold_signing::PolynomialRow::parse(&[1; 96]).unwrap();
     assert!(!dealt.payload().commitment.holds(1, &row));
     row
 }

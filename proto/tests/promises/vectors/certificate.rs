@@ -1,10 +1,10 @@
 //! Leaves, and the votes for them.
 
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{ClusterId, Digest, Timestamp, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
-use fairpost_proto::vote::{Certificate, Vote};
+use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::vote::{QuorumCertificate, Vote};
 use serde_json::json;
 
 use super::envelope::Envelope;
@@ -101,7 +101,7 @@ fn certificates_convince_as_in_the_vectors() {
     made.faults("proof-", changed_proofs(&item), fields);
     made.keep("certificate.json", |vector| {
         let bytes = field(vector, "certificate");
-        let certificate = Certificate::parse(&bytes).map_err(show)?;
+        let certificate = QuorumCertificate::parse(&bytes).map_err(show)?;
         assert_eq!(certificate.to_bytes(), bytes);
         certificate.check(&world.genesis).map_err(show)
     });
@@ -169,7 +169,7 @@ fn changed_votes(world: &World, certificate: &Item) -> Vec<Fault> {
                 }
             })
         };
-        Certificate::new(leaf, order.iter().map(vote).collect()).to_bytes()
+        QuorumCertificate::new(leaf, order.iter().map(vote).collect()).to_bytes()
     };
     let ballot = |to: Digest| move |vote: &mut Vote| vote.ballot = to;
     let mut found = vec![
@@ -207,7 +207,12 @@ fn changed_votes(world: &World, certificate: &Item) -> Vec<Fault> {
     let by_stranger = Signed::sign(*vote.payload(), key_id(&stranger.verifying_key()), &stranger);
     votes.push((by_stranger, proof.clone()));
     let error = "which is not a member in epoch 0";
-    found.push(fault("stranger", "By nobody in the view.", error, Certificate::new(leaf, votes).to_bytes()));
+    found.push(fault(
+        "stranger",
+        "By nobody in the view.",
+        error,
+        QuorumCertificate::new(leaf, votes).to_bytes(),
+    ));
 
     // In a member's name, by another key.
     let in_name = key_id(&world.members[order[0]].verifying_key());
@@ -219,7 +224,7 @@ fn changed_votes(world: &World, certificate: &Item) -> Vec<Fault> {
         "forged",
         "In a member's name, by another key.",
         error,
-        Certificate::new(leaf, votes).to_bytes(),
+        QuorumCertificate::new(leaf, votes).to_bytes(),
     ));
 
     // Malformed ones.

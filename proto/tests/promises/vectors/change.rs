@@ -1,11 +1,11 @@
 //! Changes of a cluster, with the operators' approvals.
 
 use ed25519_dalek::SigningKey;
-use fairpost_proto::chain::key_id;
-use fairpost_proto::change::{ApprovedChange, Change, ChangeApproval};
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::cluster_proposal::Draft;
+use fairpost_proto::config_change::{ApprovedChange, Change, ChangeApproval};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, Verdict};
-use fairpost_proto::proposal::Draft;
 use serde_json::json;
 
 use super::envelope::Envelope;

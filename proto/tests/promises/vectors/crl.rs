@@ -1,8 +1,8 @@
 //! Authorities' revocation lists.
 
-use fairpost_proto::chain::Anchor;
+use fairpost_proto::cert_chain::Anchor;
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::revocation::ApprovedRevocation;
-use fairpost_proto::view::View;
 use rcgen::{
     CertificateParams, CertificateRevocationListParams, CrlDistributionPoint, CrlIssuingDistributionPoint,
     CrlScope, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, RevocationReason, RevokedCertParams,

@@ -1,12 +1,12 @@
 //! What else servers sign: entries, and bindings of their TLS keys.
 
-use fairpost_proto::binding::{self, Binding};
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{self, Command, Entry, Head, PartyCommand};
-use fairpost_proto::grant::{self, Grant};
+use fairpost_proto::election_vote::{self, VoteGrant};
 use fairpost_proto::ids::{Digest, KeyId, Verdict};
-use fairpost_proto::suspicion::{self, Suspicion};
+use fairpost_proto::leader_suspicion::{self, Suspicion};
+use fairpost_proto::log_entry::{self, Command, Entry, EntryHeader, PartyCommand};
+use fairpost_proto::tls_binding::{self, Binding};
 use serde_json::json;
 
 use super::envelope::Envelope;
@@ -18,8 +18,8 @@ use crate::item::{Item, bytes, text};
 use crate::world::{World, after, now, signing_key, world};
 
 /// A head over this batch, by the first member.
-fn head(world: &World, batch: &[u8]) -> Signed<Head> {
-    let head = Head {
+fn head(world: &World, batch: &[u8]) -> Signed<EntryHeader> {
+    let head = EntryHeader {
         cluster: world.cluster(),
         epoch: 0,
         term: 2,
@@ -41,17 +41,17 @@ fn entries_are_taken_as_in_the_vectors() {
     };
     let identity = hex::encode(world.members[0].verifying_key().as_bytes());
     let fields = |bytes: &[u8]| json!({ "leader": identity, "entry": hex::encode(bytes) });
-    let whole = |batch: &[u8]| entry::write(&head(world, batch), batch);
-    let one = entry::write_batch(&[command(Verdict::Released)]);
+    let whole = |batch: &[u8]| log_entry::write(&head(world, batch), batch);
+    let one = log_entry::write_batch(&[command(Verdict::Released)]);
     made.valid("receipt", "One receipt.", fields(&whole(&one)));
-    let all = entry::write_batch(&Verdict::ALL.map(command));
+    let all = log_entry::write_batch(&Verdict::ALL.map(command));
     made.valid("all", "One command of each of a party's kinds.", fields(&whole(&all)));
-    let round = entry::write_batch(&[Command::Round(opening(world, &nro))]);
+    let round = log_entry::write_batch(&[Command::Round(opening(world, &nro))]);
     made.valid("round", "A later round, with a receipt and a withdrawal.", fields(&whole(&round)));
-    let upgrade = entry::write_batch(&[Command::Upgrade(upgrade(world).to_bytes())]);
+    let upgrade = log_entry::write_batch(&[Command::Upgrade(upgrade(world).to_bytes())]);
     made.valid("upgrade", "The cluster goes to level 2.", fields(&whole(&upgrade)));
     let revocation = revocation(world, &[signing_key(0x41), signing_key(0x42)]);
-    let revoked = entry::write_batch(&[Command::Revoke(revocation.to_bytes())]);
+    let revoked = log_entry::write_batch(&[Command::Revoke(revocation.to_bytes())]);
     made.valid("revocation", "A certificate counts no more.", fields(&whole(&revoked)));
 
     let item = Item::decode(&whole(&one));
@@ -178,7 +178,7 @@ fn entries_are_taken_as_in_the_vectors() {
         let entry = Entry::parse(&bytes).map_err(show)?;
         let leader = field(vector, "leader").try_into().unwrap();
         entry.head.verify(&ed25519_dalek::VerifyingKey::from_bytes(&leader).unwrap()).map_err(show)?;
-        assert_eq!(entry::write(&entry.head, &entry::write_batch(&entry.commands)), bytes);
+        assert_eq!(log_entry::write(&entry.head, &log_entry::write_batch(&entry.commands)), bytes);
         Ok(())
     });
 }
@@ -195,7 +195,7 @@ fn offset_by_one(error: &str) -> String {
 fn grants_count_as_in_the_vectors() {
     let (world, mut made) = (world(), Made::default());
     let (voter, candidate) = (&world.members[0], key_id(&world.members[1].verifying_key()));
-    let grant = Grant { cluster: world.cluster(), epoch: 0, term: 7, candidate };
+    let grant = VoteGrant { cluster: world.cluster(), epoch: 0, term: 7, candidate };
     let identity = hex::encode(voter.verifying_key().as_bytes());
     let fields = |bytes: &[u8]| json!({ "voter": identity, "term": 7, "candidate": candidate.to_string(), "grant": hex::encode(bytes) });
     let signed = Signed::sign(grant, key_id(&voter.verifying_key()), voter);
@@ -229,13 +229,13 @@ fn grants_count_as_in_the_vectors() {
     let error = "the signature on this application/vnd.fairpost.grant+cose is not by key";
     made.invalid("forged", "The candidate signed for the voter.", error, fields(forged.bytes()));
     made.keep("grant.json", |vector| {
-        let signed = Signed::<Grant>::parse(&field(vector, "grant")).map_err(show)?;
+        let signed = Signed::<VoteGrant>::parse(&field(vector, "grant")).map_err(show)?;
         let identity = field(vector, "voter").try_into().unwrap();
         let identity = ed25519_dalek::VerifyingKey::from_bytes(&identity).unwrap();
         let candidate = KeyId::from_slice(&field(vector, "candidate")).unwrap();
         let term = vector["term"].as_u64().unwrap();
-        let expected = Grant { cluster: world.cluster(), epoch: 0, term, candidate };
-        grant::check(&signed, expected, &identity).map_err(show)
+        let expected = VoteGrant { cluster: world.cluster(), epoch: 0, term, candidate };
+        election_vote::check(&signed, expected, &identity).map_err(show)
     });
 }
 
@@ -278,7 +278,7 @@ fn suspicions_count_as_in_the_vectors() {
     );
     opened.resign(&mut values);
     made.faults("", values, fields);
-    let grant = Grant { cluster: world.cluster(), epoch: 0, term: 7, candidate: suspect };
+    let grant = VoteGrant { cluster: world.cluster(), epoch: 0, term: 7, candidate: suspect };
     let grant = Signed::sign(grant, key_id(&author.verifying_key()), author);
     let error = "the signed object is of type \"application/vnd.fairpost.grant+cose\"";
     made.invalid("grant-as-suspicion", "A grant suspects nobody.", error, fields(grant.bytes()));
@@ -291,7 +291,7 @@ fn suspicions_count_as_in_the_vectors() {
     made.invalid("stranger", "Who signed is no member.", error, fields(strange.bytes()));
     made.keep("suspicion.json", |vector| {
         let signed = Signed::<Suspicion>::parse(&field(vector, "suspicion")).map_err(show)?;
-        let checked = suspicion::check(&signed, world.cluster(), 0, &members).map_err(show)?;
+        let checked = leader_suspicion::check(&signed, world.cluster(), 0, &members).map_err(show)?;
         let number = |name: &str| vector[name].as_u64().unwrap();
         let found = (checked.by as u64, checked.suspect as u64, checked.term);
         assert_eq!(found, (number("by"), number("suspect"), number("term")));
@@ -335,6 +335,6 @@ fn bindings_are_believed_as_in_the_vectors() {
         let identity = field(vector, "identity").try_into().unwrap();
         let identity = ed25519_dalek::VerifyingKey::from_bytes(&identity).unwrap();
         let tls_key = KeyId::from_slice(&field(vector, "tls_key")).unwrap();
-        binding::check(&binding, &identity, tls_key).map_err(show)
+        tls_binding::check(&binding, &identity, tls_key).map_err(show)
     });
 }

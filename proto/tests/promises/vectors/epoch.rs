@@ -1,6 +1,6 @@
 //! From when on the members after a change decide.
 
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch::{self, EpochStart};
 use fairpost_proto::ids::Timestamp;
@@ -102,8 +102,8 @@ fn epochs_begin_as_in_the_vectors() {
     let forged = of(&world.members[order[2]], &stranger);
     made.invalid("forged", "Another key signs.", "is not by key", fields(&among(forged.bytes().to_vec())));
     made.keep("epoch.json", |vector| {
-        let view =
-            fairpost_proto::view::View::parse_view(&field(vector, "view"), world.cluster()).map_err(show)?;
+        let view = fairpost_proto::cluster_view::View::parse_view(&field(vector, "view"), world.cluster())
+            .map_err(show)?;
         let starts = epoch::read_starts(&field(vector, "starts")).map_err(show)?;
         let from = epoch::agreed(&world.genesis, &view, &starts).map_err(show)?;
         same(vector, "from", from.millis())

@@ -1,9 +1,9 @@
 //! How members begin their log anew.
 
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::era::{self, Call, EraId, LedgerPoint, Start};
 use fairpost_proto::ids::Digest;
+use fairpost_proto::log_reset::{self, EraId, EraStart, LedgerPoint, ResetVote};
 use serde_json::json;
 
 use super::envelope::Envelope;
@@ -16,26 +16,26 @@ use crate::world::{after, world};
 const FURTHEST: [u64; 4] = [7, 9, 9, 8];
 
 /// A member's call for an era.
-pub(crate) fn call(number: u32, member: usize) -> Signed<Call> {
+pub(crate) fn call(number: u32, member: usize) -> Signed<ResetVote> {
     let (world, last) = (world(), FURTHEST[member]);
     let landmarks = [last, last - 1, last - 3]
         .map(|sequence| LedgerPoint { sequence, history: Digest::of(&sequence.to_be_bytes()) });
     let era = EraId::new(&world.genesis, number);
-    let call = Call { era, clock: after(member as u64), landmarks: landmarks.to_vec() };
+    let call = ResetVote { era, clock: after(member as u64), landmarks: landmarks.to_vec() };
     Signed::sign(call, key_id(&world.members[member].verifying_key()), &world.members[member])
 }
 
 /// The start of an era with these members' calls, by the first that has come furthest.
-pub(crate) fn start(number: u32, members: &[usize]) -> Signed<Start> {
+pub(crate) fn start(number: u32, members: &[usize]) -> Signed<EraStart> {
     let furthest = members.iter().map(|member| FURTHEST[*member]).max();
     let chosen = members.iter().position(|member| Some(FURTHEST[*member]) == furthest).unwrap() as u64;
     let calls = members.iter().map(|member| call(number, *member).bytes().to_vec()).collect();
     begin(number, chosen, calls)
 }
 
-fn begin(number: u32, chosen: u64, calls: Vec<Vec<u8>>) -> Signed<Start> {
+fn begin(number: u32, chosen: u64, calls: Vec<Vec<u8>>) -> Signed<EraStart> {
     let (world, starter) = (world(), number as usize % 4);
-    let start = Start { era: EraId::new(&world.genesis, number), chosen, calls };
+    let start = EraStart { era: EraId::new(&world.genesis, number), chosen, calls };
     Signed::sign(start, key_id(&world.members[starter].verifying_key()), &world.members[starter])
 }
 
@@ -76,7 +76,7 @@ fn eras_begin_as_in_the_vectors() {
     refused("twice", "One member twice.", "does not come after", 1, calls(1, &[0, 1, 1]));
     refused("disorder", "Not in the view's order.", "does not come after", 0, calls(1, &[1, 0, 2]));
     refused("call-other", "Calls for another era.", "number: 2", 1, calls(2, &[0, 1, 2]));
-    let forged = |change: &dyn Fn(&mut Call)| {
+    let forged = |change: &dyn Fn(&mut ResetVote)| {
         let mut payload = call(1, 3).payload().clone();
         change(&mut payload);
         let signed = Signed::sign(payload, key_id(&world.members[3].verifying_key()), &world.members[3]);
@@ -92,8 +92,8 @@ fn eras_begin_as_in_the_vectors() {
     *spoiled[2].last_mut().unwrap() ^= 1;
     refused("call-forged", "A call that its member has not signed.", "is not by key", 1, spoiled);
     made.keep("era.json", |vector| {
-        let signed = Signed::<Start>::parse(&field(vector, "start")).map_err(show)?;
-        let beginning = era::check(&world.genesis, &signed).map_err(show)?;
+        let signed = Signed::<EraStart>::parse(&field(vector, "start")).map_err(show)?;
+        let beginning = log_reset::check(&world.genesis, &signed).map_err(show)?;
         same(vector, "era", beginning.era)?;
         same(vector, "sequence", beginning.landmarks[0].sequence)
     });

@@ -1,14 +1,14 @@
 //! What convicts a server, and what convicts nobody.
 
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::Head;
 use fairpost_proto::ids::{ClusterId, Digest, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
-use fairpost_proto::misconduct::{self, Culprit, Equivocation, LeafVote, Misconduct, Signature};
-use fairpost_proto::threshold::{Message, combine, deal};
+use fairpost_proto::log_entry::EntryHeader;
+use fairpost_proto::misconduct::{self, Culprit, Equivocation, LeafVote, Misconduct, VerdictSignature};
+use fairpost_proto::threshold_signing::{Message, combine, deal};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::view::View;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::vote::Vote;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
@@ -28,18 +28,25 @@ fn rooted(world: &World, member: usize, change: impl FnOnce(&mut Vote)) -> Signe
     world.vote(member, &world.leaf(Verdict::Released), change).0
 }
 
-fn head(world: &World, member: usize, change: impl FnOnce(&mut Head)) -> Signed<Head> {
+fn head(world: &World, member: usize, change: impl FnOnce(&mut EntryHeader)) -> Signed<EntryHeader> {
     let (cluster, previous) = (world.cluster(), Digest::of(b"the head before"));
-    let mut head =
-        Head { cluster, epoch: 0, term: 2, sequence: 5, previous, time: now(), batch: Digest::of(b"a") };
+    let mut head = EntryHeader {
+        cluster,
+        epoch: 0,
+        term: 2,
+        sequence: 5,
+        previous,
+        time: now(),
+        batch: Digest::of(b"a"),
+    };
     change(&mut head);
     let key = &world.members[member];
     Signed::sign(head, key_id(&key.verifying_key()), key)
 }
 
-fn said(world: &World, verdict: Verdict) -> Signature {
+fn said(world: &World, verdict: Verdict) -> VerdictSignature {
     let exchange = world.cmp2.id();
-    Signature { exchange, verdict, token: world.token(verdict, exchange) }
+    VerdictSignature { exchange, verdict, token: world.token(verdict, exchange) }
 }
 
 fn leaves(first: LeafVote, second: LeafVote) -> Equivocation {
@@ -50,7 +57,7 @@ fn roots(first: Signed<Vote>, second: Signed<Vote>) -> Equivocation {
     Equivocation::Roots(Box::new([first, second]))
 }
 
-fn entries(first: Signed<Head>, second: Signed<Head>) -> Equivocation {
+fn entries(first: Signed<EntryHeader>, second: Signed<EntryHeader>) -> Equivocation {
     Equivocation::Entries(Box::new([first, second]))
 }
 
@@ -155,13 +162,16 @@ fn servers_are_convicted_as_in_the_vectors() {
         Equivocation::Tokens(Box::new([said(world, Verdict::Released), said(world, Verdict::Released)]));
     innocent("same-token", "One token, twice.", "both are for Released", act);
     let exchange = world.cmp1.id();
-    let other =
-        Signature { exchange, verdict: Verdict::Expired, token: world.token(Verdict::Expired, exchange) };
+    let other = VerdictSignature {
+        exchange,
+        verdict: Verdict::Expired,
+        token: world.token(Verdict::Expired, exchange),
+    };
     let act = Equivocation::Tokens(Box::new([said(world, Verdict::Released), other]));
     innocent("other-exchanges-token", "Two exchanges.", "one is about exchange", act);
     let act = Equivocation::Tokens(Box::new([
         said(world, Verdict::Released),
-        Signature { verdict: Verdict::Expired, ..said(world, Verdict::Released) },
+        VerdictSignature { verdict: Verdict::Expired, ..said(world, Verdict::Released) },
     ]));
     innocent(
         "token-relabelled",
@@ -307,7 +317,7 @@ fn two_tokens_convict_as_many_as_two_quorums_share() {
     let (cluster, exchange) = (genesis.cluster(), world.cmp2.id());
     let said = |verdict| {
         let token = token(&Message::Verdict { cluster, verdict, exchange });
-        Signature { exchange, verdict, token }
+        VerdictSignature { exchange, verdict, token }
     };
     let act = Equivocation::Tokens(Box::new([said(Verdict::Released), said(Verdict::Expired)]));
     let conviction = misconduct::verify(&Misconduct::new(trust.clone(), act), &trust).unwrap();

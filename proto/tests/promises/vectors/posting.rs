@@ -1,9 +1,9 @@
 //! How a mail's posting is proved.
 
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, Timestamp};
-use fairpost_proto::posting::{Posting, PostingProof};
+use fairpost_proto::proof_of_posting::{PostingConfirmation, PostingProof};
 use serde_json::json;
 
 use super::envelope::Envelope;
@@ -13,9 +13,14 @@ use crate::item::{Item, bytes};
 use crate::world::{World, after, world};
 
 /// What the member at `place` signs so many seconds after the mail was made, unless it is changed.
-fn posting(world: &World, place: usize, seconds: u64, change: impl FnOnce(&mut Posting)) -> Signed<Posting> {
+fn posting(
+    world: &World,
+    place: usize,
+    seconds: u64,
+    change: impl FnOnce(&mut PostingConfirmation),
+) -> Signed<PostingConfirmation> {
     let nro = world.nro(|_| {}).digest();
-    let mut posting = Posting { cluster: world.cluster(), epoch: 0, nro, time: after(seconds) };
+    let mut posting = PostingConfirmation { cluster: world.cluster(), epoch: 0, nro, time: after(seconds) };
     change(&mut posting);
     let key = &world.members[place];
     Signed::sign(posting, key_id(&key.verifying_key()), key)
@@ -25,7 +30,7 @@ fn posting(world: &World, place: usize, seconds: u64, change: impl FnOnce(&mut P
 fn postings_are_proved_as_in_the_vectors() {
     let (world, mut made) = (world(), Made::default());
     let nro = world.nro(|_| {});
-    let proof = |postings: Vec<Signed<Posting>>| {
+    let proof = |postings: Vec<Signed<PostingConfirmation>>| {
         PostingProof::new(world.trust.clone(), nro.bytes().to_vec(), postings).to_bytes()
     };
     let three =
@@ -52,7 +57,7 @@ fn postings_are_proved_as_in_the_vectors() {
             let [second, third] = others();
             let mut all = [fault.bytes.clone(), second, third];
             all.sort_by_key(|posting| {
-                Signed::<Posting>::parse(posting).map(|posting| *posting.signer()).ok()
+                Signed::<PostingConfirmation>::parse(posting).map(|posting| *posting.signer()).ok()
             });
             let list = Item::Array(all.iter().map(bytes).collect());
             Fault { bytes: item.with(3, list).encode(), ..fault }
@@ -61,7 +66,7 @@ fn postings_are_proved_as_in_the_vectors() {
     };
     made.faults("posting-", put(opened.faults()), fields);
     made.faults("posting-payload-", put(opened.payload_faults()), fields);
-    let with = |change: &dyn Fn(&mut Posting)| {
+    let with = |change: &dyn Fn(&mut PostingConfirmation)| {
         let mut all = three();
         all[0] = posting(world, 0, 5, change);
         proof(all)

@@ -1,13 +1,13 @@
 //! Proof files and what the judge says of them, with and without the mail.
 
 use fairpost_proto::ids::{Digest, Verdict};
-use fairpost_proto::leaf::Leaf;
+use fairpost_proto::mail_sealing;
 use fairpost_proto::proof::{Claim, Proof};
-use fairpost_proto::sealed;
-use fairpost_proto::threshold::Message;
+use fairpost_proto::threshold_signing::Message;
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verify::Opening;
-use fairpost_proto::vote::Certificate;
+use fairpost_proto::verdict_leaf::Leaf;
+use fairpost_proto::verify::ContentCheck;
+use fairpost_proto::vote::QuorumCertificate;
 use serde_json::{Value, json};
 
 use super::faults;
@@ -22,11 +22,11 @@ fn fields(proof: &[u8], container: Option<&[u8]>) -> Value {
     json!({ "trust": "genesis", "proof": hex::encode(proof), "mail": hex_or_null(container) })
 }
 
-fn opening(opening: &Opening) -> String {
+fn opening(opening: &ContentCheck) -> String {
     match opening {
-        Opening::Shown { bytes } => format!("shown, {bytes} bytes"),
-        Opening::NotShown => "not shown".to_owned(),
-        Opening::Fraud(_) => "fraud".to_owned(),
+        ContentCheck::Shown { bytes } => format!("shown, {bytes} bytes"),
+        ContentCheck::NotShown => "not shown".to_owned(),
+        ContentCheck::Fraud(_) => "fraud".to_owned(),
     }
 }
 
@@ -56,9 +56,9 @@ fn sealed_mails_lie_in_the_vectors() {
         made.valid(name, meaning, fields);
     }
     made.keep("mails.json", |vector| {
-        let terms = fairpost_proto::terms::ExchangeTerms::parse(&field(vector, "terms")).unwrap();
+        let terms = fairpost_proto::exchange_terms::ExchangeTerms::parse(&field(vector, "terms")).unwrap();
         let body = field(vector, "body");
-        let stanza = sealed::inspect(&body[..], terms.protocol, terms.exchange()).unwrap();
+        let stanza = mail_sealing::inspect(&body[..], terms.protocol, terms.exchange()).unwrap();
         for person in [&world.sender, &world.recipient] {
             let lock = stanza.lock_for(&person.sealing).unwrap();
             if let Some(disclosed) = bytes_or_null(vector, "disclosed_lock") {
@@ -348,7 +348,7 @@ fn before_certificates() -> fairpost_proto::ids::Timestamp {
 pub(crate) fn foreign_trust(world: &World) -> Trust {
     let (commitment, shares) = crate::world::foreign_deal();
     let body = crate::world::constitution(&world.members, &commitment, &world.ca);
-    let genesis = fairpost_proto::view::View::genesis("vectors", body).unwrap();
+    let genesis = fairpost_proto::cluster_view::View::genesis("vectors", body).unwrap();
     let token = crate::world::token_of(&shares, &genesis.message());
     Trust::new(genesis, token).unwrap()
 }
@@ -374,7 +374,7 @@ fn sister_proof(world: &World) -> Proof {
         trust: Trust::new(genesis, token).unwrap(),
         nro: nro.bytes().to_vec(),
         evidence,
-        certificate: Certificate::new(leaf, votes.collect()),
+        certificate: QuorumCertificate::new(leaf, votes.collect()),
         token: token_of(&world.shares, &message),
         disclosure: None,
     };

@@ -1,9 +1,9 @@
 //! What else people sign: requests and cards.
 
-use fairpost_proto::card::{self, Card};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{Timestamp, Verdict};
+use fairpost_proto::public_key_card::{self, Card};
 use fairpost_proto::request::{self, Method, Request};
 use serde_json::json;
 
@@ -233,7 +233,8 @@ fn cards_are_believed_as_in_the_vectors() {
 
     made.keep("card.json", |vector| {
         let card =
-            card::check(&field(vector, "card"), world.genesis.anchors(), time(vector, "at")).map_err(show)?;
+            public_key_card::check(&field(vector, "card"), world.genesis.anchors(), time(vector, "at"))
+                .map_err(show)?;
         assert_eq!(card.payload().sealing_key, world.recipient.sealing.public());
         Ok(())
     });

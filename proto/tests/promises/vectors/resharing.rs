@@ -3,10 +3,10 @@
 use std::sync::LazyLock;
 
 use ed25519_dalek::SigningKey;
-use fairpost_proto::ceremony::{
-    Action, Dealing, Kind, MemberSecrets, Message, NewShares, Proof, Resharing, ResharingTranscript,
+use fairpost_proto::key_ceremony::{
+    Action, Dealing, KeyShareProof, Kind, MemberSecrets, Message, NewShares, Resharing, ResharingTranscript,
 };
-use fairpost_proto::threshold::{KeyShare, Polynomial};
+use fairpost_proto::threshold_signing::{KeyShare, Polynomial};
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 use serde_json::json;
@@ -171,7 +171,7 @@ fn resharings_go_as_in_the_vectors() {
     );
     let by_old_share = {
         let share = world().shares[0].sign(&ready());
-        sign(Proof { share, ..proof.payload().clone() }, &members[0])
+        sign(KeyShareProof { share, ..proof.payload().clone() }, &members[0])
     };
     made.valid(
         "proof-by-old-share",
@@ -199,8 +199,8 @@ fn resharings_go_as_in_the_vectors() {
 }
 
 /// What the new shares sign.
-fn ready() -> fairpost_proto::threshold::Message {
-    fairpost_proto::threshold::Message::Ready {
+fn ready() -> fairpost_proto::threshold_signing::Message {
+    fairpost_proto::threshold_signing::Message::Ready {
         cluster: world().cluster(),
         change: change().digest(),
         commitment: fairpost_proto::ids::Digest::of(&new_shares().commitment().to_bytes()),

@@ -1,7 +1,7 @@
 //! How a certificate comes to count no more.
 
 use ed25519_dalek::SigningKey;
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::revocation::{ApprovedRevocation, Revocation};

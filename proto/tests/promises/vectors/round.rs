@@ -1,12 +1,12 @@
 //! What servers sign for later rounds.
 
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{Payload, Signed};
-use fairpost_proto::entry::Opening;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ExchangeId, KeyId, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
-use fairpost_proto::round::{Acknowledgement, Statement};
+use fairpost_proto::log_entry::RoundOpening;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
 use serde_json::{Value, json};
 
 use super::envelope::Envelope;
@@ -28,10 +28,10 @@ fn signed<P: Payload<Signer = KeyId>>(world: &World, member: usize, payload: P) 
 pub(crate) fn statement(
     world: &World,
     member: usize,
-    change: impl FnOnce(&mut Statement),
-) -> Signed<Statement> {
+    change: impl FnOnce(&mut RoundChangeStatement),
+) -> Signed<RoundChangeStatement> {
     let leaf = world.leaf(Verdict::Released);
-    let mut statement = Statement {
+    let mut statement = RoundChangeStatement {
         cluster: world.cluster(),
         epoch: 0,
         exchange: leaf.exchange,
@@ -46,20 +46,20 @@ pub(crate) fn statement(
 }
 
 /// A member's acknowledgement in the second round.
-pub(crate) fn acknowledgement(world: &World, member: usize) -> Signed<Acknowledgement> {
+pub(crate) fn acknowledgement(world: &World, member: usize) -> Signed<CertificateAcknowledgement> {
     let leaf = Leaf { round: second(), ..world.leaf(Verdict::Released) };
     let (cluster, exchange, round) = (world.cluster(), leaf.exchange, leaf.round);
     signed(
         world,
         member,
-        Acknowledgement { cluster, epoch: 0, exchange, round, leaf: leaf.hash(), number: 9 },
+        CertificateAcknowledgement { cluster, epoch: 0, exchange, round, leaf: leaf.hash(), number: 9 },
     )
 }
 
 /// A second round for this NRO, with a receipt and a withdrawal. What is stated in it is about another exchange.
-pub(crate) fn opening(world: &World, nro: &Signed<Nro>) -> Opening {
+pub(crate) fn opening(world: &World, nro: &Signed<Nro>) -> RoundOpening {
     let bare = |member| statement(world, member, |statement| statement.certificate = None).bytes().to_vec();
-    Opening {
+    RoundOpening {
         nro: nro.bytes().to_vec(),
         statements: [0, 1, 2].map(bare).to_vec(),
         receipt: world.answer(Verdict::Released, nro),
@@ -160,7 +160,7 @@ fn statements_are_taken_as_in_the_vectors() {
     made.faults("", values, fields);
     let error = "the signed object is of type \"application/vnd.fairpost.acknowledgement+cose\"";
     made.invalid("acknowledgement", "It states nothing.", error, fields(acknowledgement(world, 0).bytes()));
-    made.keep("statement.json", |vector| judged::<Statement>(vector, "statement"));
+    made.keep("statement.json", |vector| judged::<RoundChangeStatement>(vector, "statement"));
 }
 
 #[test]
@@ -190,5 +190,7 @@ fn acknowledgements_are_taken_as_in_the_vectors() {
     let vote = world.vote(0, &world.leaf(Verdict::Released), |_| {}).0;
     let error = "the signed object is of type \"application/vnd.fairpost.vote+cose\"";
     made.invalid("vote", "It acknowledges nothing.", error, fields(vote.bytes()));
-    made.keep("acknowledgement.json", |vector| judged::<Acknowledgement>(vector, "acknowledgement"));
+    made.keep("acknowledgement.json", |vector| {
+        judged::<CertificateAcknowledgement>(vector, "acknowledgement")
+    });
 }

@@ -1,8 +1,8 @@
 //! Terms, and the header of a sealed mail.
 
+use fairpost_proto::exchange_terms::{ExchangeTerms, UncheckedTerms};
 use fairpost_proto::ids::{Protocol, Timestamp, Verdict};
-use fairpost_proto::letter;
-use fairpost_proto::terms::{ExchangeTerms, Fields};
+use fairpost_proto::sealed_mail_header;
 use serde_json::json;
 
 use super::faults::{self, Fault, fault};
@@ -10,7 +10,7 @@ use super::{Made, bytes as field, same, show};
 use crate::item::{Item, bytes, raw, text};
 use crate::world::{CREATED, world};
 
-fn terms_of(change: impl FnOnce(&mut Fields)) -> ExchangeTerms {
+fn terms_of(change: impl FnOnce(&mut UncheckedTerms)) -> ExchangeTerms {
     let mut fields = world().fields();
     change(&mut fields);
     ExchangeTerms::new(fields).unwrap()
@@ -145,7 +145,7 @@ fn terms_are_taken_as_in_the_vectors() {
 fn headers_of_sealed_mails_are_taken_as_in_the_vectors() {
     let (world, mut made) = (world(), Made::default());
     let nro = world.nro(|_| {});
-    let header = letter::write_header(&nro);
+    let header = sealed_mail_header::write_header(&nro);
     let fields = |bytes: &[u8]| json!({ "header": hex::encode(bytes) });
     let good = json!({ "header": hex::encode(&header), "nro": nro.digest().to_string() });
     made.valid("header", "The sender's NRO.", good);
@@ -174,7 +174,7 @@ fn headers_of_sealed_mails_are_taken_as_in_the_vectors() {
     );
     made.faults("", values, fields);
     made.keep("letter.json", |vector| {
-        let nro = letter::parse_header(&field(vector, "header")).map_err(show)?;
+        let nro = sealed_mail_header::parse_header(&field(vector, "header")).map_err(show)?;
         same(vector, "nro", nro.digest())
     });
 }

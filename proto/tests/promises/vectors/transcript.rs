@@ -1,10 +1,10 @@
 //! Transcripts of finished ceremonies.
 
 use ed25519_dalek::SigningKey;
-use fairpost_proto::approval::ApprovedProposal;
-use fairpost_proto::ceremony::{Action, Ceremony, Kind, MemberSecrets, Message, Transcript};
-use fairpost_proto::chain::key_id;
-use fairpost_proto::proposal::Proposal;
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::cluster_proposal::Proposal;
+use fairpost_proto::key_ceremony::{Action, Ceremony, Kind, MemberSecrets, Message, Transcript};
+use fairpost_proto::proposal_approval::ApprovedProposal;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 use serde_json::json;

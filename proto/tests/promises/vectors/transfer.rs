@@ -1,10 +1,10 @@
 //! How a leader names its successor.
 
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::grant::Grant;
+use fairpost_proto::election_vote::VoteGrant;
 use fairpost_proto::ids::KeyId;
-use fairpost_proto::transfer::{self, Transfer};
+use fairpost_proto::leader_transfer::{self, Transfer};
 use serde_json::json;
 
 use super::envelope::Envelope;
@@ -43,7 +43,7 @@ fn transfers_count_as_in_the_vectors() {
     );
     opened.resign(&mut values);
     made.faults("", values, fields);
-    let grant = Grant { cluster: world.cluster(), epoch: 0, term: 7, candidate: successor };
+    let grant = VoteGrant { cluster: world.cluster(), epoch: 0, term: 7, candidate: successor };
     let grant = Signed::sign(grant, key_id(&leader.verifying_key()), leader);
     let error = "the signed object is of type \"application/vnd.fairpost.grant+cose\"";
     made.invalid("grant-as-transfer", "A grant names no successor.", error, fields(grant.bytes()));
@@ -57,6 +57,6 @@ fn transfers_count_as_in_the_vectors() {
         let successor = KeyId::from_slice(&field(vector, "successor")).unwrap();
         let term = vector["term"].as_u64().unwrap();
         let expected = Transfer { cluster: world.cluster(), epoch: 0, term, successor };
-        transfer::check(&signed, expected, &identity).map_err(show)
+        leader_transfer::check(&signed, expected, &identity).map_err(show)
     });
 }

@@ -1,9 +1,9 @@
 //! Views, and the trust in them.
 
+use fairpost_proto::cluster_view::{ClusterConfig, View};
 use fairpost_proto::ids::Digest;
-use fairpost_proto::threshold::{Message, Token};
+use fairpost_proto::threshold_signing::{Message, Token};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::view::{ClusterConfig, View};
 use serde_json::json;
 
 use super::faults::{self, Fault, fault};

@@ -1,8 +1,8 @@
 //! How a cluster goes to a higher level.
 
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::level::Level;
+use fairpost_proto::feature_level::Level;
 use fairpost_proto::upgrade::{ApprovedUpgrade, Upgrade};
 use serde_json::json;
 

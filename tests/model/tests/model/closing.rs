@@ -11,11 +11,11 @@
 //! Later rounds are one step here: [`super::machine`] checks what happens within them. What a server inherits, and what
 //! a round decides, is for the server's own rules to say ([`combine`], [`choose`], [`may_vote_on_inherited`]).
 
-use fairpost_node::epochs::state_transfer::combine::{Summary, combine};
-use fairpost_node::ledger::round::{RoundDecision, StatementContent, choose};
-use fairpost_node::witness::rules::may_vote_on_inherited;
+use fairpost_node::ledger::voting_round::{RoundDecision, StatementContent, choose};
+use fairpost_node::reconfiguration::state_transfer::combine::{MemberSummary, combine};
+use fairpost_node::signing::safety_rules::may_vote_on_inherited;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
-use fairpost_proto::leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, Round};
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
 
 const EPOCHS: u32 = 3;
@@ -147,7 +147,7 @@ fn false_words(certificates: impl Iterator<Item = Certificate>) -> Vec<Knowledge
 
 impl Machine {
     fn inherit(&self, closings: &[Knowledge]) -> Knowledge {
-        let summary = |closing: &Knowledge| Summary {
+        let summary = |closing: &Knowledge| MemberSummary {
             certified: closing.certificate.map(|it| {
                 (if self.0 == Without::EpochOrder { 0 } else { it.epoch }, round(it.is_later_round))
             }),

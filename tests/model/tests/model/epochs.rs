@@ -6,8 +6,8 @@
 //! whose command was cut off. Time passes in steps of ten seconds, and in each an exchange is created. Whether a server may sign is for the server's own rules to say
 //! ([`sign_next_view::is_in_time`]), and whose exchange it is ([`EpochOwnership`]).
 
-use fairpost_node::epochs::sign_next_view;
 use fairpost_node::ledger::{EpochEnd, EpochOwnership, Owner};
+use fairpost_node::reconfiguration::sign_next_view;
 use fairpost_proto::ids::{Span, Timestamp};
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
 

@@ -18,13 +18,14 @@ use fairpost_node::api::auth::Authenticator;
 use fairpost_node::config::Config;
 use fairpost_node::keys::read_private;
 use fairpost_ops::operator;
-use fairpost_proto::ceremony::{
-    Action, Ceremony, Context, Dealing, Kind, MemberSecrets, Message, Opening, Step, Transcript,
-};
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
-use fairpost_proto::threshold::{Polynomial, Row};
+use fairpost_proto::key_ceremony::{
+    Action, AttemptContext, Ceremony, ComplaintAnswer, Dealing, Kind, MemberSecrets, Message, Step,
+    Transcript,
+};
+use fairpost_proto::threshold_signing::{Polynomial, PolynomialRow};
 use fairpost_tests::{Cluster, Settings, eventually, within};
 use futures::StreamExt as _;
 use futures::future::join_all;
@@ -223,10 +224,10 @@ async fn whoever_publishes_a_wrong_row_is_convicted_by_name_and_its_dealing_is_o
         Message::Report(_) if !has_answered(state) => vec![],
         Message::Dealing(_) => spoiled(&message, key).into_iter().collect(),
         Message::Opening(signed) => {
-            let Opening { context, dealing, reader, .. } = signed.payload().clone();
+            let ComplaintAnswer { context, dealing, reader, .. } = signed.payload().clone();
             let threshold = state.proposal().quorum().q();
-            let row: Row = Polynomial::random(threshold, &mut OsRng).unwrap().row(reader);
-            let opening = Opening { context, dealing, reader, row };
+            let row: PolynomialRow = Polynomial::random(threshold, &mut OsRng).unwrap().row(reader);
+            let opening = ComplaintAnswer { context, dealing, reader, row };
             vec![Signed::sign(opening, key_id(&key.verifying_key()), key).bytes().to_vec()]
         }
         _ => vec![message.bytes().to_vec()],
@@ -388,10 +389,10 @@ async fn a_member_that_complains_falsely_has_rows_opened_and_stops_nothing() {
 
 /// A dealing of another ceremony, for tokens of so many shares. To read it takes a look at each point of its commitment.
 fn foreign(key: &SigningKey, threshold: usize) -> Vec<u8> {
-    let context = Context { proposal: Digest::of(b"another"), attempt: 1, begin: Digest::of(b"none") };
+    let context = AttemptContext { proposal: Digest::of(b"another"), attempt: 1, begin: Digest::of(b"none") };
     let commitment = Polynomial::random(threshold, &mut OsRng).unwrap().commitment().unwrap();
     // What HPKE adds to a row.
-    let rows = vec![vec![0; Row::size(threshold) + 48]];
+    let rows = vec![vec![0; PolynomialRow::size(threshold) + 48]];
     sign(Dealing { context, commitment, rows }, key)
 }
 

@@ -9,9 +9,9 @@ use fairpost_api::v1::audit_client::AuditClient;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::{EndEpochRequest, ExchangeStage, GetClosingResponse, GetExchangeRequest};
 use fairpost_node::config::Config;
-use fairpost_ops::change;
 use fairpost_ops::operator::read_key;
-use fairpost_proto::evidence::{Answer, Nrr};
+use fairpost_ops::reconfiguration;
+use fairpost_proto::evidence::{ExchangeReference, Nrr};
 use fairpost_proto::ids::{Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_tests::stage::{Place, Stage};
@@ -36,7 +36,7 @@ async fn until(time: Timestamp) {
 
 /// Shows the recipient's receipt to this server, until that has noted it. Nobody orders it.
 async fn show_receipt(cluster: &Cluster, people: &People, sealed: &SealedMail, node: usize) {
-    let receipt = people.recipient.sign(Nrr(Answer::to(sealed.nro()))).unwrap();
+    let receipt = people.recipient.sign(Nrr(ExchangeReference::to(sealed.nro()))).unwrap();
     let is_noted = async || {
         let asked = request(cluster.trust.cluster(), Method::Redeem, sealed.nro(), Some(receipt.bytes()));
         let message = envelope(&people.recipient, asked, sealed.nro().bytes(), Some(receipt.bytes())).ok()?;
@@ -57,7 +57,7 @@ async fn byzantine_leader_hands_over(false_closing: Option<GetClosingResponse>) 
     let resharing = async |cluster: &Cluster| {
         let mut next = cluster.successor(&NAMES).await.unwrap();
         (0..4).for_each(|server| next.launch(server).unwrap());
-        let change = change::read(&next.path().join("cluster.change")).unwrap();
+        let change = reconfiguration::read(&next.path().join("cluster.change")).unwrap();
         new_shares_logged(cluster, &change, next.path().join("cluster.resharing")).await;
         next
     };

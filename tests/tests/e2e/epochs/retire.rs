@@ -7,8 +7,8 @@ use std::path::Path;
 use fairpost::client::{Client, Error, Reason, Rejection};
 use fairpost_node::config::Config;
 use fairpost_node::keys::{BackupKey, Passphrase};
+use fairpost_ops::key_share::read_copy;
 use fairpost_ops::local_servers;
-use fairpost_ops::share::read_copy;
 use fairpost_proto::ids::Protocol;
 use fairpost_tests::stage::patient;
 use fairpost_tests::{Cluster, People, Settings, begun, eventually, mail, open, prove, run};
@@ -127,7 +127,7 @@ async fn a_removed_operator_loses_every_epoch() {
     begun(&cluster.change(&["operator", "add", &public]).await.unwrap()).await;
     fs::copy(&trust, &first).unwrap();
     let removed = fairpost_ops::operator::read_key(Path::new(&cleo)).unwrap().verifying_key();
-    let removed = fairpost_proto::chain::key_id(&removed).to_string();
+    let removed = fairpost_proto::cert_chain::key_id(&removed).to_string();
     cluster.healthy().await.unwrap();
     cluster.change(&["operator", "remove", &removed]).await.unwrap();
     // With a member down epoch 1, which has this operator, keeps running.

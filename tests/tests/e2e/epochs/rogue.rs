@@ -16,11 +16,13 @@ use fairpost_api::v1::{
 use fairpost_node::config::Config;
 use fairpost_node::keys::read_private;
 use fairpost_ops::operator;
-use fairpost_proto::ceremony::{Action, Dealing, MemberSecrets, Message, Proof, ResharingTranscript};
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{Payload, Signed};
 use fairpost_proto::ids::KeyId;
-use fairpost_proto::threshold::{self, Polynomial};
+use fairpost_proto::key_ceremony::{
+    Action, Dealing, KeyShareProof, MemberSecrets, Message, ResharingTranscript,
+};
+use fairpost_proto::threshold_signing::{self, Polynomial};
 use fairpost_proto::trust::Trust;
 use fairpost_tests::{Cluster, Settings};
 use rand::rngs::OsRng;
@@ -56,9 +58,9 @@ impl Rogue {
                         self.sign(Dealing { commitment: commitment.unwrap(), ..dealing.payload().clone() })
                     }
                     Message::Proof(proof) if !self.deals => {
-                        let (_, shares) = threshold::deal(QUORUM, 4, &mut OsRng).unwrap();
+                        let (_, shares) = threshold_signing::deal(QUORUM, 4, &mut OsRng).unwrap();
                         let share = shares[0].sign(&self.trust.view().message());
-                        self.sign(Proof { share, ..proof.payload().clone() })
+                        self.sign(KeyShareProof { share, ..proof.payload().clone() })
                     }
                     _ => message,
                 }),

@@ -15,11 +15,11 @@ use fairpost_api::v1::{
 };
 use fairpost_node::config::Config;
 use fairpost_node::consensus::MAX_SUSPICIONS;
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{Command, PartyCommand};
 use fairpost_proto::ids::{ClusterId, Protocol, Verdict};
-use fairpost_proto::suspicion::Suspicion;
+use fairpost_proto::leader_suspicion::Suspicion;
+use fairpost_proto::log_entry::{Command, PartyCommand};
 use fairpost_tests::{Cluster, People, about};
 use rand::rngs::OsRng;
 use tonic::transport::Channel;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use fairpost_node::consensus::guard::AHEAD;
 use fairpost_node::consensus::message::{self, AppendRequest, ElectionRequest, LogId, Vote};
+use fairpost_node::consensus::message_filter::AHEAD;
 use fairpost_node::consensus::transport::Error;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::grant::Grant;
+use fairpost_proto::election_vote::VoteGrant;
 use fairpost_tests::rogue::{append, call, place};
 use fairpost_tests::{Settings, eventually};
 
@@ -36,7 +36,7 @@ impl Stage {
         let view = self.cluster.trust.view();
         let [candidate, voter] =
             [self.rogue.id() as usize, name].map(|member| view.members()[member].key_id());
-        let grant = Grant { cluster: view.cluster(), epoch: view.epoch(), term, candidate };
+        let grant = VoteGrant { cluster: view.cluster(), epoch: view.epoch(), term, candidate };
         Bytes::copy_from_slice(Signed::sign(grant, voter, &self.rogue.identity).bytes())
     }
 
@@ -63,7 +63,7 @@ async fn a_leader_whom_no_majority_granted_it_is_not_followed() {
         let (first, second) = (stage.honest[0], stage.honest[1]);
         // One node really grants it, and with itself it has two: a minority's.
         let real = stage.grant.clone().unwrap();
-        let term = Signed::<Grant>::parse(&real).unwrap().payload().term;
+        let term = Signed::<VoteGrant>::parse(&real).unwrap().payload().term;
         let show = |grants: &[(usize, Bytes)]| {
             let grants: BTreeMap<u64, Bytes> =
                 grants.iter().map(|(node, grant)| (*node as u64, grant.clone())).collect();

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use fairpost_node::consensus::message::{AppendResponse, Entry, EntryPayload, LogId, Membership};
 use fairpost_node::consensus::{Member, Proposal};
-use fairpost_proto::entry::{self, Head};
 use fairpost_proto::ids::{ClusterId, Digest, Span, Verdict};
+use fairpost_proto::log_entry::{self, EntryHeader};
 use fairpost_tests::rogue::{Branch, Reign, place};
 use fairpost_tests::{Settings, eventually, mail, open};
 
@@ -123,8 +123,8 @@ async fn what_an_elected_leader_sends_against_the_rules_is_not_stored() {
         }
 
         // What is no entry, or follows another ledger: stored, and changes nothing.
-        let batch = entry::write_batch(&[stage.receipt(&sealed)]);
-        let head = Head {
+        let batch = log_entry::write_batch(&[stage.receipt(&sealed)]);
+        let head = EntryHeader {
             cluster: stage.cluster.trust.cluster(),
             epoch: 0,
             term,
@@ -135,15 +135,15 @@ async fn what_an_elected_leader_sends_against_the_rules_is_not_stored() {
         };
         let (identity, leader) = (&stage.rogue.identity, reign.leader());
         let heads = [
-            Head { cluster: ClusterId::new([7; 32]), ..head },
-            Head { epoch: 7, ..head },
-            Head { sequence: head.sequence + 1, ..head },
-            Head { sequence: 0, ..head },
-            Head { previous: Digest::of(b"another"), ..head },
+            EntryHeader { cluster: ClusterId::new([7; 32]), ..head },
+            EntryHeader { epoch: 7, ..head },
+            EntryHeader { sequence: head.sequence + 1, ..head },
+            EntryHeader { sequence: 0, ..head },
+            EntryHeader { previous: Digest::of(b"another"), ..head },
         ];
         stage.waste(&reign, &mut branch, EntryPayload::Normal(Proposal(Bytes::from_static(b"none")))).await;
         for head in heads {
-            let bytes = entry::write(&stage.rogue.sign_head(head), &batch);
+            let bytes = log_entry::write(&stage.rogue.sign_head(head), &batch);
             stage.waste(&reign, &mut branch, EntryPayload::Normal(Proposal(bytes.into()))).await;
         }
         assert_eq!(stage.tokens(&sealed).await, BTreeSet::new());

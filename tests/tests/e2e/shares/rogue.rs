@@ -1,10 +1,10 @@
 //! A member that follows, and gives shares that are of no use.
 
 use fairpost_api::v1::{Outcome, State};
-use fairpost_proto::evidence::{Answer, Nrr};
+use fairpost_proto::evidence::{ExchangeReference, Nrr};
 use fairpost_proto::ids::{ClusterId, ExchangeId, Verdict};
 use fairpost_proto::request::Method;
-use fairpost_proto::threshold::{self, Token};
+use fairpost_proto::threshold_signing::{self, Token};
 use fairpost_proto::verify;
 use fairpost_tests::rogue::Secret;
 use fairpost_tests::{Settings, call, envelope, mail, open, request};
@@ -15,9 +15,10 @@ use crate::leader::{Stage, told};
 type Gift = fn(&Secret, ExchangeId) -> Option<(Verdict, Vec<u8>)>;
 
 fn foreign(_: &Secret, exchange: ExchangeId) -> Option<(Verdict, Vec<u8>)> {
-    let (_, shares) = threshold::deal(3, 4, &mut rand::rngs::OsRng).ok()?;
+    let (_, shares) = threshold_signing::deal(3, 4, &mut rand::rngs::OsRng).ok()?;
     let other = ClusterId::new([7; 32]);
-    let message = threshold::Message::Verdict { cluster: other, verdict: Verdict::Released, exchange };
+    let message =
+        threshold_signing::Message::Verdict { cluster: other, verdict: Verdict::Released, exchange };
     Some((Verdict::Released, shares.first()?.sign(&message).to_bytes().to_vec()))
 }
 
@@ -81,7 +82,7 @@ async fn decides(stage: &Stage, contact: usize) {
     let mut sealed = stage.seal();
     let cluster = stage.cluster.trust.cluster();
     let (recipient, nro) = (&stage.people.recipient, sealed.nro().clone());
-    let receipt = recipient.sign(Nrr(Answer::to(&nro))).unwrap();
+    let receipt = recipient.sign(Nrr(ExchangeReference::to(&nro))).unwrap();
     let evidence = Some(receipt.bytes());
     let message =
         envelope(recipient, request(cluster, Method::Redeem, &nro, evidence), nro.bytes(), evidence).unwrap();

@@ -8,9 +8,9 @@ use fairpost_api::v1::{GetVotesRequest, RaftMessage};
 use fairpost_node::config::Config;
 use fairpost_node::ledger::{Block, Exchange, State};
 use fairpost_node::store::{self, Record};
-use fairpost_proto::chain::key_id;
+use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::grant::Grant;
+use fairpost_proto::election_vote::VoteGrant;
 use fairpost_proto::merkle::Frontier;
 use fairpost_tests::{Cluster, Settings, about, eventually, member_channel, open_ledger, stage};
 use sha2::{Digest as _, Sha256};
@@ -115,7 +115,7 @@ fn head(cluster: &Cluster, granting: &[usize]) -> Vec<u8> {
     let text = |text: &str| [&(text.len() as u16).to_be_bytes()[..], text.as_bytes()].concat();
     let last = numbers(&[TERM - 1, LIAR as u64, 1_000_000]);
     let view = cluster.trust.view();
-    let member = |(id, member): (u64, &fairpost_proto::view::Member)| {
+    let member = |(id, member): (u64, &fairpost_proto::cluster_view::Member)| {
         [numbers(&[id]), text(&member.name), text(&member.address)].concat()
     };
     let members: Vec<Vec<u8>> = (0..).zip(view.members()).map(member).collect();
@@ -136,7 +136,7 @@ pub(crate) fn granted(cluster: &Cluster, granting: &[usize], candidate: usize, t
     let candidate = key_id(&view.members()[candidate].identity);
     let grant = |voter: &usize| {
         let key = identity(cluster, *voter);
-        let grant = Grant { cluster: view.cluster(), epoch: view.epoch(), term, candidate };
+        let grant = VoteGrant { cluster: view.cluster(), epoch: view.epoch(), term, candidate };
         let signed = Signed::sign(grant, key_id(&key.verifying_key()), &key).bytes().to_vec();
         let length = (signed.len() as u32).to_be_bytes();
         [&(*voter as u64).to_be_bytes()[..], &length, &signed].concat()

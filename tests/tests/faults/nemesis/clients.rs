@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use fairpost::card::Card;
 use fairpost::client::{Client, Disclosure, Error, Options, Outcome};
 use fairpost::identity::Identity;
+use fairpost::public_key_card::Card;
 use fairpost::seal;
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{ExchangeId, Protocol, Span, Verdict};
-use fairpost_proto::threshold::Token;
+use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify;
 use fairpost_tests::certified;

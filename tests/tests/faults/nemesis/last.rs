@@ -12,10 +12,10 @@ use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::request::Method;
-use fairpost_proto::threshold::Token;
+use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify;
-use fairpost_proto::vote::Certificate;
+use fairpost_proto::vote::QuorumCertificate;
 use fairpost_tests::history::{Answer, Final, History};
 use fairpost_tests::world::World;
 use fairpost_tests::{call, envelope, get_proof, request};
@@ -222,7 +222,7 @@ fn proven(trust: &Trust, id: ExchangeId, parts: ProofParts) -> anyhow::Result<An
         trust: trust.clone(),
         nro: parts.nro.clone(),
         evidence: Some(parts.evidence.clone()).filter(|bytes| !bytes.is_empty()),
-        certificate: Certificate::parse(&parts.certificate)?,
+        certificate: QuorumCertificate::parse(&parts.certificate)?,
         token: Token::parse(&parts.token)?,
         disclosure: None,
     };

@@ -8,7 +8,7 @@ use fairpost::mail::Cover;
 use fairpost::seal::Options;
 use fairpost::spool::Spool;
 use fairpost::{Address, Card, Protocol, SealedMail, Span, Verdict};
-use fairpost_proto::threshold::Message;
+use fairpost_proto::threshold_signing::Message;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 

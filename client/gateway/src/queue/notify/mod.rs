@@ -9,7 +9,7 @@
 
 mod notification;
 
-use fairpost::{Span, opening};
+use fairpost::{Span, content_proof};
 
 use crate::files::Content;
 use crate::model::{DeliveryReport, Factor, Mail, Progress, Stage, Step, Task};
@@ -183,7 +183,7 @@ async fn attach_opening(
         Some(_) if is_small => notification.say("notify-opening-refused"),
         Some(file) => {
             notification.say("notify-opening-file");
-            notification.attach(opening::FILE_NAME, opening::MEDIA_TYPE, file);
+            notification.attach(content_proof::FILE_NAME, content_proof::MEDIA_TYPE, file);
             notification.note_only_copy();
         }
         None => {}

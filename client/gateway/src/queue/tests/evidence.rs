@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use fairpost::pades::testing::TimestampServer;
 use fairpost::pades::{self, Status, TrustedCas};
-use fairpost::{PostingProof, Proof, SealedMail, Span, Timestamp, Verdict, certificate, opening, verify};
+use fairpost::{
+    PostingProof, Proof, SealedMail, Span, Timestamp, Verdict, content_proof, delivery_certificate, verify,
+};
 use mail_parser::{MessageParser, MimeHeaders as _};
 
 use super::verdicts::Post;
@@ -81,13 +83,13 @@ impl Post {
         let trust = &self.world.trust;
         let (posted, mut mail) =
             (PostingProof::parse_for(posting, trust.cluster()).unwrap().verify(trust).unwrap(), Vec::new());
-        opening::check(&posted.terms, opening, &mut mail).unwrap();
+        content_proof::check(&posted.terms, opening, &mut mail).unwrap();
         String::from_utf8(mail).unwrap()
     }
 }
 
-fn contents(pdf: &[u8]) -> certificate::Contents {
-    certificate::read(pdf).unwrap().unwrap()
+fn contents(pdf: &[u8]) -> delivery_certificate::Contents {
+    delivery_certificate::read(pdf).unwrap().unwrap()
 }
 
 fn days_later(days: u64) -> Timestamp {
@@ -137,7 +139,7 @@ async fn without_quorum_the_posting_follows_later() {
     perform(&post.gateway, &task(Stage::Sent), Some(mail.clone())).await.unwrap();
     let first = post.mails_for("anna@").remove(0);
     assert!(
-        first.text.contains("proof of posting is delayed") && first.files[0].0 == opening::FILE_NAME,
+        first.text.contains("proof of posting is delayed") && first.files[0].0 == content_proof::FILE_NAME,
         "{}",
         first.text
     );
@@ -156,7 +158,7 @@ async fn timestamp_outage_delays_certificates_and_loses_nothing() {
     post.run(Task::Withdraw { mail: mail.id.clone() }).await;
     assert_eq!(post.current(&mail).await.stage, Stage::Withdrawn);
     let [first] = &post.mails_for("anna@")[..] else { panic!("only the first notification") };
-    assert_eq!(first.files.iter().map(|(name, _)| name).collect::<Vec<_>>(), [opening::FILE_NAME]);
+    assert_eq!(first.files.iter().map(|(name, _)| name).collect::<Vec<_>>(), [content_proof::FILE_NAME]);
     assert!(stored_file(&post.gateway, &mail.certificate_file()).await.is_none());
 
     tsa.set_down(false);

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use age::secrecy::ExposeSecret as _;
-use fairpost::certificate;
 use fairpost::client::{Client, Options};
+use fairpost::delivery_certificate;
 use fairpost::spool::Spool;
 use fairpost::{Proof, SealedMail, Span, Verdict, seal, verify};
 use mail_parser::{MessageParser, MimeHeaders as _};
@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 
 use crate::model::{Mail, Stage};
 use crate::model::{Progress, Task};
-use crate::queue::{notify, poll::poll, withdraw::withdraw};
+use crate::queue::{notify, poll_verdict::poll, withdraw::withdraw};
 use crate::{Config, Gateway};
 use support::Behaviour::{Dead, Honest};
 use support::{Behaviour, MAIL, World};
@@ -112,7 +112,7 @@ impl Post {
 
     /// The verdict that a certificate proves, and whether it has the mail inside.
     fn judge(&self, pdf: &[u8]) -> (Verdict, bool) {
-        let contents = certificate::read(pdf).unwrap().unwrap();
+        let contents = delivery_certificate::read(pdf).unwrap().unwrap();
         let proof = Proof::parse(&contents.proof).unwrap();
         let verdict = verify::verify(&proof, &self.world.trust).unwrap().verdict;
         (verdict, contents.sealed.is_some_and(|sealed| sealed == self.sealed))

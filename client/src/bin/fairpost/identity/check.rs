@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::Args;
 use fairpost::client::{Client, Options};
-use fairpost::identity::{Identity, Standing};
+use fairpost::identity::{Identity, Validity};
 use fairpost::trust::Trust;
 use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
@@ -85,7 +85,7 @@ struct Report {
 }
 
 impl Report {
-    fn new(identity: &Identity, trust: Option<&Trust>, standing: Standing) -> Self {
+    fn new(identity: &Identity, trust: Option<&Trust>, standing: Validity) -> Self {
         let certificate = standing.certificate.as_ref();
         let (problem, advice) = standing.problem.map(|problem| (problem.found, problem.advice)).unzip();
         Self {

@@ -5,9 +5,9 @@ use std::io::{Read as _, Seek as _};
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
-use fairpost::saved::{self, Kind};
+use fairpost::saved_files::{self, Kind};
 use fairpost::spool::Spool;
-use fairpost::{certificate, mail};
+use fairpost::{delivery_certificate, mail};
 use fairpost_proto::cbor::Reader;
 use fairpost_proto::proof;
 
@@ -39,20 +39,20 @@ pub(crate) fn read_evidence(path: &Path) -> anyhow::Result<Evidence> {
     let limit = proof::MAX_BYTES as u64 + 1;
     input.by_ref().take(limit).read_to_end(&mut bytes).with_context(|| shown(path))?;
     // `pdfdetach` takes posting.cbor out with its tag.
-    let untagged = bytes.strip_prefix(certificate::SELF_DESCRIBED).unwrap_or(&bytes);
+    let untagged = bytes.strip_prefix(delivery_certificate::SELF_DESCRIBED).unwrap_or(&bytes);
     if Kind::of(untagged) == Some(Kind::Proof) {
         return Ok(Evidence::bare(untagged.to_vec()));
     }
     // It is searched twice.
     let mut file =
-        Spool::of(bytes.as_slice().chain(input.take(saved::MAX_MAIL))).with_context(|| shown(path))?;
+        Spool::of(bytes.as_slice().chain(input.take(saved_files::MAX_MAIL))).with_context(|| shown(path))?;
     let mut found = BTreeSet::new();
-    let searched = saved::pieces(&mut file, |piece| {
+    let searched = saved_files::pieces(&mut file, |piece| {
         if Kind::of(&piece.bytes) == Some(Kind::Proof) {
             found.insert(piece.bytes.clone());
         }
     });
-    if let Err(saved::Error::Io(error)) = searched {
+    if let Err(saved_files::Error::Io(error)) = searched {
         return Err(anyhow::Error::new(error).context(shown(path)));
     }
     match (found.pop_first(), found.len()) {
@@ -67,11 +67,11 @@ pub(crate) fn read_evidence(path: &Path) -> anyhow::Result<Evidence> {
         (None, _) => {}
     }
     file.rewind()?;
-    match certificate::read_with_pdf(&mut file) {
-        Ok(Some((certificate::Contents { proof, sealed, posting, opening, .. }, pdf))) => {
+    match delivery_certificate::read_with_pdf(&mut file) {
+        Ok(Some((delivery_certificate::Contents { proof, sealed, posting, opening, .. }, pdf))) => {
             Ok(Evidence { proof, sealed, posting, opening, pdf: Some(pdf) })
         }
-        Ok(None) | Err(certificate::ReadError::Mail(_)) => Ok(Evidence::bare(bytes)),
+        Ok(None) | Err(delivery_certificate::ReadError::Mail(_)) => Ok(Evidence::bare(bytes)),
         Err(error) => Err(anyhow::Error::new(error).context(shown(path))),
     }
 }

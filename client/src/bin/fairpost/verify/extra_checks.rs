@@ -5,8 +5,8 @@ use std::io::Seek as _;
 use fairpost::authentication::Authentication;
 use fairpost::pades::{self, Status, TrustedCas};
 use fairpost::spool::Spool;
-use fairpost::{PostingProof, Trust, opening};
-use fairpost_proto::terms::ExchangeTerms;
+use fairpost::{PostingProof, Trust, content_proof};
+use fairpost_proto::exchange_terms::ExchangeTerms;
 use serde::Serialize;
 
 use crate::exit::Rejected;
@@ -106,9 +106,9 @@ impl ExtraChecks {
         terms: &ExchangeTerms,
     ) -> anyhow::Result<Option<Spool>> {
         let mut mail = Spool::new()?;
-        let checked = match opening::check(terms, opening, &mut mail) {
+        let checked = match content_proof::check(terms, opening, &mut mail) {
             // A full disk says nothing about the opening.
-            Err(opening::Error::Io(error)) => return Err(error.into()),
+            Err(content_proof::Error::Io(error)) => return Err(error.into()),
             checked => checked.map_err(|error| error.to_string()),
         };
         let valid = checked.is_ok();

@@ -8,7 +8,7 @@
 //! request timeout are closed. The source with the most slots also gives one up: a request of it is rejected, or, if
 //! the response has started, its connection is closed.
 
-mod places;
+mod arrival_limiter;
 #[cfg(test)]
 mod tests;
 
@@ -24,11 +24,11 @@ use tonic::codegen::{Bytes, Service, http};
 use tonic::{Status, codegen::BoxFuture};
 use tower::Layer;
 
-pub use self::places::ArrivalLimiter;
-pub(crate) use self::places::ArrivalPermit;
-use self::places::MemoryAllowance;
+pub use self::arrival_limiter::ArrivalLimiter;
+pub(crate) use self::arrival_limiter::ArrivalPermit;
+use self::arrival_limiter::MemoryAllowance;
 use super::Client;
-use super::refusals::RETRY;
+use super::retry_backoff::RETRY;
 use crate::api::body_inspection::{BodyPart, seen};
 use crate::api::error;
 

@@ -15,8 +15,8 @@ use tonic::Code;
 use tonic_types::StatusExt as _;
 
 use super::super::tests::{at_once, hurry};
-use super::super::{BEGINNING, Party, REFUSALS_PER_SOURCE};
-use super::places::{ENDLESS_PLACES, KNOWN, MemoryInUse, NOTED, READ, UNTAKEN};
+use super::super::{BEGINNING, ClientKey, REFUSALS_PER_SOURCE};
+use super::arrival_limiter::{ENDLESS_PLACES, KNOWN, MemoryInUse, NOTED, READ, UNTAKEN};
 use super::*;
 use crate::api::auth::Authenticator;
 use crate::config::Limits;
@@ -34,7 +34,7 @@ struct Tried {
     /// What requests and answers consist of.
     body: fn() -> Body,
     /// Whose places requests take that watch, and for how long at most.
-    watched: Option<(Arc<ConcurrencyLimit<Party>>, Duration)>,
+    watched: Option<(Arc<ConcurrencyLimit<ClientKey>>, Duration)>,
     begun: Arc<Mutex<Vec<&'static str>>>,
 }
 
@@ -53,7 +53,7 @@ impl Tried {
         let service = tower::service_fn(move |request: http::Request<Body>| {
             begun.lock().push(name);
             if let Some((places, longest)) = &watched {
-                let place = places.take(Party::Certified(KeyId::new([1; 32]))).unwrap();
+                let place = places.take(ClientKey::Certified(KeyId::new([1; 32]))).unwrap();
                 request.extensions().get::<ArrivalPermit>().unwrap().watch(place, *longest);
             }
             async move {

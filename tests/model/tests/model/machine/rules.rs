@@ -1,13 +1,13 @@
 //! The rules, which are the server's own: each question that can come up is put to them once, and the answers are kept.
 
-use fairpost_node::ledger::round::{self, RoundDecision, StatementContent};
-use fairpost_node::witness::rules::{
+use fairpost_node::ledger::voting_round::{self, RoundDecision, StatementContent};
+use fairpost_node::signing::safety_rules::{
     AcknowledgementCount, ContestedExchange, DecisionGrounds, ExchangeObservations, PriorSignatures,
     may_acknowledge, may_share, may_state, may_vote,
 };
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict as Decided};
-use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::quorum::Quorum;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
 
 use super::state::{EXPIRED, HONEST, Member, RELEASED, ROUNDS, Statement, Verdict, WITHDRAWN};
 
@@ -249,7 +249,7 @@ impl Rules {
                         continue;
                     }
                     self.opened[place(&[(first, END), (second, END), (third, END)])] =
-                        match round::choose(&set, deadline(), f) {
+                        match voting_round::choose(&set, deadline(), f) {
                             RoundDecision::Certified(leaf) => [verdict(&leaf)].into_iter().collect(),
                             RoundDecision::Released(_) => [RELEASED].into_iter().collect(),
                             // Whether there is a withdrawal is up to those who cheat.

@@ -1,0 +1,61 @@
+//! The recipient's own copy of the delivery certificate.
+
+use axum::http::StatusCode;
+use axum::response::Response;
+use maud::{Markup, html};
+
+use super::read_mail::{ReadError, answer, download, note};
+use super::request_context::{MailState, Visit};
+use super::sign_decision;
+use crate::evidence;
+use crate::files::Content;
+
+/// `GET /m/LINK/certificate`. That of an accepted mail has the mail inside, and needs the code. Any other shows no more
+/// than the link does, and the time line.
+pub(super) async fn show(visit: Visit) -> Response {
+    answer(&visit, Box::pin(file(&visit)).await)
+}
+
+/// The link to it.
+pub(super) fn link(visit: &Visit) -> Markup {
+    html! {
+        // Of another provider's mail, the gateway can prove only what the recipient did here.
+        @if visit.mail.is_some() || visit.delivery.verdict.is_some() {
+            a.button.second href=(visit.path("/certificate")) { (visit.say("copy-link")) }
+            p.soft { (visit.say("copy-help")) }
+        }
+    }
+}
+
+async fn file(visit: &Visit) -> Result<Response, ReadError> {
+    if !matches!(visit.standing(), MailState::Ended(_)) && !visit.may_read().await? {
+        return Err(ReadError::Stranger);
+    }
+    let pdf = certificate(visit).await.unwrap_or_else(|error| {
+        tracing::warn!(
+            exchange = visit.delivery.exchange,
+            "cannot create a recipient's delivery certificate now: {error:#}"
+        );
+        None
+    });
+    let Some(pdf) = pdf else {
+        let retry = html! { a.button href=(visit.path("/certificate")) { (visit.say("fault-try-again")) } };
+        return Ok(note(visit, StatusCode::SERVICE_UNAVAILABLE, "copy-later", &retry));
+    };
+    Ok(download("certificate.pdf", "application/pdf", pdf)?)
+}
+
+async fn certificate(visit: &Visit) -> anyhow::Result<Option<Content>> {
+    let (gateway, delivery) = (&visit.pickup.gateway, &visit.delivery);
+    if let Some(mail) = &visit.mail {
+        return evidence::recipient_certificate(gateway, mail).await;
+    }
+    if delivery.verdict.is_none() {
+        return Ok(None);
+    }
+    if let Some(stored) = gateway.store.files().read(&delivery.certificate_file()).await? {
+        return Ok(Some(stored));
+    }
+    evidence::inbound_certificate(gateway, delivery, sign_decision::prove(&visit.pickup, delivery).await?)
+        .await
+}

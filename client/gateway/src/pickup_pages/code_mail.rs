@@ -1,0 +1,35 @@
+//! The mail that carries a one-time code.
+
+use fairpost::spool::Spool;
+
+use super::request_context::Visit;
+use crate::message::{Block, Message};
+use crate::model::random_id;
+
+/// Writes it, in the language of the page that asked for it.
+pub(super) fn write(visit: &Visit, code: &str) -> anyhow::Result<Spool> {
+    let (reader, domain) = (&visit.reader, &visit.pickup.gateway.config.domain);
+    let url = format!("{}/m/{}", visit.pickup.settings.url.trim_end_matches('/'), visit.delivery.link);
+    let message = Message {
+        trace: Vec::new(),
+        from: (
+            format!("{} - {}", visit.say("service-name"), reader.brand.provider.name),
+            format!("no-reply@{domain}"),
+        ),
+        to: visit.delivery.recipient.clone(),
+        subject: visit.say("code-mail-subject"),
+        date: visit.now,
+        id: format!("{}@{domain}", random_id()),
+        // Out-of-office programs don't answer it (RFC 3834).
+        fields: vec![("Auto-Submitted", "auto-generated".to_owned())],
+        title: visit.say("code-mail-subject"),
+        blocks: vec![
+            Block::Code { label: visit.say("code-mail-code"), code: code.to_owned() },
+            Block::Link { label: visit.say("code-second"), introduction: visit.say("code-mail-where"), url },
+            Block::Paragraph(visit.say("code-mail-validity")),
+            Block::Note(visit.say("code-mail-warning")),
+        ],
+        attachments: Vec::new(),
+    };
+    Ok(Spool::of(message.write(&reader.brand, &reader.texts)?)?)
+}

@@ -1,0 +1,180 @@
+//! The forms with which the recipient requests a one-time code, and accepts or declines.
+
+use axum::Form;
+use axum::extract::rejection::FormRejection;
+use axum::http::StatusCode;
+use axum::http::header::{HeaderValue, RETRY_AFTER, SET_COOKIE};
+use axum::response::Response;
+use fairpost::Verdict;
+use maud::html;
+use serde::Deserialize;
+
+use super::backends::{Request, Route};
+use super::landing::{self, Problem};
+use super::one_time_codes::{CodeCheck, Codes, IssueResult};
+use super::read_mail::note;
+use super::request_context::{MailState, Visit, no_mail};
+use super::second_factor::{self, Outcome};
+use super::sign_decision::{self, DecisionOutcome};
+use super::{code_mail, page, sessions};
+use crate::metrics;
+use crate::model::{Factor, Step};
+use crate::smtp::{self, ReturnPath};
+
+/// What the forms hold.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct DecisionForm {
+    pub(super) code: String,
+    /// The passphrase, the code from the SMS, or the ticket of a login.
+    pub(super) factor: String,
+    /// `yes` if the recipient wants a new SMS.
+    pub(super) resend: String,
+    /// `yes` once the recipient was asked whether he really declines.
+    sure: String,
+}
+
+type Typed = Result<Form<DecisionForm>, FormRejection>;
+
+/// `POST /m/LINK/code`: mails a code, if the mail can still be read or answered.
+pub(super) async fn send_code(visit: Visit) -> Response {
+    let result = Box::pin(send(&visit)).await;
+    result.unwrap_or_else(|error| page::failure(&visit.reader, &error))
+}
+
+async fn send(visit: &Visit) -> anyhow::Result<Response> {
+    if let MailState::Ended(_) = visit.standing() {
+        return Ok(landing::go(visit, ""));
+    }
+    let (gateway, link, texts) = (&visit.pickup.gateway, &visit.delivery.link, &visit.reader.texts);
+    let codes = Codes::of(gateway);
+    let (status, problem) = match codes.issue(link, visit.now).await? {
+        IssueResult::Code { code, return_id } => {
+            let (mail, route) =
+                (code_mail::write(visit, &code)?, Route::Signed(ReturnPath::Code(return_id.clone())));
+            match visit.pickup.outside.send(route, &visit.delivery.recipient, mail).await {
+                Ok(()) => {
+                    metrics::code_sent();
+                    // Codes for reading again are no part of the delivery.
+                    if visit.standing() == MailState::Open {
+                        gateway.store.record(&visit.delivery.exchange, Step::CodeSent, "").await?;
+                    }
+                    return Ok(landing::go(visit, ""));
+                }
+                Err(error @ smtp::Error::Permanent(_)) => {
+                    tracing::warn!(%error, "cannot mail a one-time code to a recipient");
+                    metrics::code_bounced();
+                    gateway.store.mark_code_bounced(&return_id).await?;
+                    return Ok(landing::answer(visit, StatusCode::SERVICE_UNAVAILABLE, None).await);
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot mail a one-time code to a recipient");
+                    codes.take_back(link).await?;
+                    (StatusCode::SERVICE_UNAVAILABLE, texts.get("code-unsent"))
+                }
+            }
+        }
+        IssueResult::TooMany(until) => visit.wait_until("code-too-many", until),
+        IssueResult::Closed(until) => visit.wait_until("code-closed", until),
+    };
+    Ok(landing::answer(visit, status, Some(Problem::Sending(problem))).await)
+}
+
+/// `POST /m/LINK/accept`: with the right code the recipient accepts the mail, or reads it again.
+pub(super) async fn accept(visit: Visit, typed: Typed) -> Response {
+    let typed = typed.map(|Form(answer)| answer).unwrap_or_default();
+    let result = Box::pin(decide(&visit, &typed, Request::Accept)).await;
+    result.unwrap_or_else(|error| page::failure(&visit.reader, &error))
+}
+
+/// `POST /m/LINK/refuse`: with the right code the recipient declines the mail, once he has said so twice.
+pub(super) async fn refuse(visit: Visit, typed: Typed) -> Response {
+    let typed = typed.map(|Form(answer)| answer).unwrap_or_default();
+    let result = Box::pin(decide(&visit, &typed, Request::Decline)).await;
+    result.unwrap_or_else(|error| page::failure(&visit.reader, &error))
+}
+
+async fn decide(visit: &Visit, typed: &DecisionForm, request: Request) -> anyhow::Result<Response> {
+    let standing = visit.standing();
+    if let MailState::Ended(_) = standing {
+        return Ok(landing::go(visit, ""));
+    }
+    if let Some(response) = refuse_code(visit, &typed.code).await? {
+        return Ok(response);
+    }
+    let authentication = match Box::pin(second_factor::check(visit, standing, typed)).await? {
+        Outcome::Passed(authentication) => authentication,
+        Outcome::Pending(page) => return Ok(page),
+    };
+    if visit.delivery.token.is_some() && standing == MailState::Accepted {
+        return begin_reading(visit).await;
+    }
+    if request == Request::Decline && typed.sure != "yes" {
+        return Ok(ask_again(visit, typed));
+    }
+    if standing == MailState::Open {
+        let factor = visit.factor().map_or("", Factor::name);
+        visit.pickup.gateway.store.record(&visit.delivery.exchange, Step::Authenticated, factor).await?;
+    }
+    let answered =
+        sign_decision::answer(visit.pickup.clone(), visit.delivery.clone(), request, authentication).await?;
+    let dead_end = |id| Ok(note(visit, StatusCode::CONFLICT, id, &html! {}));
+    let (status, id) = match answered {
+        DecisionOutcome::Verdict(Verdict::Released) => return begin_reading(visit).await,
+        DecisionOutcome::Verdict(_) => return Ok(landing::go(visit, "")),
+        DecisionOutcome::Gone => return Ok(no_mail(&visit.reader)),
+        DecisionOutcome::CertificateRejected => return dead_end("fault-certificate-rejected"),
+        DecisionOutcome::ForeignKey => return dead_end("fault-foreign-key"),
+        DecisionOutcome::Undecided => (StatusCode::ACCEPTED, "fault-undecided"),
+        DecisionOutcome::Unreachable => (StatusCode::SERVICE_UNAVAILABLE, "fault-later"),
+    };
+    let below = if request == Request::Decline { "/refuse" } else { "/accept" };
+    let retry = landing::again(
+        visit,
+        below,
+        &[("code", &typed.code), ("factor", &typed.factor), ("sure", &typed.sure)],
+    );
+    let mut response = note(visit, status, id, &retry);
+    response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("30"));
+    Ok(response)
+}
+
+/// The answer to a code that is not the right one; none if it is.
+async fn refuse_code(visit: &Visit, typed: &str) -> anyhow::Result<Option<Response>> {
+    let (gateway, texts) = (&visit.pickup.gateway, &visit.reader.texts);
+    let codes = Codes::of(gateway);
+    let (status, problem) = match codes.check(&visit.delivery.link, typed, visit.now).await? {
+        CodeCheck::Right => return Ok(None),
+        CodeCheck::Missing => (StatusCode::UNPROCESSABLE_ENTITY, texts.get("code-missing")),
+        CodeCheck::Old => (StatusCode::UNPROCESSABLE_ENTITY, texts.get("code-old")),
+        CodeCheck::Wrong(left) => {
+            metrics::code_wrong();
+            (StatusCode::UNPROCESSABLE_ENTITY, texts.format("code-wrong", &[("left", &left.to_string())]))
+        }
+        CodeCheck::Closed(until) => visit.wait_until("code-closed", until),
+    };
+    Ok(Some(landing::answer(visit, status, Some(Problem::Code(problem))).await))
+}
+
+/// Whoever has typed the right code may read the mail for an hour.
+async fn begin_reading(visit: &Visit) -> anyhow::Result<Response> {
+    let secret = sessions::begin(&visit.pickup.gateway.store, &visit.delivery.link, visit.now).await?;
+    let cookie = sessions::cookie(Some(&secret), &visit.root(), visit.pickup.is_https());
+    let mut response = landing::go(visit, "/mail");
+    response.headers_mut().insert(SET_COOKIE, HeaderValue::try_from(cookie)?);
+    Ok(response)
+}
+
+fn ask_again(visit: &Visit, typed: &DecisionForm) -> Response {
+    let title = visit.say("decline-title");
+    let content = html! {
+        h1 { (title) }
+        p { (visit.say("decline-meaning")) }
+        form method="post" action=(visit.path("/refuse")) {
+            (landing::hidden(&[("code", &typed.code), ("factor", &typed.factor), ("sure", "yes")]))
+            button.final { (visit.say("decline-sure")) }
+            a.button.second href=(visit.path("")) { (visit.say("decline-back")) }
+        }
+    };
+    page::page(visit, StatusCode::OK, &title, "", &content)
+}

@@ -1,0 +1,57 @@
+//! The recipient's evidence of a sender's fraud: the proof, and the sealed mail that is needed to verify it.
+
+use axum::response::Response;
+use fairpost::spool::Spool;
+use maud::{Markup, html};
+
+use super::read_mail::{ReadError, answer, download, open};
+use super::request_context::Visit;
+use super::sign_decision::{self, OpenError};
+
+const PROOF: &str = "proof.cbor";
+const SEALED_MAIL: &str = "message.fairpost";
+
+/// Both files, for the page that tells of the fraud, and how they are judged.
+pub(super) fn keep(visit: &Visit) -> Markup {
+    html! {
+        h2 { (visit.say("fault-fraud-proof-title")) }
+        p { (visit.say("fault-fraud-proof")) }
+        p { code { "fairpost verify --cluster cluster.trust --mail " (SEALED_MAIL) " " (PROOF) } }
+        ul.files {
+            li { a href=(visit.path("/mail/proof")) download=(PROOF) { (PROOF) } }
+            li { a href=(visit.path("/mail/sealed")) download=(SEALED_MAIL) { (SEALED_MAIL) } }
+        }
+    }
+}
+
+/// `GET /m/LINK/mail/proof`
+pub(super) async fn proof(visit: Visit) -> Response {
+    answer(&visit, Box::pin(proof_file(&visit)).await)
+}
+
+/// `GET /m/LINK/mail/sealed`
+pub(super) async fn sealed_mail(visit: Visit) -> Response {
+    answer(&visit, Box::pin(sealed_file(&visit)).await)
+}
+
+async fn proof_file(visit: &Visit) -> Result<Response, ReadError> {
+    expect_fraud(visit).await?;
+    let proof = sign_decision::prove_fraud(&visit.pickup, &visit.delivery).await.map_err(ReadError::Mail)?;
+    Ok(download(PROOF, "application/cbor", std::io::Cursor::new(proof.to_bytes()))?)
+}
+
+async fn sealed_file(visit: &Visit) -> Result<Response, ReadError> {
+    expect_fraud(visit).await?;
+    let sealed = visit.pickup.gateway.store.files().get(&visit.delivery.sealed_file()).await?;
+    let sealed: Spool = sealed.ok_or(ReadError::Mail(OpenError::Gone))?;
+    Ok(download(SEALED_MAIL, "application/octet-stream", sealed)?)
+}
+
+/// There is nothing to keep of a mail that opens.
+async fn expect_fraud(visit: &Visit) -> Result<(), ReadError> {
+    match open(visit).await {
+        Ok(_) => Err(ReadError::Mail(OpenError::Gone)),
+        Err(ReadError::Mail(OpenError::Fraud)) => Ok(()),
+        Err(closed) => Err(closed),
+    }
+}

@@ -1,0 +1,181 @@
+//! The landing page behind the link: the sender, the deadline, what accepting means, and the form for the code.
+
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Redirect, Response};
+use fairpost::{Timestamp, Verdict};
+use maud::{Markup, html};
+
+use super::one_time_codes::{Codes, LIFETIME};
+use super::request_context::{MailState, Visit};
+use super::{certificate, page, second_factor};
+use crate::metrics::{self, PickupEvent};
+use crate::model::Stage;
+
+/// `GET /m/LINK`. Reads only.
+pub(super) async fn show(visit: Visit) -> Response {
+    match visit.may_read().await {
+        Ok(true) => go(&visit, "/mail"),
+        Ok(false) => {
+            metrics::picked_up(PickupEvent::Seen);
+            answer(&visit, StatusCode::OK, None).await
+        }
+        Err(error) => page::failure(&visit.reader, &error),
+    }
+}
+
+/// `GET` of an address that only takes forms, as when a telephone opens its last page again.
+pub(super) async fn back(visit: Visit) -> Redirect {
+    Redirect::to(&visit.path(""))
+}
+
+/// What was wrong with the last form.
+pub(super) enum Problem {
+    /// With the code that was typed.
+    Code(String),
+    /// With sending one.
+    Sending(String),
+}
+
+/// The page, with what was wrong.
+pub(super) async fn answer(visit: &Visit, status: StatusCode, problem: Option<Problem>) -> Response {
+    match content(visit, problem).await {
+        Ok((title, content)) => page::page(visit, status, &title, "", &content),
+        Err(error) => page::failure(&visit.reader, &error),
+    }
+}
+
+async fn content(visit: &Visit, problem: Option<Problem>) -> anyhow::Result<(String, Markup)> {
+    let standing = visit.standing();
+    let title = visit.say(match standing {
+        MailState::Ended(verdict) => return Ok(ended(visit, verdict)),
+        MailState::Open => "look-title",
+        MailState::Accepted => "look-accepted",
+        MailState::Late => "look-late",
+    });
+    let code = Codes::of(&visit.pickup.gateway).current(&visit.delivery.link, visit.now).await?;
+    // Without the server's words: they might quote the code, and this page is for anybody who has the link.
+    let bounced =
+        code.as_ref().filter(|code| code.is_bounced).map(|_| Problem::Sending(visit.say("code-bounced")));
+    let content = html! {
+        h1 { (title) }
+        (summary(visit))
+        @if standing == MailState::Open { p { (visit.say("look-nothing-yet")) } }
+        (steps(visit, standing, code.map(|code| code.made), problem.or(bounced)))
+    };
+    Ok((title, content))
+}
+
+fn ended(visit: &Visit, verdict: Verdict) -> (String, Markup) {
+    let id = match verdict {
+        Verdict::Withdrawn if visit.mail.as_ref().is_some_and(|mail| mail.stage == Stage::Undeliverable) => {
+            "end-undeliverable"
+        }
+        Verdict::Withdrawn => "end-withdrawn",
+        Verdict::Refused => "end-refused",
+        Verdict::Released | Verdict::Expired => "end-expired",
+    };
+    let title = visit.say(&format!("{id}-title"));
+    let content = html! { h1 { (title) } p { (visit.say(id)) } (certificate::link(visit)) };
+    (title, content)
+}
+
+/// Who writes to whom until when, and what answering means.
+pub(super) fn summary(visit: &Visit) -> Markup {
+    let (texts, delivery, standing) = (&visit.reader.texts, &visit.delivery, visit.standing());
+    let name = visit.mail.as_ref().map_or("", |mail| &mail.options.sender_name);
+    let remaining = texts.remaining(visit.now, delivery.expires);
+    html! {
+        dl {
+            dt { (texts.get("label-from")) }
+            dd {
+                @if !name.is_empty() { bdi { (name) } br; }
+                (delivery.sender.as_str()) " " small { "(" (texts.get("label-verified")) ")" }
+            }
+            dt { (texts.get("label-to")) } dd { (delivery.recipient.as_str()) }
+            dt { (texts.get("label-sent")) } dd { (texts.date(delivery.created)) }
+            @if standing == MailState::Open {
+                dt { (texts.get("label-until")) }
+                dd { (texts.date(delivery.expires)) @if !remaining.is_empty() { " (" (remaining) ")" } }
+            }
+        }
+        @match standing {
+            MailState::Accepted => p { (visit.say("look-read-again")) },
+            MailState::Late => p { (visit.say("look-late-help")) },
+            MailState::Ended(_) => {},
+            MailState::Open => {
+                h2 { (visit.say("look-meaning")) }
+                ul { @for id in ["look-you-read", "look-sender-proves", "look-otherwise"] { li { (visit.say(id)) } } }
+            }
+        }
+    }
+}
+
+/// The two steps with the code: before one was sent, and after.
+fn steps(visit: &Visit, standing: MailState, made: Option<Timestamp>, problem: Option<Problem>) -> Markup {
+    let (code_problem, sending_problem) = match problem {
+        Some(Problem::Code(problem)) => (Some(problem), None),
+        Some(Problem::Sending(problem)) => (None, Some(problem)),
+        None => (None, None),
+    };
+    let Some(made) = made else {
+        return html! {
+            h2 { (visit.say("code-first")) }
+            @if let Some(problem) = code_problem.or(sending_problem) { p.bad role="alert" { (problem) } }
+            p { (visit.say("code-why")) }
+            (second_factor::notice(visit))
+            form method="post" action=(visit.path("/code")) { button { (visit.say("code-send")) } }
+        };
+    };
+    let (texts, recipient) = (&visit.reader.texts, visit.delivery.recipient.as_str());
+    let time = texts.until(visit.now, made.plus(LIFETIME));
+    let described = if code_problem.is_some() { "problem hint" } else { "hint" };
+    html! {
+        h2 { (texts.get("code-second")) }
+        @if let Some(problem) = sending_problem { p.bad role="alert" { (problem) } }
+        p #hint { (texts.format("code-hint", &[("recipient", recipient), ("time", &time)])) }
+        form method="post" action=(visit.path("/accept")) {
+            label for="code" { (texts.get("code-label")) }
+            @if let Some(problem) = &code_problem { p.bad #problem role="alert" { (problem) } }
+            input #code name="code" inputmode="numeric" autocomplete="one-time-code" maxlength="20" required autofocus
+                aria-describedby=(described) aria-invalid=[code_problem.is_some().then_some("true")];
+            @if visit.factor().is_some() { div { button { (texts.get("factor-continue")) } } } @else { (buttons(visit, standing)) }
+        }
+        p.soft { (texts.get("code-missed")) }
+        form method="post" action=(visit.path("/code")) { button.second { (texts.get("code-again")) } }
+    }
+}
+
+/// The buttons that answer the mail, for a form whose action is `/accept`.
+pub(super) fn buttons(visit: &Visit, standing: MailState) -> Markup {
+    let accept = match standing {
+        MailState::Accepted => "code-read",
+        MailState::Late => "code-ask",
+        _ => "code-accept",
+    };
+    html! {
+        div {
+            button { (visit.say(accept)) }
+            @if standing == MailState::Open { button.second formaction=(visit.path("/refuse")) { (visit.say("code-decline")) } }
+        }
+    }
+}
+
+pub(super) fn hidden(fields: &[(&str, &str)]) -> Markup {
+    html! { @for (name, value) in fields { @if !value.is_empty() { input type="hidden" name=(name) value=(value); } } }
+}
+
+/// A form that gives the same answer once more, with what was typed.
+pub(super) fn again(visit: &Visit, below: &str, fields: &[(&str, &str)]) -> Markup {
+    html! {
+        form method="post" action=(visit.path(below)) {
+            (hidden(fields))
+            button { (visit.say("fault-try-again")) }
+            a.button.second href=(visit.path("")) { (visit.say("fault-back")) }
+        }
+    }
+}
+
+/// The browser goes on to another page of this mail.
+pub(super) fn go(visit: &Visit, below: &str) -> Response {
+    Redirect::to(&visit.path(below)).into_response()
+}

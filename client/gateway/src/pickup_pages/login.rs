@@ -1,0 +1,176 @@
+//! OpenID Connect as the second factor.
+//!
+//! The browser goes to the provider with a `state`, which works once. It comes back to a page with a ticket, and only
+//! the button there answers the mail. Whoever gets somebody else to sign in with his `state` never sees that ticket.
+
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::response::Response;
+use maud::html;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use super::one_time_codes::LIFETIME;
+use super::request_context::{Reader, Visit};
+use super::{Pickup, landing, page, second_factor};
+use crate::metrics;
+use crate::model::{Factor, random_id};
+use crate::oidc::{LoginError, LoginSecrets, OpenIdProvider};
+
+pub(super) const CALLBACK: &str = "/oidc/callback";
+
+#[derive(Serialize, Deserialize)]
+enum Login {
+    /// The browser is at the provider. `code` is the one from the mailbox.
+    Started {
+        secrets: LoginSecrets,
+        code: String,
+        language: String,
+    },
+    Finished {
+        name: Option<String>,
+    },
+}
+
+/// What the provider sends the browser back with. After an error it has no code.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Callback {
+    state: String,
+    code: String,
+}
+
+/// The page that leads to the provider, with why the last try failed.
+pub(super) async fn ask(visit: &Visit, code: &str, failed: Option<LoginError>) -> anyhow::Result<Response> {
+    let ((provider, _), texts) = (provider(visit)?, &visit.reader.texts);
+    let (state, secrets) = (random_id(), LoginSecrets::generate());
+    let url = provider.login_url(&redirect_uri(&visit.pickup), &state, &secrets).await;
+    let facts = [("service", provider.label()), ("sender", visit.delivery.sender.as_str())];
+    let error = url.as_ref().err().or(failed.as_ref());
+    metrics::factor_service_called("oidc", !matches!(error, Some(LoginError::Unavailable(_))));
+    let problem = error.map(|error| {
+        tracing::warn!(exchange = visit.delivery.exchange, "{error}");
+        let (status, id) = match error {
+            LoginError::Unavailable(_) => (StatusCode::SERVICE_UNAVAILABLE, "factor-login-unavailable"),
+            LoginError::Invalid(_) => (StatusCode::FORBIDDEN, "factor-login-invalid"),
+            LoginError::OtherPerson(_) => (StatusCode::FORBIDDEN, "factor-login-other-person"),
+        };
+        (status, texts.format(id, &facts))
+    });
+    let Ok(url) = url else {
+        let retry = landing::again(visit, "/accept", &[("code", code)]);
+        return Ok(second_factor::step(visit, problem, &retry));
+    };
+    save(
+        visit,
+        &state,
+        &Login::Started { secrets, code: code.to_owned(), language: texts.code().to_owned() },
+    )
+    .await?;
+    // A link, since the page's policy lets no form lead to another site.
+    Ok(second_factor::step(
+        visit,
+        problem,
+        &html! { a.button href=(url) { (texts.format("factor-login-button", &facts)) } },
+    ))
+}
+
+/// `GET /oidc/callback`
+pub(super) async fn callback(
+    State(pickup): State<Arc<Pickup>>,
+    uri: Uri,
+    headers: HeaderMap,
+    callback: Result<Query<Callback>, QueryRejection>,
+) -> Response {
+    let reader = Reader::of(&pickup, &uri, &headers, None, None);
+    match Box::pin(finish(&pickup, &uri, &headers, callback.unwrap_or_default().0)).await {
+        Ok(Some(response)) => response,
+        Ok(None) => page::fault(&reader, StatusCode::FORBIDDEN, "fault-login"),
+        Err(error) => page::failure(&reader, &error),
+    }
+}
+
+/// None if the state is unknown, old or used.
+async fn finish(
+    pickup: &Arc<Pickup>,
+    uri: &Uri,
+    headers: &HeaderMap,
+    callback: Callback,
+) -> anyhow::Result<Option<Response>> {
+    let Some((link, Login::Started { secrets, code, language })) = load(pickup, &callback.state).await?
+    else {
+        return Ok(None);
+    };
+    let is_first = pickup.gateway.store.remove_login(&digest(&callback.state)).await?;
+    let Some(mut visit) = Visit::open(pickup, &link, uri, headers).await?.filter(|_| is_first) else {
+        return Ok(None);
+    };
+    visit.reader.choose(&language);
+    let (provider, claims) = provider(&visit)?;
+    let name = match callback.code.as_str() {
+        "" => Err(LoginError::Invalid(anyhow::anyhow!("the OpenID provider returned no authorization code"))),
+        grant => provider.finish_login(&redirect_uri(pickup), grant, &secrets, claims).await,
+    };
+    let name = match name {
+        Ok(name) => name,
+        Err(error) => return ask(&visit, &code, Some(error)).await.map(Some),
+    };
+    let (ticket, title) = (random_id(), visit.say("factor-title"));
+    let signed_in = visit.reader.texts.format(
+        "factor-login-done",
+        &[("name", name.as_deref().unwrap_or(visit.delivery.recipient.as_str()))],
+    );
+    save(&visit, &ticket, &Login::Finished { name }).await?;
+    let content = html! {
+        h1 { (title) }
+        p.note { (signed_in) }
+        (landing::summary(&visit))
+        form method="post" action=(visit.path("/accept")) {
+            input type="hidden" name="code" value=(code);
+            input type="hidden" name="factor" value=(ticket);
+            (landing::buttons(&visit, visit.standing()))
+        }
+    };
+    Ok(Some(page::page(&visit, StatusCode::OK, &title, "", &content)))
+}
+
+/// If this ticket is of a finished login for this mail: the name that the provider gave, if any.
+pub(super) async fn finished(visit: &Visit, ticket: &str) -> anyhow::Result<Option<Option<String>>> {
+    Ok(match load(&visit.pickup, ticket).await? {
+        Some((link, Login::Finished { name })) if link == visit.delivery.link => Some(name),
+        _ => None,
+    })
+}
+
+fn provider(visit: &Visit) -> anyhow::Result<(&OpenIdProvider, &std::collections::BTreeMap<String, String>)> {
+    let Some(Factor::Oidc { provider, claims }) = visit.factor() else {
+        anyhow::bail!("this mail does not require an OpenID login")
+    };
+    let known = visit.pickup.gateway.oidc.get(provider);
+    Ok((
+        known.with_context(|| format!("a mail needs [oidc.{provider}], which is not configured any more"))?,
+        claims,
+    ))
+}
+
+fn redirect_uri(pickup: &Pickup) -> String {
+    format!("{}{CALLBACK}", pickup.settings.url.trim_end_matches('/'))
+}
+
+async fn save(visit: &Visit, secret: &str, login: &Login) -> anyhow::Result<()> {
+    let (store, ends) = (&visit.pickup.gateway.store, visit.now.plus(LIFETIME));
+    Ok(store.add_login(&digest(secret), &visit.delivery.link, ends, &serde_json::to_vec(login)?).await?)
+}
+
+async fn load(pickup: &Pickup, secret: &str) -> anyhow::Result<Option<(String, Login)>> {
+    let stored = pickup.gateway.store.login(&digest(secret), fairpost::now()).await?;
+    stored.map(|(link, json)| Ok((link, serde_json::from_slice(&json)?))).transpose()
+}
+
+fn digest(secret: &str) -> String {
+    hex::encode(Sha256::digest(secret))
+}

@@ -1,0 +1,143 @@
+//! What the sanitizer removes, reports and refuses to parse.
+
+use super::*;
+
+fn sanitize(html: &str) -> (String, Vec<OmittedContent>) {
+    let mut resources = Resources::new(&[], true);
+    let Document { root, styles, body, .. } = document(html, &mut resources, &mut Budget::default());
+    ([root, styles, body].map(Markup::into_string).concat(), resources.omissions.into_iter().collect())
+}
+
+#[test]
+fn nothing_active_or_remote_is_left() {
+    let hostile = [
+        "<script>alert(1)</script>",
+        "<img src=x onerror=alert(1)>",
+        "<img src=https://spy.example/pixel.gif>",
+        "<img srcset='https://spy.example/a 2x'>",
+        "<svg onload=alert(1)><use href='data:image/svg+xml,x'/></svg>",
+        "<form action=https://spy.example><input name=code><button>Code</button></form>",
+        "<iframe src=https://spy.example></iframe>",
+        "<object data=https://spy.example></object><embed src=https://spy.example>",
+        "<link rel=stylesheet href=https://spy.example/a.css>",
+        "<style>@import 'https://spy.example';</style>",
+        "<meta http-equiv=refresh content='0;url=https://spy.example'>",
+        "<base href=https://spy.example>",
+        "<a href='javascript:alert(1)'>x</a>",
+        "<a href='data:text/html,<script>alert(1)</script>'>x</a>",
+        "<a href=' java\nscript:alert(1)'>x</a>",
+        "<p style='background:url(https://spy.example)'>x</p>",
+        "<p style='background-color:red;position:fixed;top:0;margin-left:-9999px'>x</p>",
+        "<table background=https://spy.example><tr><td>x</table>",
+        "<video src=https://spy.example poster=https://spy.example></video>",
+        "<math><mtext><table><mglyph><style><img src=x onerror=alert(1)>",
+        "<noscript><p title='</noscript><img src=x onerror=alert(1)>'>",
+        "<img src='cid:unknown'>",
+    ];
+    let more = [
+        "<html onclick=alert(1) manifest=//spy.example><body onload=alert(1) background=//spy.example>",
+        "<style>p{background:u\\72l(//spy.example);list-style:URL('//spy.example')}</style>",
+        "<style>p{--a:url(//spy.example);background:image-set('//spy.example' 1x)}</style>",
+        "<style>@font-face{src:url(//spy.example)}@media all{@import url(//spy.example);}</style>",
+        "<p style='width:expression(alert(1));-moz-binding:url(//spy.example)'>",
+        "<base href='javascript:alert(1)//'><a href=#x>x</a>",
+        "<input type=image src=//spy.example><a ping=//spy.example>x</a>",
+    ];
+    for html in hostile.into_iter().chain(more) {
+        let (shown, _) = sanitize(html);
+        let traces = "script alert spy.example <form <input <svg url( fixed cid: @import";
+        for trace in traces.split(' ') {
+            assert!(!shown.contains(trace), "{html}\n{shown}");
+        }
+    }
+}
+
+#[test]
+fn text_and_styles_never_become_markup() {
+    for html in [
+        r"<style>p::after{content:'\3c/style>\3cimg src=x>'}</style>",
+        r"<style>p{color:red</**//style><img}\3c\2fstyle\3e{color:red}</style>",
+        "<style media='</style><img src=x>'>p{color:red}</style>",
+        "<svg><style>p{content:'&lt;/style>&lt;img src=x>'}</style></svg>",
+        "<body bgcolor='\"</style><img src=x>\"'>",
+        "<xmp></pre><img src=x></xmp><textarea><img src=x></textarea>",
+        "<p title='\"><img src=x>' data-a\"b=1 style='content:\"><img src=x>\"'>",
+    ] {
+        let (shown, _) = sanitize(html);
+        let dom = Dom::parse(&shown, &mut Budget::default()).unwrap();
+        assert!(dom.find(0, "img").next().is_none(), "{html}\n{shown}");
+    }
+    assert!(!sanitize("<p style='background:url/**/(x)'>").0.contains("url("));
+}
+
+#[test]
+fn links_show_where_they_lead() {
+    for (html, target) in [
+        ("<a href='https://bank.example@evil.example/?a=1&b=2' data-to=bank.example>x</a>", "evil.example"),
+        ("<a href='https://bänk.example' title=bank.example>x</a>", "xn--bnk-qla.example"),
+        ("<a href='mailto:ben@example.net'>x</a>", "ben@example.net"),
+        ("<base href=https://a.example><a href=/b lang=' data-to=\"b.example\"'>x</a>", "a.example"),
+    ] {
+        let (link, _) = sanitize(html);
+        assert!(link.contains(&format!(" data-to=\"{target}\" title=\"{target}\"")), "{link}");
+        assert!(link.matches("data-to=\"").count() == 1 && link.matches("title=").count() == 1, "{link}");
+        assert!(link.contains("target=\"_blank\" rel=\"noopener noreferrer\""), "{link}");
+    }
+}
+
+#[test]
+fn whatever_could_matter_is_reported() {
+    for (html, expected) in [
+        ("<img src=https://a.example/a.png>", Some(OmittedContent::RemotePictures)),
+        ("<style>p{background:url(//a.example/a.png)}</style>", Some(OmittedContent::RemotePictures)),
+        ("<img src=cid:missing>", Some(OmittedContent::Pictures)),
+        ("<svg><text>900</text></svg>", Some(OmittedContent::Pictures)),
+        ("<p style='position:fixed;top:0'>", Some(OmittedContent::Styles)),
+        ("<p style='filter:invert(1)'>", Some(OmittedContent::Styles)),
+        ("<style>@import url(https://a.example/a.css);</style>", Some(OmittedContent::Styles)),
+        ("<style>p{color:red;b:hover{display:none}}</style>", Some(OmittedContent::Styles)),
+        ("<link rel=stylesheet href=https://a.example/a.css>", Some(OmittedContent::Styles)),
+        ("<iframe src=https://a.example></iframe>", Some(OmittedContent::Embedded)),
+        (
+            "<style>v\\:*{behavior:url(#default#VML)}@page a{size:a4}@list l0:level1{mso-level-text:x}</style>",
+            None,
+        ),
+        ("<p style='mso-line-height-rule:exactly;position:relative;top:2pt;cursor:pointer;;color'>", None),
+    ] {
+        assert_eq!(sanitize(html).1, Vec::from_iter(expected), "{html}");
+    }
+}
+
+#[test]
+fn pathological_html_falls_back_to_plain_text() {
+    let unclosed: String = (0..400).map(|number| format!("<b lang={number}>")).collect();
+    let attributes: String = (0..10_000).map(|number| format!("a{number}='' ")).collect();
+    for html in [
+        format!("<p>{unclosed}{}", "<p>x".repeat(4000)),
+        format!("<p><b title={}>{}", "a".repeat(100_000), "<p>x".repeat(4000)),
+        "<div>x".repeat(9_000),
+        "<template>".repeat(9_000),
+        "<i><p>x</i>".repeat(50_000),
+        format!("<p {attributes}>"),
+    ] {
+        let (shown, omissions) = sanitize(&format!("start {html}"));
+        assert!(shown.contains("<div class=\"plain\" dir=\"auto\">start") && shown.len() <= html.len());
+        assert_eq!(omissions, [OmittedContent::Styles]);
+    }
+}
+
+#[test]
+fn words_long_comments_are_within_the_budget() {
+    let comment = format!("<!--{}-->", "<w:LsdException Locked=\"false\" Name=\"heading 1\"/>\n".repeat(400));
+    let (shown, omissions) = sanitize(&format!("{comment}<s>800</s>").repeat(5));
+    assert!(shown.matches("<s>800</s>").count() == 5 && omissions.is_empty());
+}
+
+#[test]
+fn deeply_nested_css_is_dropped() {
+    for css in ["@media all{".repeat(40_000), format!("p{{width:{}", "calc(".repeat(80_000))] {
+        let (shown, omissions) = sanitize(&format!("<style>{css}</style>text"));
+        assert!(shown.len() < 2000 && shown.contains("text"), "{shown}");
+        assert_eq!(omissions, [OmittedContent::Styles]);
+    }
+}

@@ -1,0 +1,289 @@
+//! Writes the allowed elements and attributes of a parsed document.
+
+use std::borrow::Cow;
+
+use html5ever::ns;
+use maud::Render as _;
+use url::Url;
+
+use super::allowed::element_name;
+use super::backgrounds::Backgrounds;
+use super::css::{BACKDROP, Css};
+use super::dom::{Data, Dom, Element};
+use crate::pickup_pages::mail_viewer::OmittedContent;
+use crate::pickup_pages::mail_viewer::resources::Resources;
+
+const VOID_ELEMENTS: [&str; 5] = ["br", "col", "hr", "img", "wbr"];
+/// Elements that a mail client does not show either.
+const INVISIBLE: &str =
+    "area base datalist link meta noembed noframes param script source style template title track";
+const EMBEDDED: &str = "applet audio embed frame frameset iframe video";
+/// Attributes that are copied as they are, and `aria-*` and `data-*` for the sake of selectors.
+const ATTRIBUTES: &str = "class align alt bgcolor border bordercolor cellpadding cellspacing clear color colspan dir \
+    face frame height hidden hspace id lang name noshade nowrap open reversed role rowspan rules scope size span start \
+    type valign value vspace width";
+/// Attributes that `text.css` relies on.
+const RESERVED: [&str; 3] = ["data-number", "data-part", "data-to"];
+/// Where a link may lead.
+const SCHEMES: [&str; 4] = ["http", "https", "mailto", "tel"];
+/// Cells with more nodes or characters are not taken for a number.
+const MAX_NUMBER: usize = 32;
+
+/// Returns the start tag of the root element, the style sheets and the body. `part` is as in [`Css`].
+pub(super) fn write(dom: &Dom, part: Option<usize>, resources: &mut Resources<'_>) -> [String; 3] {
+    let base = dom.find(0, "base").find_map(|(_, base)| Url::parse(base.attribute("href")?).ok());
+    let mut writer = Writer {
+        dom,
+        css: Css { resources, part, backgrounds: Backgrounds::default() },
+        base,
+        out: String::new(),
+    };
+    let [root_tag, body_tag] = if part.is_some() { ["mail-html", "mail-body"] } else { ["html", "body"] };
+    if let Some((id, root)) = dom.find(0, "html").next() {
+        writer.start_tag(root_tag, id, root);
+    }
+    let root = std::mem::take(&mut writer.out);
+    let body = dom.find(0, "body").next();
+    writer.style_sheets(body_tag, body.map(|(_, body)| body));
+    let mut styles = std::mem::take(&mut writer.out);
+    match body {
+        Some((id, body)) => {
+            writer.start_tag(body_tag, id, body);
+            writer.content(id);
+            writer.out.extend(["</", body_tag, ">"]);
+        }
+        // A frameset.
+        None => writer.omit(OmittedContent::Embedded),
+    }
+    if writer.css.backgrounds.are_all_dark() {
+        let scope = writer.css.scope();
+        let defaults = format!("{scope}{root_tag}{{color:#fff}}{scope}a[href]{{color:#8ab8ff}}");
+        styles.insert_str(0, &format!("<style>@layer{{{defaults}}}</style>"));
+    }
+    [root, styles, writer.out]
+}
+
+fn is_in(list: &str, name: &str) -> bool {
+    list.split(' ').any(|entry| entry == name)
+}
+
+struct Writer<'a, 'b> {
+    dom: &'a Dom,
+    css: Css<'a, 'b>,
+    base: Option<Url>,
+    out: String,
+}
+
+enum Step<'a> {
+    Node(usize),
+    EndTag(Cow<'a, str>),
+}
+
+impl<'a> Writer<'a, '_> {
+    fn style_sheets(&mut self, body_tag: &str, body: Option<&Element>) {
+        // The body's colors become rules, since the element is not always a real `<body>`.
+        let colors = [
+            ("bgcolor", body_tag, "background-color"),
+            ("text", body_tag, "color"),
+            ("link", "a[href]", "color"),
+        ];
+        for (attribute, selector, property) in colors {
+            let Some(color) = body.and_then(|body| body.attribute(attribute)).map(str::trim) else {
+                continue;
+            };
+            let is_hex = color.bytes().all(|byte| byte.is_ascii_hexdigit());
+            let declaration =
+                self.css.inline(&format!("{property}:{}{color}", if is_hex { "#" } else { "" }), false);
+            let scope = self.css.scope();
+            self.style(&format!(":where({scope}{selector}){{{}}}", declaration.replace('<', "")));
+        }
+        let dom = self.dom;
+        for (id, style) in dom.find(0, "style") {
+            // Only direct text: in SVG, `<style>` elements can nest.
+            let children = dom.node(id).into_iter().flat_map(|node| &node.children);
+            let sheet: String = children.filter_map(|child| dom.node(*child)?.text()).collect();
+            let sheet = self.css.sheet(&sheet, style.attribute("media"));
+            self.style(&sheet);
+        }
+        let is_sheet = |rel: &str| rel.to_ascii_lowercase().contains("stylesheet");
+        if dom.find(0, "link").any(|(_, link)| link.attribute("rel").is_some_and(is_sheet)) {
+            self.omit(OmittedContent::Styles);
+        }
+    }
+
+    fn style(&mut self, sheet: &str) {
+        if !sheet.is_empty() {
+            self.out.extend(["<style>", sheet, "</style>"]);
+        }
+    }
+
+    /// Writes all that is below a node.
+    fn content(&mut self, id: usize) {
+        let dom = self.dom;
+        let children = |id| {
+            dom.node(id).into_iter().flat_map(|node| node.children.iter().rev().copied().map(Step::Node))
+        };
+        let mut steps: Vec<Step<'a>> = children(id).collect();
+        while let Some(step) = steps.pop() {
+            match step {
+                Step::EndTag(tag) => self.out.extend(["</", &tag, ">"]),
+                Step::Node(id) => match dom.node(id).map(|node| &node.data) {
+                    Some(Data::Text(text)) => (**text).render_to(&mut self.out),
+                    Some(Data::Element(element)) => {
+                        if let Some(tag) = self.element(id, element) {
+                            steps.push(Step::EndTag(tag));
+                            steps.extend(children(id));
+                        }
+                    }
+                    _ => {}
+                },
+            }
+        }
+    }
+
+    /// Writes an element or its stand-in. Returns the tag that is left open, if its content is to follow.
+    fn element(&mut self, id: usize, element: &'a Element) -> Option<Cow<'a, str>> {
+        let tag = match element.tag() {
+            tag if element.name.ns == ns!(svg) => {
+                self.omit(if tag == "svg" { OmittedContent::Pictures } else { OmittedContent::Embedded });
+                return None;
+            }
+            tag if element.name.ns != ns!(html) => {
+                // MathML: the symbols are kept, their layout is not.
+                self.omit(OmittedContent::Styles);
+                tag
+            }
+            tag if is_in(INVISIBLE, tag) => return None,
+            tag if is_in(EMBEDDED, tag) => {
+                self.omit(OmittedContent::Embedded);
+                return None;
+            }
+            "input" | "select" => {
+                self.control(id, element);
+                return None;
+            }
+            tag @ ("form" | "object" | "canvas" | "meter" | "progress") => {
+                self.omit(OmittedContent::Embedded);
+                tag
+            }
+            "listing" | "plaintext" | "textarea" | "xmp" => "pre",
+            tag => tag,
+        };
+        let tag = element_name(tag);
+        self.start_tag(&tag, id, element);
+        if tag == "pre" {
+            // Parsers drop the first line break.
+            self.out.push('\n');
+        }
+        Some(tag).filter(|tag| !VOID_ELEMENTS.contains(&&**tag))
+    }
+
+    /// Writes the state of a form control as text.
+    fn control(&mut self, id: usize, element: &Element) {
+        let kind = element.attribute("type").unwrap_or_default().to_ascii_lowercase();
+        let text = match (element.tag(), kind.as_str(), element.attribute("checked").is_some()) {
+            ("select", ..) => {
+                let options = || self.dom.find(id, "option");
+                let selected = options().find(|(_, option)| option.attribute("selected").is_some());
+                selected.or_else(|| options().next()).map(|(id, _)| self.dom.text(id)).unwrap_or_default()
+            }
+            (_, "hidden" | "password", _) => return,
+            (_, "checkbox" | "radio", true) => "☑".to_owned(),
+            (_, "checkbox" | "radio", false) => "☐".to_owned(),
+            _ => element.attribute("value").unwrap_or_default().to_owned(),
+        };
+        let tag = element_name(element.tag());
+        self.start_tag(&tag, id, element);
+        text.render_to(&mut self.out);
+        self.out.extend(["</", &tag, ">"]);
+    }
+
+    fn start_tag(&mut self, tag: &str, id: usize, element: &Element) {
+        self.out.extend(["<", tag]);
+        let href = element.attribute("href").filter(|_| tag == "a");
+        if let Some(url) = href.and_then(|href| self.link(href)) {
+            // The label and the title show where the link leads, whatever its text claims.
+            let target = url.host_str().map_or_else(|| url.path().chars().take(100).collect(), str::to_owned);
+            self.attribute("href", url.as_str());
+            self.attribute("data-to", &target);
+            self.attribute("title", &target);
+            self.css.resources.link(target);
+            self.out.push_str(" target=\"_blank\" rel=\"noopener noreferrer\"");
+        } else if let Some(href) = href {
+            // It leads nowhere outside the text, but stays a link: its color may come from `:link`.
+            self.attribute("href", if href.starts_with('#') { href } else { "#unavailable" });
+        }
+        for attribute in &element.attributes {
+            let name = &*attribute.name.local;
+            let is_custom = (name.starts_with("data-") || name.starts_with("aria-"))
+                && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+                && !RESERVED.contains(&name);
+            if is_custom || is_in(ATTRIBUTES, name) {
+                self.attribute(name, &attribute.value);
+            }
+        }
+        let mut style = if tag == "img" { self.picture(element) } else { String::new() };
+        let is_body = element.tag() == "body";
+        for value in ["bgcolor", "background"].into_iter().filter_map(|name| element.attribute(name)) {
+            self.css.backgrounds.add(value, is_body);
+        }
+        let has_background = matches!(element.tag(), "body" | "table" | "tbody" | "tr" | "td" | "th");
+        let background =
+            element.attribute("background").filter(|url| has_background && !url.trim().is_empty());
+        let background = background.map(|url| self.css.resources.resolve(url));
+        if let Some(Some(url)) = &background {
+            style.extend(["background-image:url(", url, ");"]);
+        }
+        style.push_str(&self.css.inline(element.attribute("style").unwrap_or_default(), is_body));
+        if background == Some(None) {
+            style.push_str(BACKDROP);
+        }
+        if !style.is_empty() {
+            self.attribute("style", &style);
+        }
+        if matches!(tag, "td" | "th") && self.is_number(id) {
+            self.out.push_str(" data-number");
+        }
+        self.out.push('>');
+    }
+
+    /// Writes the source of an `<img>`, and returns the declarations that scale it on a narrow screen.
+    fn picture(&mut self, element: &Element) -> String {
+        let candidate = || element.attribute("srcset")?.split_whitespace().next();
+        let source = element.attribute("src").filter(|url| !url.trim().is_empty()).or_else(candidate);
+        let Some(url) = source.and_then(|url| self.css.resources.resolve(url)) else { return String::new() };
+        self.attribute("src", &url);
+        let length = |name| element.attribute(name)?.trim_end_matches("px").parse::<u32>().ok();
+        match (length("width"), length("height")) {
+            (Some(width @ 1..), Some(height @ 1..)) => format!("aspect-ratio:{width}/{height};height:auto;"),
+            _ => String::new(),
+        }
+    }
+
+    /// Parses a URL as a browser does, so that the link leads where its label says.
+    fn link(&self, href: &str) -> Option<Url> {
+        // A long base would be repeated in every link.
+        let base = self.base.as_ref().filter(|base| base.as_str().len() <= 128);
+        Url::options().base_url(base).parse(href).ok().filter(|url| SCHEMES.contains(&url.scheme()))
+    }
+
+    /// Whether a cell holds an amount, a date or the like, which must not be wrapped at its spaces and hyphens.
+    fn is_number(&self, cell: usize) -> bool {
+        let mut nodes = self.dom.descendants(cell);
+        let texts = nodes.by_ref().take(MAX_NUMBER).filter_map(|(_, node)| node.text());
+        let letters: Vec<char> =
+            texts.flat_map(str::split_whitespace).flat_map(str::chars).take(MAX_NUMBER + 1).collect();
+        let digits = letters.iter().filter(|letter| letter.is_numeric()).count();
+        nodes.next().is_none() && letters.len() <= MAX_NUMBER && digits > 0 && digits * 3 >= letters.len()
+    }
+
+    fn attribute(&mut self, name: &str, value: &str) {
+        self.out.extend([" ", name, "=\""]);
+        value.render_to(&mut self.out);
+        self.out.push('"');
+    }
+
+    fn omit(&mut self, omission: OmittedContent) {
+        self.css.resources.omit(omission);
+    }
+}

@@ -1,0 +1,169 @@
+//! An opened mail as its pages show it: header, text, invitations and files.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`mime_walk`] | decides for each part whether it is shown, listed or unwrapped |
+//! | [`tnef`], [`rtf`], [`smime`], [`plain`], [`data_urls`], [`calendar`] | read one format each |
+//! | [`render`], [`html`], [`resources`] | turn the text into sanitized markup |
+//! | [`blob`], [`attachment_names`] | content on disk; file names and media types |
+//!
+//! # Guarantees
+//!
+//! - Every part is shown or listed for download, and whatever the text lacks is an [`OmittedContent`]
+//!   (`tests::display`).
+//! - Memory does not grow with the mail: content stays on disk, and text, pictures, parts and wrappers have limits
+//!   (`tests::limits`).
+//! - Nothing of a mail becomes markup unless [`html`] has sanitized it.
+//! - HTML reads as it does in the original (`tests::chromium`).
+
+pub(super) mod attachment_names;
+mod blob;
+pub(super) mod calendar;
+mod data_urls;
+mod html;
+mod mime_walk;
+mod plain;
+pub(super) mod render;
+mod resources;
+mod rtf;
+mod smime;
+mod tnef;
+
+use std::collections::BTreeSet;
+use std::io::{self, Read};
+
+use fairpost::Timestamp;
+use fairpost::spool::Spool;
+
+use crate::i18n::Texts;
+use crate::mime::{Encoding, Entity, TransferDecoder};
+use blob::Blob;
+use calendar::Event;
+
+/// How many mailboxes of an address field are shown.
+const MAX_MAILBOXES: usize = 50;
+
+/// A mail's structure.
+#[derive(Default)]
+pub(super) struct MailStructure {
+    pub(super) heading: Heading,
+    blocks: Vec<Block>,
+    pub(super) events: Vec<Event>,
+    pub(super) files: Vec<Attachment>,
+    omissions: BTreeSet<OmittedContent>,
+}
+
+/// The header fields that are shown of a message.
+#[derive(Default)]
+pub(super) struct Heading {
+    pub(super) subject: String,
+    from: Vec<String>,
+    to: Vec<String>,
+    copy: Vec<String>,
+    sent: Option<Timestamp>,
+}
+
+/// A piece of the mail's text.
+enum Block {
+    Plain(String),
+    /// Not yet sanitized. It can refer to the files of the same message.
+    Html {
+        source: String,
+        message: usize,
+    },
+    /// A picture between two texts, by its [`Attachment::key`].
+    Picture(usize),
+    /// The start of a forwarded message.
+    Forwarded(Heading),
+}
+
+/// Something that the page leaves out, and tells the reader about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum OmittedContent {
+    Encrypted,
+    /// A container or an encoding that could not be opened.
+    Wrapper,
+    /// Text or files beyond a limit.
+    Truncated,
+    /// Formatting that could change the meaning.
+    Styles,
+    RemotePictures,
+    /// Pictures that are missing, too large or in an unsupported format.
+    Pictures,
+    /// Forms, frames, video and the like.
+    Embedded,
+}
+
+/// A part of the mail that can be downloaded.
+pub(super) struct Attachment {
+    /// Safe to use as a file name.
+    pub(super) name: String,
+    /// Safe to send to a browser.
+    pub(super) media_type: String,
+    pub(super) role: AttachmentRole,
+    /// Identifies it while the files are still being reordered.
+    key: usize,
+    /// Counts the mail and the messages that are forwarded in it.
+    message: usize,
+    /// The URLs by which HTML can refer to it.
+    urls: Vec<String>,
+    /// Its media type, if its content is a picture that browsers show and that can hold no script.
+    picture_type: Option<&'static str>,
+    content: Blob,
+    encoding: Encoding,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AttachmentRole {
+    /// The sender attached it.
+    Attached,
+    /// It belongs to the text, which may or may not draw it.
+    Inline,
+    /// Another form of something that is shown: an alternative text, or a container that was opened.
+    Source,
+}
+
+impl MailStructure {
+    /// Reads a mail. None if it has too many parts to be shown.
+    pub(super) fn read(mail: Spool, texts: &Texts) -> io::Result<Option<Self>> {
+        let mail = Blob::new(mail)?;
+        let Some(entity) = Entity::read(mail.reader())? else { return Ok(None) };
+        mime_walk::outline(&entity, &mail, texts).map(Some)
+    }
+}
+
+impl Heading {
+    fn of(message: &Entity) -> Self {
+        let (header, charset) = (&message.header, message.charset());
+        let mailboxes = |name| {
+            let mut mailboxes = header.mailboxes(name, charset.as_deref());
+            if mailboxes.len() > MAX_MAILBOXES {
+                mailboxes.truncate(MAX_MAILBOXES);
+                mailboxes.push("…".to_owned());
+            }
+            mailboxes
+        };
+        Self {
+            subject: plain::directed(&header.text("subject", charset.as_deref())),
+            from: mailboxes("from"),
+            to: mailboxes("to"),
+            copy: mailboxes("cc"),
+            sent: header.date().and_then(Timestamp::from_seconds),
+        }
+    }
+}
+
+impl Attachment {
+    /// About how many bytes it has.
+    pub(super) fn size(&self) -> u64 {
+        match self.encoding {
+            // A line of 78 bytes holds 57.
+            Encoding::Base64 | Encoding::Uuencode => self.content.len() * 57 / 78,
+            Encoding::Plain | Encoding::QuotedPrintable => self.content.len(),
+        }
+    }
+
+    pub(super) fn read(&self) -> impl Read + Send + use<> {
+        TransferDecoder::new(self.content.clone(), self.encoding)
+    }
+}

@@ -1,0 +1,150 @@
+//! The text of an opened mail as markup.
+
+use std::collections::BTreeSet;
+
+use maud::{Markup, PreEscaped, html};
+
+use super::html::{self, Budget};
+use super::plain::{directed, linked};
+use super::resources::Resources;
+use super::{Attachment, AttachmentRole, Block, Heading, MailStructure, OmittedContent};
+use crate::i18n::Texts;
+
+/// What the mail's page shows of the text, and says about it.
+pub(crate) struct RenderedMail {
+    pub(crate) body: Body,
+    pub(crate) omissions: BTreeSet<OmittedContent>,
+    /// Where links lead. The frame labels each link, but the mail's styles can cover a label.
+    pub(crate) links: Vec<String>,
+    drawn: BTreeSet<usize>,
+}
+
+pub(crate) enum Body {
+    Empty,
+    /// The text has HTML, so the page embeds [`MailStructure::frame`].
+    Framed,
+    Inline(Markup),
+}
+
+/// Sanitized HTML, in the pieces that go around the frame's own head.
+pub(crate) struct Document {
+    /// As in the original, because it decides how browsers lay the text out.
+    pub(crate) doctype: &'static str,
+    /// The start tag of the root element.
+    pub(crate) root: Markup,
+    pub(crate) styles: Markup,
+    pub(crate) body: Markup,
+}
+
+impl Document {
+    pub(super) const STANDARDS_MODE: &str = "<!DOCTYPE html>";
+
+    /// A document with this content in its body.
+    pub(super) fn with(content: &Markup) -> Self {
+        let (root, body) = (PreEscaped("<html>".to_owned()), html! { body { (content) } });
+        Self { doctype: Self::STANDARDS_MODE, root, styles: Markup::default(), body }
+    }
+}
+
+impl RenderedMail {
+    /// Whether a file is a picture that belongs to the text and is drawn in it.
+    pub(crate) fn is_in_text(&self, file: &Attachment) -> bool {
+        file.role == AttachmentRole::Inline && self.drawn.contains(&file.key)
+    }
+}
+
+impl MailStructure {
+    /// The text for the mail's page. HTML is sanitized only to learn what the frame draws and omits.
+    pub(crate) fn page(&self, texts: &Texts) -> RenderedMail {
+        let has_html = self.blocks.iter().any(|block| matches!(block, Block::Html { .. }));
+        let mut resources = Resources::new(&self.files, !has_html);
+        let body = if self.blocks.is_empty() {
+            Body::Empty
+        } else if has_html {
+            self.document(&mut resources, texts);
+            Body::Framed
+        } else {
+            Body::Inline(self.sections(&mut resources, texts))
+        };
+        let Resources { mut omissions, drawn, links, .. } = resources;
+        omissions.extend(&self.omissions);
+        RenderedMail { body, omissions, links, drawn }
+    }
+
+    /// The text for the sandboxed frame.
+    pub(crate) fn frame(&self, texts: &Texts) -> Document {
+        self.document(&mut Resources::new(&self.files, true), texts)
+    }
+
+    fn document(&self, resources: &mut Resources<'_>, texts: &Texts) -> Document {
+        let [Block::Html { source, message }] = self.blocks.as_slice() else {
+            return Document::with(&self.sections(resources, texts));
+        };
+        resources.message = *message;
+        html::document(source, resources, &mut Budget::default())
+    }
+
+    fn sections(&self, resources: &mut Resources<'_>, texts: &Texts) -> Markup {
+        let mut budget = Budget::default();
+        html! {
+            @for (number, block) in self.blocks.iter().enumerate() {
+                // Without siblings, a part is out of reach of the selectors of other parts.
+                section { div data-part=(number) { (self.block(block, number, resources, &mut budget, texts)) } }
+            }
+        }
+    }
+
+    fn block(
+        &self,
+        block: &Block,
+        number: usize,
+        resources: &mut Resources<'_>,
+        budget: &mut Budget,
+        texts: &Texts,
+    ) -> Markup {
+        match block {
+            Block::Plain(text) => html! { div.plain dir="auto" { (linked(&directed(text))) } },
+            Block::Html { source, message } => {
+                resources.message = *message;
+                html::fragment(source, number, resources, budget)
+            }
+            Block::Picture(key) => html! {
+                @if let Some(file) = self.files.iter().find(|file| file.key == *key && !resources.drawn.contains(key)) {
+                    @if let Some(url) = resources.draw(file) {
+                        img src=(url) alt=(file.name);
+                    } @else {
+                        p { "[" bdi { (file.name) } "]" }
+                    }
+                }
+            },
+            Block::Forwarded(heading) => html! {
+                header {
+                    h2 { (texts.get("read-forwarded")) @if !heading.subject.is_empty() { ": " bdi { (heading.subject) } } }
+                    (heading.render(texts))
+                }
+            },
+        }
+    }
+}
+
+impl Heading {
+    /// Sender, recipients and date.
+    pub(crate) fn render(&self, texts: &Texts) -> Markup {
+        html! {
+            dl {
+                @for (name, mailboxes) in [(texts.get("label-from"), &self.from), (texts.get("label-to"), &self.to), (texts.get("label-copy"), &self.copy)] {
+                    @if !mailboxes.is_empty() {
+                        dt { (name) }
+                        dd {
+                            @for (index, mailbox) in mailboxes.iter().enumerate() {
+                                @if index > 0 { ", " }
+                                bdi { (mailbox) }
+                            }
+                        }
+                    }
+                }
+                @if let Some(sent) = self.sent { dt { (texts.get("label-sent")) } dd { (texts.date(sent)) } }
+            }
+        }
+    }
+}

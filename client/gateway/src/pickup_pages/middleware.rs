@@ -1,0 +1,76 @@
+//! Middleware for all pickup pages: security headers, a timeout, and protection against cross-site requests.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use axum::http::{Method, StatusCode};
+use axum::middleware::{self, Next};
+use axum::response::Response;
+
+use super::{Pickup, page, request_context};
+
+/// How long an answer may take to begin: longer than a client waits for a cluster.
+const LONGEST: Duration = Duration::from_secs(45);
+/// The largest form, in bytes. A code has six digits.
+const LARGEST: usize = 4096;
+
+/// Headers of every answer that has no stricter ones of its own.
+const HEADERS: [(HeaderName, &str); 8] = [
+    (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    // Other sites don't learn the link, and this one learns that its own forms are its own.
+    (header::REFERRER_POLICY, "same-origin"),
+    (header::X_FRAME_OPTIONS, "DENY"),
+    (header::CACHE_CONTROL, "no-store"),
+    (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
+    (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
+    (HeaderName::from_static("permissions-policy"), "camera=(), geolocation=(), microphone=(), payment=()"),
+    (HeaderName::from_static("x-robots-tag"), "noindex, nofollow"),
+];
+
+/// Puts the guard around all routes.
+pub(super) fn around(router: Router<Arc<Pickup>>, pickup: Arc<Pickup>) -> Router<Arc<Pickup>> {
+    router.layer(DefaultBodyLimit::max(LARGEST)).layer(middleware::from_fn_with_state(pickup, guard))
+}
+
+async fn guard(State(pickup): State<Arc<Pickup>>, request: Request, next: Next) -> Response {
+    let reader = request_context::Reader::of(&pickup, request.uri(), request.headers(), None, None);
+    let mut response = if is_foreign(&pickup, request.method(), request.headers()) {
+        page::fault(&reader, StatusCode::FORBIDDEN, "fault-elsewhere")
+    } else {
+        let answer = tokio::time::timeout(LONGEST, next.run(request)).await;
+        answer.unwrap_or_else(|_| page::fault(&reader, StatusCode::SERVICE_UNAVAILABLE, "fault-ours"))
+    };
+    let headers = response.headers_mut();
+    for (name, value) in HEADERS {
+        headers.entry(name).or_insert(HeaderValue::from_static(value));
+    }
+    headers.entry(header::CONTENT_SECURITY_POLICY).or_insert_with(|| page::POLICY.clone());
+    if pickup.is_https() {
+        let always = HeaderValue::from_static("max-age=31536000");
+        headers.entry(header::STRICT_TRANSPORT_SECURITY).or_insert(always);
+    }
+    response
+}
+
+/// Whether another website had the browser send this. Browsers say so in `Sec-Fetch-Site`, older ones in `Origin`; what
+/// has neither is no browser, and has nobody's cookies.
+fn is_foreign(pickup: &Pickup, method: &Method, headers: &HeaderMap) -> bool {
+    let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
+    if matches!(*method, Method::GET | Method::HEAD) {
+        return false;
+    }
+    if let Some(site) = header("sec-fetch-site") {
+        return !matches!(site, "same-origin" | "none");
+    }
+    let Some(origin) = header("origin") else { return false };
+    let host =
+        |url: &str| url.split_once("://").map(|(_, rest)| rest.split('/').next().unwrap_or(rest).to_owned());
+    let own = [host(&pickup.settings.url), header("host").map(str::to_owned)];
+    !own.contains(&host(origin)) || host(origin).is_none()
+}
+
+#[cfg(test)]
+pub(super) const LARGEST_FORM: usize = LARGEST;

@@ -1,0 +1,117 @@
+//! The pickup pages, on which a recipient accepts or declines a mail, and reads it.
+//!
+//! # Specification
+//!
+//! | address | does |
+//! |---|---|
+//! | `GET /m/LINK` | shows the sender, the deadline, and what accepting means; changes nothing |
+//! | `POST /m/LINK/code` | mails a code to the recipient |
+//! | `POST /m/LINK/accept`, `/refuse` | with the code, and the mail's second factor: signs for the recipient |
+//! | `GET /oidc/callback` | ends a login with OpenID Connect; signs nothing |
+//! | `GET /m/LINK/certificate` | the recipient's copy of the delivery certificate |
+//! | `GET /m/LINK/mail` | the opened mail, for an hour after a code; below it its text, its attachments and the whole as a file |
+//! | `POST /m/LINK/deliver`, `/leave` | sends the mail to the recipient's mailbox; ends the hour |
+//! | `GET /verify` | the verification page, which checks certificates in the browser |
+//!
+//! # Guarantees
+//!
+//! - Nothing is signed without a code that was mailed to the recipient, whatever else is opened, run or pressed
+//!   (`tests::accepting`).
+//! - Nothing of the mail is shown before it was accepted, nor to anybody without a code (`tests::accepting`).
+//! - The pages of a mail need no script, and allow none. What senders wrote is text, or is sanitized
+//!   (`mail_viewer::html`).
+
+mod backends;
+mod certificate;
+mod code_mail;
+mod connection;
+mod decision;
+mod fraud_evidence;
+mod landing;
+mod login;
+mod mail_viewer;
+mod middleware;
+mod one_time_codes;
+mod page;
+mod read_mail;
+mod request_context;
+mod second_factor;
+mod sessions;
+mod sign_decision;
+#[cfg(test)]
+mod tests;
+mod verify;
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, ensure};
+use axum::Router;
+use axum::routing::get;
+
+use tokio::net::TcpListener;
+
+use crate::Gateway;
+use crate::config::Pickup as Settings;
+use backends::Backends;
+
+/// Serves the pages, until the gateway ends.
+///
+/// # Errors
+///
+/// When `[pickup]` is missing, or its `url` is malformed.
+pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
+    let pickup = Pickup::new(gateway.clone(), Box::new(gateway.clone())).await?;
+    let server = axum::serve(connection::IdleTimeoutListener(listener), router(pickup));
+    server.with_graceful_shutdown(gateway.stopping()).await?;
+    Ok(())
+}
+
+/// What all pages work with.
+struct Pickup {
+    gateway: Arc<Gateway>,
+    settings: Settings,
+    /// The path in the public address, without a slash at its end: where pages lie behind a proxy.
+    base: String,
+    outside: Box<dyn Backends>,
+}
+
+impl Pickup {
+    async fn new(gateway: Arc<Gateway>, outside: Box<dyn Backends>) -> anyhow::Result<Arc<Self>> {
+        let settings = gateway.config.pickup.clone().context("the configuration has no table [pickup]")?;
+        let (_, place) =
+            settings.url.split_once("://").context("pickup.url must begin with https:// or http://")?;
+        let base = place.find('/').and_then(|path| place.get(path..)).unwrap_or_default();
+        let base = base.trim_end_matches('/').to_owned();
+        ensure!(
+            !base.contains(['{', '}', '*', '?', '#', '"', ';']),
+            "pickup.url has unsupported characters in its path"
+        );
+        Ok(Arc::new(Self { gateway, settings, base, outside }))
+    }
+
+    fn is_https(&self) -> bool {
+        self.settings.url.starts_with("https:")
+    }
+}
+
+fn router(pickup: Arc<Pickup>) -> Router {
+    let pages = Router::new()
+        .route("/m/{link}", get(landing::show))
+        .route("/m/{link}/code", get(landing::back).post(decision::send_code))
+        .route("/m/{link}/accept", get(landing::back).post(decision::accept))
+        .route("/m/{link}/refuse", get(landing::back).post(decision::refuse))
+        .route("/m/{link}/mail", get(read_mail::show))
+        .route("/m/{link}/mail/text", get(read_mail::text))
+        .route("/m/{link}/mail/whole", get(read_mail::whole))
+        .route("/m/{link}/mail/files/{number}", get(read_mail::file))
+        .route("/m/{link}/mail/proof", get(fraud_evidence::proof))
+        .route("/m/{link}/mail/sealed", get(fraud_evidence::sealed_mail))
+        .route("/m/{link}/deliver", get(landing::back).post(read_mail::deliver))
+        .route("/m/{link}/leave", get(landing::back).post(read_mail::leave))
+        .route("/m/{link}/certificate", get(certificate::show))
+        .route(login::CALLBACK, get(login::callback))
+        .route("/verify", get(verify::show));
+    // A proxy may pass the path of the public address on, or take it off.
+    let router = if pickup.base.is_empty() { pages } else { pages.clone().nest(&pickup.base, pages) };
+    middleware::around(router.fallback(request_context::nowhere), pickup.clone()).with_state(pickup)
+}

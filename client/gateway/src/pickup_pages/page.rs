@@ -1,0 +1,160 @@
+//! The layout of all pages, and their content security policy.
+
+use std::sync::LazyLock;
+
+use axum::http::StatusCode;
+use axum::http::header::{CONTENT_LANGUAGE, CONTENT_TYPE, HeaderValue};
+use axum::response::{IntoResponse as _, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use maud::{DOCTYPE, Markup, PreEscaped, html};
+use sha2::{Digest as _, Sha256};
+
+use super::mail_viewer::render::Document;
+use super::request_context::{Reader, Visit};
+use crate::i18n::Texts;
+
+const STYLE: &str = include_str!("style.css");
+const TEXT_STYLE: &str = include_str!("text.css");
+
+/// What a page may do: show itself and the mail's pictures, send its own forms, and have the mail's text in a frame.
+pub(super) static POLICY: LazyLock<HeaderValue> = LazyLock::new(|| page_policy(STYLE));
+
+fn page_policy(style: &str) -> HeaderValue {
+    let style = STANDARD.encode(Sha256::digest(style));
+    policy(&format!(
+        "style-src 'sha256-{style}'; img-src data:; form-action 'self'; frame-src 'self'; frame-ancestors 'none'"
+    ))
+}
+
+/// What the mail's own text may do: show itself and its own pictures. It is a stranger to all other pages, also when it
+/// is opened alone.
+pub(super) static TEXT_POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
+    policy(
+        "style-src 'unsafe-inline'; img-src data:; form-action 'none'; frame-ancestors 'self'; \
+         sandbox allow-popups allow-popups-to-escape-sandbox",
+    )
+});
+
+fn policy(allowed: &str) -> HeaderValue {
+    let policy = format!("default-src 'none'; base-uri 'none'; {allowed}");
+    HeaderValue::try_from(policy).unwrap_or(HeaderValue::from_static("default-src 'none'"))
+}
+
+/// A page of one mail, with the same page in other languages under `below`.
+pub(super) fn page(
+    visit: &Visit,
+    status: StatusCode,
+    title: &str,
+    below: &str,
+    content: &Markup,
+) -> Response {
+    document(&visit.reader, status, title, &format!("{}{below}", visit.root()), content)
+}
+
+/// A page that says what is wrong and what to do, of no mail in particular.
+pub(super) fn fault(reader: &Reader, status: StatusCode, id: &str) -> Response {
+    let title = reader.texts.get(&format!("{id}-title"));
+    document(reader, status, &title, "", &html! { h1 { (title) } p { (reader.texts.get(id)) } })
+}
+
+/// The same for a fault of this service, which its operators find in the log.
+pub(super) fn failure(reader: &Reader, error: &anyhow::Error) -> Response {
+    tracing::error!(error = format!("{error:#}"), "cannot render a pickup page");
+    fault(reader, StatusCode::INTERNAL_SERVER_ERROR, "fault-ours")
+}
+
+fn document(reader: &Reader, status: StatusCode, title: &str, address: &str, content: &Markup) -> Response {
+    let (texts, brand, heading) = (&reader.texts, &reader.brand, reader.brand.heading());
+    let (color, ink) = (brand.css_color(), brand.css_text_color());
+    // The colour may be any, so it only fills. Links and outlines keep colours that are legible on both backgrounds.
+    let style = format!(
+        "{STYLE}main{{border-top:.4rem solid {color}}}\
+         button:not(.second,.final),.button:not(.second){{background:{color};color:{ink};border-color:{color}}}\
+         @media(prefers-color-scheme:dark){{button:not(.second,.final),.button:not(.second){{border-color:var(--ink)}}}}"
+    );
+    let page = html! {
+        (DOCTYPE)
+        html lang=(texts.code()) {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (title) }
+                style { (PreEscaped(&style)) }
+            }
+            body {
+                main {
+                    p.brand {
+                        @if let Some(logo) = &heading.logo {
+                            img src={ "data:" (logo.media_type()) ";base64," (STANDARD.encode(logo.bytes())) } alt="";
+                        }
+                        (heading.name)
+                    }
+                    (content)
+                }
+                footer {
+                    nav aria-label=(texts.get("label-languages")) {
+                        @for language in reader.languages.iter() {
+                            @let (code, name) = (language.code(), language.get("language-name"));
+                            @if code == texts.code() {
+                                b lang=(code) aria-current="true" { (name) }
+                            } @else {
+                                a href={ (address) "?lang=" (code) } lang=(code) hreflang=(code) { (name) }
+                            }
+                        }
+                    }
+                    p { (texts.format("label-provider", &[("provider", &brand.provider.name)])) }
+                    p {
+                        (texts.get("label-help")) ": "
+                        @if let Some(url) = brand.help_url() { a href=(url) { (brand.help) } } @else { (brand.help) }
+                        @for (label, url) in brand.links(texts) { " · " a href=(url) { (label) } }
+                    }
+                }
+            }
+        }
+    };
+    let mut response = respond(reader, status, page);
+    response.headers_mut().insert("content-security-policy", page_policy(&style));
+    response
+}
+
+/// The mail's sanitized text as a document of its own.
+pub(super) fn text(reader: &Reader, title: &str, text: &Document) -> Response {
+    let page = html! {
+        (PreEscaped(text.doctype))
+        (text.root)
+        head {
+            meta charset="utf-8";
+            meta name="viewport" content="width=device-width, initial-scale=1";
+            title { (title) }
+            style { (PreEscaped(TEXT_STYLE)) }
+            (text.styles)
+        }
+        (text.body)
+    };
+    let mut response = respond(reader, StatusCode::OK, page);
+    let headers = response.headers_mut();
+    headers.remove(CONTENT_LANGUAGE);
+    headers.insert("content-security-policy", TEXT_POLICY.clone());
+    headers.insert("x-frame-options", HeaderValue::from_static("SAMEORIGIN"));
+    headers.insert("referrer-policy", HeaderValue::from_static("no-referrer"));
+    response
+}
+
+fn respond(reader: &Reader, status: StatusCode, page: Markup) -> Response {
+    let mut response = (status, page.into_string()).into_response();
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
+    headers.extend(HeaderValue::try_from(reader.texts.code()).ok().map(|code| (CONTENT_LANGUAGE, code)));
+    response
+}
+
+/// A size for people: `640 kB`, `1.2 MB`.
+pub(super) fn size(bytes: u64, texts: &Texts) -> String {
+    let (tenths, point) = (bytes / 100_000, if texts.code() == "en" { '.' } else { ',' });
+    match tenths {
+        0..10 => format!("{} kB", bytes.div_ceil(1000)),
+        10..100 => format!("{}{point}{} MB", tenths / 10, tenths % 10),
+        _ => format!("{} MB", tenths / 10),
+    }
+}

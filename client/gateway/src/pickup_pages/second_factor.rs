@@ -1,0 +1,141 @@
+//! The second factor: a passphrase, a code by SMS, or a login with OpenID Connect.
+//!
+//! # Guarantees
+//!
+//! - A factor is checked only after the code from the mailbox, so the link alone uses up no attempts and sends no SMS.
+//! - Ten wrong attempts lock it for an hour, never for longer.
+
+use axum::http::StatusCode;
+use axum::response::Response;
+use fairpost::authentication::Authentication;
+use maud::{Markup, html};
+
+use super::decision::DecisionForm;
+use super::one_time_codes::{CodeCheck, Codes, IssueResult};
+use super::request_context::{MailState, Visit};
+use super::{landing, login, page};
+use crate::message::factor_notice;
+use crate::model::{Factor, Step, is_same_passphrase};
+use crate::{evidence, metrics};
+
+/// Whether the recipient may answer.
+pub(super) enum Outcome {
+    Passed(Authentication),
+    /// This page asks him for the factor.
+    Pending(Response),
+}
+
+/// Checks the mail's second factor, if it has one. The code from the mailbox was right.
+pub(super) async fn check(
+    visit: &Visit,
+    standing: MailState,
+    answer: &DecisionForm,
+) -> anyhow::Result<Outcome> {
+    let authentication = Authentication::new(evidence::method(visit.factor().map_or("", Factor::name)));
+    let (codes, key) = (Codes::of(&visit.pickup.gateway), format!("{}:factor", visit.delivery.link));
+    let (checked, wrong) = match (visit.factor(), answer.factor.trim()) {
+        (None, _) => return Ok(Outcome::Passed(authentication)),
+        (Some(Factor::Oidc { .. }), ticket) => {
+            return Ok(match login::finished(visit, ticket).await? {
+                Some(name) => Outcome::Passed(
+                    name.as_deref().into_iter().fold(authentication, Authentication::with_name),
+                ),
+                None => Outcome::Pending(login::ask(visit, &answer.code, None).await?),
+            });
+        }
+        (Some(Factor::Sms { number }), "") => {
+            let is_wanted = answer.resend == "yes" || codes.current(&key, visit.now).await?.is_none();
+            let problem = if is_wanted { send_sms(visit, &key, number).await? } else { None };
+            return Ok(Outcome::Pending(ask(visit, standing, answer, problem)));
+        }
+        (Some(Factor::Passphrase { .. }), "") => {
+            return Ok(Outcome::Pending(ask(visit, standing, answer, None)));
+        }
+        (Some(Factor::Sms { .. }), typed) => (codes.check(&key, typed, visit.now).await?, "factor-sms-wrong"),
+        (Some(Factor::Passphrase { passphrase, .. }), typed) => (
+            codes.count_try(&key, is_same_passphrase(passphrase, typed), visit.now).await?,
+            "factor-passphrase-wrong",
+        ),
+    };
+    let texts = &visit.reader.texts;
+    let problem = match checked {
+        CodeCheck::Right => return Ok(Outcome::Passed(authentication)),
+        CodeCheck::Missing => (StatusCode::UNPROCESSABLE_ENTITY, texts.get("factor-sms-missing")),
+        CodeCheck::Old => (StatusCode::UNPROCESSABLE_ENTITY, texts.get("code-old")),
+        CodeCheck::Wrong(left) => {
+            metrics::code_wrong();
+            (StatusCode::UNPROCESSABLE_ENTITY, texts.format(wrong, &[("left", &left.to_string())]))
+        }
+        CodeCheck::Closed(until) => visit.wait_until("factor-closed", until),
+    };
+    Ok(Outcome::Pending(ask(visit, standing, answer, Some(problem))))
+}
+
+/// Returns why no SMS was sent.
+async fn send_sms(visit: &Visit, key: &str, number: &str) -> anyhow::Result<Option<(StatusCode, String)>> {
+    let (gateway, delivery, texts) = (&visit.pickup.gateway, &visit.delivery, &visit.reader.texts);
+    let code = match Codes::of(gateway).issue(key, visit.now).await? {
+        IssueResult::Code { code, .. } => code,
+        IssueResult::TooMany(until) => return Ok(Some(visit.wait_until("factor-sms-too-many", until))),
+        IssueResult::Closed(until) => return Ok(Some(visit.wait_until("factor-closed", until))),
+    };
+    let text = texts.format("factor-sms-text", &[("code", &code), ("sender", delivery.sender.as_str())]);
+    let sent = match &gateway.sms {
+        Some(service) => service.send(number, &text).await,
+        None => Err(anyhow::anyhow!("the configuration has no table [sms] any more")),
+    };
+    metrics::factor_service_called("sms", sent.is_ok());
+    if let Err(error) = sent {
+        tracing::warn!(exchange = delivery.exchange, "an SMS could not be sent: {error:#}");
+        Codes::of(gateway).take_back(key).await?;
+        return Ok(Some((StatusCode::SERVICE_UNAVAILABLE, texts.get("factor-sms-unsent"))));
+    }
+    gateway.store.record(&delivery.exchange, Step::SmsSent, "").await?;
+    gateway.store.count_sms(&delivery.sender).await?;
+    Ok(None)
+}
+
+/// The form for a passphrase or a code by SMS.
+fn ask(
+    visit: &Visit,
+    standing: MailState,
+    answer: &DecisionForm,
+    problem: Option<(StatusCode, String)>,
+) -> Response {
+    let (texts, is_sms) = (&visit.reader.texts, matches!(visit.factor(), Some(Factor::Sms { .. })));
+    let content = html! {
+        form method="post" action=(visit.path("/accept")) {
+            input type="hidden" name="code" value=(answer.code);
+            label for="factor" { (texts.get(if is_sms { "factor-sms-label" } else { "factor-passphrase-label" })) }
+            input #factor .phrase[!is_sms] name="factor" maxlength="300" required autofocus autocapitalize="none" spellcheck="false"
+                inputmode=[is_sms.then_some("numeric")] autocomplete=(if is_sms { "one-time-code" } else { "off" })
+                aria-describedby=[problem.as_ref().map(|_| "problem")];
+            (landing::buttons(visit, standing))
+        }
+        @if is_sms {
+            form method="post" action=(visit.path("/accept")) {
+                input type="hidden" name="code" value=(answer.code);
+                button.second name="resend" value="yes" { (texts.get("factor-sms-again")) }
+            }
+        }
+    };
+    step(visit, problem, &content)
+}
+
+/// The page of the second step.
+pub(super) fn step(visit: &Visit, problem: Option<(StatusCode, String)>, content: &Markup) -> Response {
+    let (title, (status, problem)) = (visit.say("factor-title"), problem.unzip());
+    let content = html! {
+        h1 { (title) }
+        (notice(visit))
+        @if let Some(problem) = problem { p.bad #problem role="alert" { (problem) } }
+        (content)
+    };
+    page::page(visit, status.unwrap_or(StatusCode::OK), &title, "", &content)
+}
+
+/// Says which factor the mail needs.
+pub(super) fn notice(visit: &Visit) -> Markup {
+    let (config, texts) = (&visit.pickup.gateway.config, &visit.reader.texts);
+    html! { @if let Some(factor) = visit.factor() { p { (factor_notice(config, texts, &visit.delivery.sender, factor)) } } }
+}

@@ -1,0 +1,63 @@
+//! Sessions: a browser that has entered a code may read one mail for an hour.
+//!
+//! A session is identified by a cookie of 256 random bits; the database has the cookie's digest.
+
+use fairpost::Timestamp;
+use rand::RngCore as _;
+use rand::rngs::OsRng;
+use sha2::{Digest as _, Sha256};
+
+use super::one_time_codes::HOUR;
+use crate::store::{self, Store};
+
+const COOKIE: &str = "fairpost-mail";
+
+/// Begins a session for this mail. Gives the cookie's value.
+pub(super) async fn begin(store: &Store, link: &str, now: Timestamp) -> store::Result<String> {
+    let mut secret = [0; 32];
+    OsRng.fill_bytes(&mut secret);
+    let secret = hex::encode(secret);
+    store.add_session(&digest(&secret), link, now, now.plus(HOUR)).await?;
+    Ok(secret)
+}
+
+/// Whether the browser with this `Cookie` header may read this mail.
+pub(super) async fn is_open(store: &Store, link: &str, cookies: &str, now: Timestamp) -> store::Result<bool> {
+    for secret in secrets(cookies) {
+        if store.has_session(&digest(secret), link, now).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Ends the session of the browser with this `Cookie` header.
+pub(super) async fn end(store: &Store, cookies: &str) -> store::Result<()> {
+    for secret in secrets(cookies) {
+        store.remove_session(&digest(secret)).await?;
+    }
+    Ok(())
+}
+
+/// The `Set-Cookie` header for a session, or for its end (`None`). It is for the pages below `path` alone.
+pub(super) fn cookie(secret: Option<&str>, path: &str, is_https: bool) -> String {
+    let seconds = if secret.is_some() { HOUR.millis() / 1000 } else { 0 };
+    let secure = if is_https { "; Secure" } else { "" };
+    // Lax, not Strict: else whoever opens the link from a mail program on the web would have to identify again.
+    format!(
+        "{COOKIE}={}; Path={path}; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}",
+        secret.unwrap_or_default()
+    )
+}
+
+/// Other sites of the parent domain can set cookies of any name, this one included.
+fn secrets(cookies: &str) -> Vec<&str> {
+    const MAX_TRIED: usize = 8;
+    let values =
+        cookies.split(';').filter_map(|cookie| cookie.trim().strip_prefix(COOKIE)?.strip_prefix('='));
+    values.take(MAX_TRIED).collect()
+}
+
+fn digest(secret: &str) -> String {
+    hex::encode(Sha256::digest(secret))
+}

@@ -1,0 +1,231 @@
+//! Signs the recipient's receipt or refusal, submits it to the cluster, and opens the mail.
+//!
+//! # Specification
+//!
+//! Under CMP1 the recipient gets an identity for this one mail, certified for his address by the pickup CA. Under CMP2
+//! he is a customer, and has one, or got one when the mail was sealed. After the deadline nothing is signed any more,
+//! and the cluster is only asked. A mail with a second factor has had its key since it was sealed, and gets the
+//! certificate for it once the factor has passed.
+//!
+//! # Guarantees
+//!
+//! - The identity is stored before it signs anything, and all gateways use the one that was stored first. So whoever
+//!   accepts twice, or once more after a crash, signs the same receipt.
+//! - The verdict is stored as soon as it is known, also when the browser has gone meanwhile.
+
+use std::io::{BufWriter, Seek as _};
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use fairpost::authentication::Authentication;
+use fairpost::client::{self, Reason};
+use fairpost::spool::Spool;
+use fairpost::{Identity, Proof, Protocol, SealedMail, Span, Verdict, ca};
+use fairpost_proto::mail_sealing;
+use fairpost_proto::threshold_signing::Token;
+use tokio::task::spawn_blocking;
+
+use super::Pickup;
+use super::backends::{Request, VerdictError};
+use crate::metrics::{self, PickupEvent};
+use crate::model::Delivery;
+use crate::model::DeliveryReport;
+
+/// How long a recipient's certificate outlasts the deadline: time to ask the cluster again after a failure, and more
+/// than any grace.
+const CERTIFICATE_MARGIN: Span = Span::from_seconds(30 * DAY);
+const DAY: u64 = 86_400;
+
+/// What came of an answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DecisionOutcome {
+    /// This verdict stands, whatever was asked for. It is stored.
+    Verdict(Verdict),
+    /// There is none yet: the answer came so late that the cluster is still to find out whether it counts.
+    Undecided,
+    /// The cluster can't be reached. The same answer can be given again.
+    Unreachable,
+    /// The sealed mail is not kept any more.
+    Gone,
+    /// The cluster does not accept the sender's certificate, or the recipient's.
+    CertificateRejected,
+    /// The mail is sealed for a key of the recipient that the gateway does not have.
+    ForeignKey,
+}
+
+/// Why a mail that was accepted can't be shown.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum OpenError {
+    /// The sender has locked something other than what it signed.
+    #[error("the sealed content differs from what the sender signed")]
+    Fraud,
+    /// The sealed mail is not kept any more.
+    #[error("the encrypted mail is no longer stored")]
+    Gone,
+    #[error(transparent)]
+    Other(#[from] anyhow::Error),
+}
+
+/// Accepts or declines in the recipient's name, who has shown that it is he.
+pub(super) async fn answer(
+    pickup: Arc<Pickup>,
+    delivery: Delivery,
+    request: Request,
+    authentication: Authentication,
+) -> anyhow::Result<DecisionOutcome> {
+    // A task of its own: it goes on if the browser does not wait.
+    tokio::spawn(async move { Box::pin(decide(&pickup, &delivery, request, authentication)).await }).await?
+}
+
+async fn decide(
+    pickup: &Pickup,
+    delivery: &Delivery,
+    request: Request,
+    authentication: Authentication,
+) -> anyhow::Result<DecisionOutcome> {
+    let now = fairpost::now();
+    let Some(part) = pickup.gateway.store.files().read(&delivery.sealed_file()).await? else {
+        return Ok(DecisionOutcome::Gone);
+    };
+    let mail = spawn_blocking(|| SealedMail::read(part)).await?.context("a stored sealed mail")?;
+    let request = if now >= delivery.expires { Request::Ask } else { request };
+    let Some(identity) = identity(pickup, delivery, &mail, Some(authentication)).await? else {
+        return Ok(DecisionOutcome::ForeignKey);
+    };
+    let outcome = match pickup.outside.request(&delivery.cluster, request, &identity, &mail).await {
+        Ok(Some(outcome)) => outcome,
+        Ok(None) => return undecided(pickup, delivery, DecisionOutcome::Undecided).await,
+        Err(VerdictError::Client(client::Error::Rejected(rejection)))
+            if matches!(rejection.reason, Reason::TooLate | Reason::Undecided) =>
+        {
+            return undecided(pickup, delivery, DecisionOutcome::Undecided).await;
+        }
+        Err(VerdictError::Client(client::Error::Rejected(rejection)))
+            if matches!(rejection.reason, Reason::Certificate | Reason::Invalid) =>
+        {
+            tracing::warn!(
+                exchange = delivery.exchange,
+                "the cluster rejected a recipient's acceptance or refusal: {}",
+                rejection.message
+            );
+            let store = &pickup.gateway.store;
+            if let Some(sent) = store.mail_by_exchange(&delivery.exchange).await? {
+                store.add_report(&sent.id, &DeliveryReport::CertificateRejected, None).await?;
+            }
+            return Ok(DecisionOutcome::CertificateRejected);
+        }
+        Err(VerdictError::Client(error)) if error.is_retryable() => {
+            tracing::warn!(exchange = delivery.exchange, %error, "a recipient's acceptance or refusal did not reach the cluster");
+            return undecided(pickup, delivery, DecisionOutcome::Unreachable).await;
+        }
+        Err(error) => {
+            return Err(error).context("cannot submit a recipient's acceptance or refusal");
+        }
+    };
+    let store = &pickup.gateway.store;
+    store.keep_verdict(&delivery.link, outcome.verdict.code(), &outcome.token.to_bytes()).await?;
+    // The code has shown that the address is real. Capitals were the sender's choice, and are not the customer's name.
+    let is_lower_case = !delivery.recipient.as_str().bytes().any(|byte| byte.is_ascii_uppercase());
+    if delivery.protocol == Protocol::Cmp2 && delivery.identity.is_some() && is_lower_case {
+        pickup.gateway.customers.adopt(&identity).await?;
+    }
+    match outcome.verdict {
+        Verdict::Released => metrics::picked_up(PickupEvent::Accepted),
+        Verdict::Refused => metrics::picked_up(PickupEvent::Refused),
+        Verdict::Withdrawn | Verdict::Expired => {}
+    }
+    Ok(DecisionOutcome::Verdict(outcome.verdict))
+}
+
+/// The recipient has signed, and the cluster may have it: his answer may count though he does not come again.
+async fn undecided(
+    pickup: &Pickup,
+    delivery: &Delivery,
+    answered: DecisionOutcome,
+) -> anyhow::Result<DecisionOutcome> {
+    pickup.gateway.store.hurry_exchange(&delivery.exchange).await?;
+    Ok(answered)
+}
+
+/// The identity with which this mail is answered and opened; none if it is sealed for a key that is not here. One that
+/// has no certificate yet gets it only with an `authentication`.
+async fn identity(
+    pickup: &Pickup,
+    delivery: &Delivery,
+    mail: &SealedMail,
+    authentication: Option<Authentication>,
+) -> anyhow::Result<Option<Arc<Identity>>> {
+    let (gateway, now) = (&pickup.gateway, fairpost::now());
+    let decrypt = |encrypted: &[u8]| {
+        let text = gateway.vault.decrypt(encrypted).context("a recipient's identity")?;
+        anyhow::Ok(Identity::from_secret_text(std::str::from_utf8(&text).context("a recipient's identity")?)?)
+    };
+    let mut identity = match (&delivery.identity, mail.terms().recipient.key) {
+        (Some(kept), _) => decrypt(kept)?,
+        (None, Some(key)) => return gateway.customers.with_key(&delivery.recipient, key).await,
+        (None, None) => Identity::generate(delivery.recipient.clone()),
+    };
+    if identity.chain().is_ok() {
+        return Ok(Some(Arc::new(identity)));
+    }
+    let Some(authentication) = authentication else { return Ok(None) };
+    let (authority, until) = (pickup.settings.authority.clone(), delivery.expires.plus(CERTIFICATE_MARGIN));
+    let days =
+        u32::try_from(until.millis().saturating_sub(now.millis()).div_ceil(DAY * 1000)).unwrap_or(u32::MAX);
+    let certified = spawn_blocking(move || {
+        let key = identity.verifying_key();
+        let certificate =
+            ca::issue_authenticated(&authority, identity.address(), &key, &authentication, days, now)
+                .with_context(|| format!("the pickup CA in {}", authority.display()))?;
+        identity.install(&certificate, now)?;
+        anyhow::Ok(identity)
+    });
+    let encrypted = gateway.vault.encrypt(certified.await??.to_secret_text()?.as_bytes())?;
+    let standing =
+        gateway.store.keep_identity(&delivery.link, delivery.identity.as_deref(), &encrypted).await?;
+    Ok(Some(Arc::new(decrypt(&standing.context("the delivery was removed meanwhile")?)?)))
+}
+
+/// The proof of the verdict on a mail that was answered here.
+pub(super) async fn prove(pickup: &Pickup, delivery: &Delivery) -> anyhow::Result<Proof> {
+    let (mail, identity) = accepted(pickup, delivery).await?;
+    Ok(pickup.outside.prove(&delivery.cluster, &identity, &mail).await?)
+}
+
+/// The sealed mail, and the identity with which it was accepted.
+async fn accepted(pickup: &Pickup, delivery: &Delivery) -> Result<(SealedMail, Arc<Identity>), OpenError> {
+    let part = pickup.gateway.store.files().read(&delivery.sealed_file()).await?.ok_or(OpenError::Gone)?;
+    let mail = spawn_blocking(|| SealedMail::read(part)).await.context("reading a sealed mail")?;
+    let mail = mail.context("a stored sealed mail")?;
+    let identity = identity(pickup, delivery, &mail, None).await?;
+    Ok((mail, identity.ok_or(OpenError::Gone)?))
+}
+
+/// The proof that the sender of this mail locked something other than what it signed: it convinces together with the
+/// sealed mail.
+pub(super) async fn prove_fraud(pickup: &Pickup, delivery: &Delivery) -> Result<Proof, OpenError> {
+    let (mail, identity) = accepted(pickup, delivery).await?;
+    let proof = pickup.outside.prove_fraud(&delivery.cluster, &identity, &mail).await;
+    Ok(proof.context("the proof of a sender's fraud")?)
+}
+
+/// Opens a mail that was accepted: its content, byte for byte, ready to be read from its start.
+pub(super) async fn open(pickup: &Pickup, delivery: &Delivery) -> Result<Spool, OpenError> {
+    let token = delivery.token.as_deref().context("the cluster has not released the mail yet")?;
+    let token = Token::parse(token).context("a token in the database")?;
+    let (mail, identity) = accepted(pickup, delivery).await?;
+    let opened = spawn_blocking(move || unlock(mail, &identity, &token));
+    opened.await.context("opening a mail")?
+}
+
+fn unlock(mut mail: SealedMail, identity: &Identity, token: &Token) -> Result<Spool, OpenError> {
+    let lock = mail.lock_for(identity.sealing_key()).context("the lock of a stored mail")?;
+    let mut content = Spool::new().context("no temporary disk space for the mail")?;
+    match mail.unlock(&lock, token, BufWriter::new(&mut content)) {
+        Ok(_) => {}
+        Err(mail_sealing::Error::Garbage(_)) => return Err(OpenError::Fraud),
+        Err(error) => return Err(anyhow::Error::new(error).context("opening a stored mail").into()),
+    }
+    content.rewind().context("the opened mail")?;
+    Ok(content)
+}

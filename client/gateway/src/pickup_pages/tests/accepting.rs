@@ -1,0 +1,359 @@
+//! Who may accept and decline, and what comes of it.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use axum::http::{Method, StatusCode};
+use fairpost::{Protocol, Span, Verdict};
+
+use super::{Browser, CUSTOMER, MAIL, RECIPIENT, State, World};
+use crate::model::Task;
+use crate::model::{Mail, Stage};
+use crate::pickup_pages::backends::Request;
+
+#[tokio::test]
+async fn looking_signs_nothing_and_shows_no_content() {
+    let world = World::new().await;
+    let delivery = world.deliver(MAIL).await;
+    let mut browser = world.browser().await;
+    for below in [
+        "",
+        "/code",
+        "/accept",
+        "/refuse",
+        "/mail",
+        "/mail/text",
+        "/mail/whole",
+        "/mail/files/1",
+        "/deliver",
+        "/leave",
+    ] {
+        for method in [Method::GET, Method::HEAD] {
+            let page = browser.ask(method, &format!("/m/{}{below}", delivery.link), "").await;
+            assert!(!page.text().contains("June") && !page.text().contains("Notice"), "{below}");
+        }
+    }
+    let page = browser.get(&format!("/m/{}", delivery.link)).await;
+    for fact in
+        ["o'neil&amp;anna@example.org", RECIPIENT, "Can be accepted until", "proof that you have accepted it"]
+    {
+        assert!(page.text().contains(fact), "{fact}\n{}", page.text());
+    }
+    assert_eq!(world.gateway.store.delivery(&delivery.link).await.unwrap(), Some(delivery));
+    assert!(world.signed().is_empty() && world.outside.mails.lock().unwrap().is_empty());
+}
+
+/// Addresses in a page, and forms with what is filled in: what programs find that open and press everything.
+fn everything(page: &str) -> Vec<(Method, String, String)> {
+    let attribute = |tag: &str, name: &str| {
+        let value = tag.split_once(&format!(" {name}=\""))?.1.split_once('"')?.0;
+        Some(value.replace("&amp;", "&"))
+    };
+    let mut found = Vec::new();
+    let (mut action, mut fields) = (String::new(), String::new());
+    for tag in page.split('<').skip(1) {
+        let tag = tag.split('>').next().unwrap();
+        if let Some(address) = attribute(tag, "href").or_else(|| attribute(tag, "src")) {
+            found.push((Method::GET, address, String::new()));
+        }
+        if tag.starts_with("form") {
+            (action, fields) = (attribute(tag, "action").unwrap(), String::new());
+        }
+        if tag.starts_with("input") {
+            let value = attribute(tag, "value").unwrap_or_else(|| "123456".to_owned());
+            fields += &format!("{}={value}&", attribute(tag, "name").unwrap());
+        }
+        if tag.starts_with("button") {
+            let action = attribute(tag, "formaction").unwrap_or_else(|| action.clone());
+            found.push((Method::POST, action, fields.clone()));
+        }
+    }
+    found
+}
+
+#[tokio::test]
+async fn whoever_presses_every_button_signs_nothing() {
+    let world = World::new().await;
+    let delivery = world.deliver(MAIL).await;
+    let mut browser = world.browser().await;
+    let mut known = HashSet::new();
+    let mut left = vec![(Method::GET, format!("/m/{}", delivery.link), String::new())];
+    while let Some((method, path, form)) = left.pop() {
+        if path.starts_with("/m/") && known.insert((method.clone(), path.clone(), form.clone())) {
+            let page = browser.ask(method, &path, &form).await;
+            left.extend(everything(page.text()));
+            let next =
+                browser.get(page.headers.get("location").map_or(&path, |next| next.to_str().unwrap())).await;
+            left.extend(everything(next.text()));
+        }
+    }
+    assert!(known.iter().any(|(_, path, _)| path.contains("/accept")), "{known:?}");
+    assert!(world.signed().is_empty());
+}
+
+#[tokio::test]
+async fn the_mailed_code_accepts_and_opens() {
+    let world = World::new().await;
+    let delivery = world.deliver(MAIL).await;
+    let mut browser = world.accept(&delivery).await;
+    assert_eq!(world.signed().len(), 1);
+    let (to, _) = world.outside.mails.lock().unwrap()[0].clone();
+    assert_eq!(to.as_str(), RECIPIENT);
+    let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
+    assert!(page.text().contains("The flat &lt;b&gt;ends&lt;/b&gt; in June."), "{}", page.text());
+    let first = browser.get(&format!("/m/{}", delivery.link)).await;
+    assert_eq!(first.header("location"), format!("/m/{}/mail", delivery.link));
+    let kept = world.gateway.store.delivery(&delivery.link).await.unwrap().unwrap();
+    assert_eq!(kept.verdict, Some(Verdict::Released.code()));
+}
+
+#[tokio::test]
+async fn a_code_is_good_for_its_own_mail() {
+    let world = World::new().await;
+    let (own, other) = (world.deliver(MAIL).await, world.deliver(MAIL).await);
+    let mut browser = world.browser().await;
+    browser.post(&format!("/m/{}/code", other.link), "").await;
+    browser.post(&format!("/m/{}/code", own.link), "").await;
+    let code = format!("code={}", world.code());
+    let refused = browser.post(&format!("/m/{}/accept", other.link), &code).await;
+    assert_eq!(refused.status, StatusCode::UNPROCESSABLE_ENTITY);
+    assert!(refused.text().contains("aria-invalid=\"true\"") && refused.text().contains("not right"));
+    assert!(world.signed().is_empty());
+    // Nor does the session of one mail open another.
+    let accepted = browser.post(&format!("/m/{}/accept", own.link), &code).await;
+    assert_eq!(accepted.status, StatusCode::SEE_OTHER);
+    world.accept(&other).await;
+    assert_eq!(browser.get(&format!("/m/{}/mail", other.link)).await.status, StatusCode::FORBIDDEN);
+}
+
+#[tokio::test]
+async fn ten_wrong_codes_close_all_gateways() {
+    let world = World::new().await;
+    let delivery = world.deliver(MAIL).await;
+    let (accept, send) = (format!("/m/{}/accept", delivery.link), format!("/m/{}/code", delivery.link));
+    let mut gateways = [world.browser().await, world.browser().await];
+    gateways[0].post(&send, "").await;
+    let right = world.code();
+    let wrong = if right == "000000" { "code=000001" } else { "code=000000" };
+    for guess in 0..10 {
+        let refused = gateways[guess % 2].post(&accept, wrong).await;
+        let expected =
+            if guess < 9 { StatusCode::UNPROCESSABLE_ENTITY } else { StatusCode::TOO_MANY_REQUESTS };
+        assert_eq!(refused.status, expected, "{guess}");
+    }
+    for browser in &mut gateways {
+        let refused = browser.post(&accept, &format!("code={right}")).await;
+        assert_eq!(refused.status, StatusCode::TOO_MANY_REQUESTS);
+        assert!(refused.text().contains("Come back to this page after that"), "{}", refused.text());
+        assert_eq!(browser.post(&send, "").await.status, StatusCode::TOO_MANY_REQUESTS);
+    }
+    assert!(world.signed().is_empty());
+}
+
+#[tokio::test]
+async fn codes_are_taken_as_people_type_them() {
+    let world = World::new().await;
+    let delivery = world.deliver(MAIL).await;
+    let mut browser = world.browser().await;
+    let accept = format!("/m/{}/accept", delivery.link);
+    browser.post(&format!("/m/{}/code", delivery.link), "").await;
+    for empty in ["", "code=", "code=12345", "code=hello"] {
+        let refused = browser.post(&accept, empty).await;
+        assert!(refused.text().contains("Type the six digits"), "{empty}");
+    }
+    let code = world.code();
+    let spaced = format!("code=+{}+{}%0A", &code[..3], &code[3..]);
+    assert_eq!(browser.post(&accept, &spaced).await.status, StatusCode::SEE_OTHER);
+}
+
+#[tokio::test]
+async fn a_lost_answer_leads_to_the_same_receipt() {
+    let world = World::new().await;
+    let delivery = world.deliver(MAIL).await;
+    let accept = format!("/m/{}/accept", delivery.link);
+    let mut browser = world.browser().await;
+    browser.post(&format!("/m/{}/code", delivery.link), "").await;
+    for state in [State::Unreachable, State::Deaf] {
+        // The code's own mail has come.
+        world.set(state);
+        let page = browser.post(&accept, &format!("code={}", world.code())).await;
+        assert_eq!(page.status, StatusCode::SERVICE_UNAVAILABLE);
+        assert!(page.text().contains("Nothing is lost"), "{}", page.text());
+        let (_, action, form) =
+            everything(page.text()).into_iter().find(|(method, ..)| *method == Method::POST).unwrap();
+        assert_eq!((action, form), (accept.clone(), format!("code={}&", world.code())));
+    }
+    world.set(State::Well);
+    // A double click, at two gateways that know nothing of each other's work.
+    let mut second = world.browser().await;
+    let form = format!("code={}", world.code());
+    let (one, two) = tokio::join!(browser.post(&accept, &form), second.post(&accept, &form));
+    assert_eq!([one.status, two.status], [StatusCode::SEE_OTHER; 2]);
+    let keys: HashSet<_> = world.signed().into_iter().map(|(_, key)| key).collect();
+    assert_eq!(keys.len(), 1);
+}
+
+#[tokio::test]
+async fn a_late_receipt_is_asked_for_again() {
+    let world = World::new().await;
+    let delivery = world.deliver(MAIL).await;
+    let mut browser = world.browser().await;
+    browser.post(&format!("/m/{}/code", delivery.link), "").await;
+    let (accept, form) = (format!("/m/{}/accept", delivery.link), format!("code={}", world.code()));
+    world.set(State::TooLate);
+    let page = browser.post(&accept, &form).await;
+    assert!(
+        page.status == StatusCode::ACCEPTED && page.text().contains("still finding out"),
+        "{}",
+        page.text()
+    );
+    world.set(State::Well);
+    assert_eq!(browser.post(&accept, &form).await.status, StatusCode::SEE_OTHER);
+}
+
+#[tokio::test]
+async fn an_answer_counts_after_the_browser_left() {
+    let world = World::new().await;
+    let delivery = world.deliver(MAIL).await;
+    let mut browser = world.browser().await;
+    browser.post(&format!("/m/{}/code", delivery.link), "").await;
+    world.set(State::Waiting);
+    let (accept, form) = (format!("/m/{}/accept", delivery.link), format!("code={}", world.code()));
+    tokio::select! {
+        _ = browser.post(&accept, &form) => panic!("it was answered before the cluster"),
+        () = world.outside.arrived.notified() => {}
+    }
+    world.outside.goes_on.notify_one();
+    let kept = async {
+        while world.gateway.store.delivery(&delivery.link).await.unwrap().unwrap().token.is_none() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), kept).await.unwrap();
+}
+
+#[tokio::test]
+async fn declining_takes_the_code_and_two_steps() {
+    let world = World::new().await;
+    let delivery = world.deliver(MAIL).await;
+    let refuse = format!("/m/{}/refuse", delivery.link);
+    let mut browser = world.browser().await;
+    browser.post(&format!("/m/{}/code", delivery.link), "").await;
+    let form = format!("code={}", world.code());
+    let asked = browser.post(&refuse, &form).await;
+    assert!(asked.text().contains("Decline this mail for good?") && world.signed().is_empty());
+    assert_eq!(browser.post(&refuse, "sure=yes&code=1").await.status, StatusCode::UNPROCESSABLE_ENTITY);
+    let declined = browser.post(&refuse, &format!("{form}&sure=yes")).await;
+    assert_eq!(declined.header("location"), format!("/m/{}", delivery.link));
+    assert!(matches!(world.signed()[..], [(Request::Decline, _)]));
+    let page = browser.get(&format!("/m/{}", delivery.link)).await;
+    assert!(page.text().contains("You have declined this mail") && !page.text().contains("<form"));
+}
+
+#[tokio::test]
+async fn a_verdict_that_stands_has_its_page() {
+    let world = World::new().await;
+    for (verdict, words) in [
+        (Verdict::Withdrawn, "This mail was called off"),
+        (Verdict::Expired, "can't be opened any more"),
+        (Verdict::Refused, "You have declined this mail"),
+    ] {
+        let delivery = world.deliver(MAIL).await;
+        let mut browser = world.browser().await;
+        browser.post(&format!("/m/{}/code", delivery.link), "").await;
+        let exchange = delivery.exchange.clone();
+        let id = (0..32)
+            .map(|at| u8::from_str_radix(&exchange[at * 2..at * 2 + 2], 16).unwrap())
+            .collect::<Vec<_>>();
+        let id = fairpost_proto::ids::ExchangeId::from_slice(&id).unwrap();
+        world.outside.verdicts.lock().unwrap().insert(id, verdict);
+        let accepted =
+            browser.post(&format!("/m/{}/accept", delivery.link), &format!("code={}", world.code())).await;
+        assert_eq!(accepted.header("location"), format!("/m/{}", delivery.link));
+        let page = browser.get(&format!("/m/{}", delivery.link)).await;
+        assert!(page.text().contains(words), "{}", page.text());
+        assert_eq!(browser.get(&format!("/m/{}/mail", delivery.link)).await.status, StatusCode::FORBIDDEN);
+    }
+}
+
+#[tokio::test]
+async fn after_the_deadline_nothing_is_signed() {
+    let world = World::new().await;
+    let (lifetime, now) = (Span::from_seconds(1200), fairpost::now());
+    let earlier = fairpost::Timestamp::from_seconds(now.seconds() - 1800).unwrap();
+    // Nobody ever answered: there is nothing to find out.
+    let delivery = world.deliver_with(MAIL, lifetime, earlier).await;
+    let mut browser = world.browser().await;
+    let page = browser.get(&format!("/m/{}", delivery.link)).await;
+    assert!(page.text().contains("nobody did") && !page.text().contains("<form"), "{}", page.text());
+    // Somebody may have, and the answer was lost.
+    let identity = super::certified(&world.folder.path().join("pickup-ca"), RECIPIENT);
+    let secret = world.gateway.vault.encrypt(identity.to_secret_text().unwrap().as_bytes()).unwrap();
+    world.gateway.store.keep_identity(&delivery.link, None, &secret).await.unwrap();
+    let page = browser.get(&format!("/m/{}", delivery.link)).await;
+    assert!(page.text().contains("Did you accept it before"), "{}", page.text());
+    browser.post(&format!("/m/{}/code", delivery.link), "").await;
+    let asked =
+        browser.post(&format!("/m/{}/accept", delivery.link), &format!("code={}", world.code())).await;
+    assert_eq!(asked.status, StatusCode::ACCEPTED);
+    assert!(world.signed().is_empty());
+}
+
+#[tokio::test]
+async fn customers_open_with_their_own_identity() {
+    let world = World::new().await;
+    let delivery = world.deliver_to_customer(MAIL).await;
+    assert_eq!(delivery.protocol, Protocol::Cmp2);
+    let mut browser: Browser = world.accept(&delivery).await;
+    let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
+    assert!(page.text().contains("in June."), "{}", page.text());
+    let customer = world.gateway.customers.identity(&super::address(CUSTOMER)).await.unwrap();
+    assert_eq!(world.signed(), [(Request::Accept, customer.key_id())]);
+}
+
+#[tokio::test]
+async fn the_sender_is_told_soon() {
+    let world = World::new().await;
+    let delivery = world.deliver(MAIL).await;
+    let mail = Mail {
+        id: "1".repeat(32),
+        fingerprint: "one".to_owned(),
+        sender: delivery.sender.clone(),
+        recipient: delivery.recipient.clone(),
+        subject: "Notice".to_owned(),
+        message_id: String::new(),
+        language: "en".to_owned(),
+        cluster: delivery.cluster.clone(),
+        exchange: delivery.exchange.clone(),
+        protocol: delivery.protocol,
+        created: delivery.created,
+        expires: delivery.expires,
+        stage: Stage::Sent,
+        decided: None,
+        detail: String::new(),
+        posted: None,
+        is_archived: false,
+        options: crate::model::MailOptions::default(),
+    };
+    world.gateway.store.add_mail(&mail, &[]).await.unwrap();
+    world.accept(&delivery).await;
+    let soon = fairpost::now().plus(Span::from_seconds(1));
+    let tasks = world.gateway.store.take_tasks(soon, 10).await.unwrap();
+    let tasks: Vec<Task> = tasks.into_iter().map(|taken| taken.task).collect();
+    assert_eq!(tasks, [Task::Follow { mail: mail.id }]);
+}
+
+#[tokio::test]
+async fn a_code_that_was_not_sent_counts_not() {
+    let world = World::new().await;
+    let delivery = world.deliver(MAIL).await;
+    let (mut browser, send) = (world.browser().await, format!("/m/{}/code", delivery.link));
+    world.set(State::Unreachable);
+    for _ in 0..10 {
+        let page = browser.post(&send, "").await;
+        assert_eq!(page.status, StatusCode::SERVICE_UNAVAILABLE);
+        assert!(page.text().contains("could not be sent just now") && !page.text().contains("<input"));
+    }
+    world.set(State::Well);
+    assert_eq!(browser.post(&send, "").await.status, StatusCode::SEE_OTHER);
+}

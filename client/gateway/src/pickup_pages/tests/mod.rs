@@ -1,0 +1,406 @@
+//! The pages as browsers get them, with a real store. The cluster is a key that a test holds, and Postfix a list of mails.
+
+mod accepting;
+mod chromium;
+mod display;
+mod factors;
+mod limits;
+mod obstacles;
+mod pages;
+mod postgresql;
+mod reading;
+mod shown;
+mod wrappers;
+
+use std::collections::HashMap;
+use std::io::{Cursor, Read as _};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+
+use age::secrecy::ExposeSecret as _;
+use axum::Router;
+use axum::body::{Body, Bytes, to_bytes};
+use axum::http::{HeaderMap, Method, Request as HttpRequest, StatusCode};
+use fairpost::client::{self, Outcome};
+use fairpost::seal::{self, seal_to_address};
+use fairpost::spool::Spool;
+use fairpost::{Address, Identity, Proof, Protocol, SealedMail, Span, Timestamp, Trust, Verdict, ca, trust};
+use fairpost_proto::cert_chain::Anchor;
+use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters, View};
+use fairpost_proto::ids::{ExchangeId, KeyId};
+use fairpost_proto::threshold_signing::{self, KeyShare, Message};
+use futures::future::BoxFuture;
+use rand::rngs::OsRng;
+use tokio::sync::Notify;
+use tower::ServiceExt as _;
+
+use super::backends::{Backends, Request, Route, VerdictError};
+use super::{Pickup, router};
+use crate::model::Delivery;
+use crate::{Config, Gateway, smtp};
+
+pub(super) const SENDER: &str = "o'neil&anna@example.org";
+pub(super) const RECIPIENT: &str = "ben@example.net";
+pub(super) const CUSTOMER: &str = "carla@example.org";
+pub(super) const MAIL: &str = "From: \"Anna <b>\" <anna@example.org>\r\nTo: ben@example.net\r\nSubject: Notice <script>alert(1)</script>\r\n\
+                               Date: Thu, 24 Dec 2026 14:05:00 +0100\r\n\r\nThe flat <b>ends</b> in June. See https://a.example/?b=1&c=2.\r\n";
+
+/// A gateway with a pick-up service, and all that it talks to.
+pub(super) struct World {
+    pub(super) folder: tempfile::TempDir,
+    pub(super) gateway: Arc<Gateway>,
+    pub(super) outside: Arc<Fake>,
+    pub(super) sender: Identity,
+    pub(super) trust: Trust,
+}
+
+/// A cluster of one key, and a Postfix that keeps what it gets.
+pub(super) struct Fake {
+    trust: Trust,
+    shares: Vec<KeyShare>,
+    /// The verdict on each mail.
+    pub(super) verdicts: Mutex<HashMap<ExchangeId, Verdict>>,
+    /// What was signed, by which key.
+    pub(super) signed: Mutex<Vec<(Request, KeyId)>>,
+    pub(super) mails: Mutex<Vec<(Address, Vec<u8>)>>,
+    pub(super) routes: Mutex<Vec<Route>>,
+    pub(super) state: Mutex<State>,
+    /// Told when a request has come, and waited for before it is answered, in [`State::Waiting`].
+    pub(super) arrived: Notify,
+    pub(super) goes_on: Notify,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    Well,
+    /// Nothing arrives.
+    Unreachable,
+    /// Requests are recorded, and answers are lost.
+    Deaf,
+    /// Requests wait until they may go on.
+    Waiting,
+    /// Receipts come too late to be counted now.
+    TooLate,
+}
+
+impl Fake {
+    fn decide(&self, request: Request, identity: &Identity, mail: &SealedMail) -> Option<Outcome> {
+        let terms = mail.terms();
+        // A cluster believes an authority of its view, now and until the verdict.
+        for at in [fairpost::now(), terms.expires.plus(Span::from_seconds(86_400))] {
+            let chain = identity.chain().unwrap();
+            chain.verify(self.trust.view().anchors(), terms.recipient.address.as_str(), at).unwrap();
+        }
+        if request != Request::Ask {
+            self.signed.lock().unwrap().push((request, identity.key_id()));
+        }
+        let mut verdicts = self.verdicts.lock().unwrap();
+        let verdict = match request {
+            Request::Accept => *verdicts.entry(mail.exchange()).or_insert(Verdict::Released),
+            Request::Decline => *verdicts.entry(mail.exchange()).or_insert(Verdict::Refused),
+            Request::Ask => *verdicts.get(&mail.exchange())?,
+        };
+        let message = Message::Verdict { cluster: self.trust.cluster(), verdict, exchange: mail.exchange() };
+        Some(Outcome { verdict, token: sign(&self.shares, &message), evidence: None })
+    }
+}
+
+impl Backends for Arc<Fake> {
+    fn request<'a>(
+        &'a self,
+        cluster: &'a str,
+        request: Request,
+        identity: &'a Identity,
+        mail: &'a SealedMail,
+    ) -> BoxFuture<'a, Result<Option<Outcome>, VerdictError>> {
+        Box::pin(async move {
+            assert_eq!(cluster, "test");
+            let state = *self.state.lock().unwrap();
+            let lost = || VerdictError::Client(client::Error::NotReached { failures: vec![] });
+            match state {
+                State::Unreachable => return Err(lost()),
+                State::TooLate => return Ok(None),
+                State::Waiting => {
+                    self.arrived.notify_one();
+                    self.goes_on.notified().await;
+                }
+                State::Well | State::Deaf => {}
+            }
+            let outcome = self.decide(request, identity, mail);
+            if state == State::Deaf { Err(lost()) } else { Ok(outcome) }
+        })
+    }
+
+    fn prove<'a>(
+        &'a self,
+        _: &'a str,
+        _: &'a Identity,
+        _: &'a SealedMail,
+    ) -> BoxFuture<'a, Result<Proof, VerdictError>> {
+        Box::pin(async { Err(VerdictError::Client(client::Error::NotReached { failures: vec![] })) })
+    }
+
+    fn prove_fraud<'a>(
+        &'a self,
+        _cluster: &'a str,
+        _identity: &'a Identity,
+        _mail: &'a SealedMail,
+    ) -> BoxFuture<'a, Result<Proof, VerdictError>> {
+        unreachable!("no sender deceives anybody here")
+    }
+
+    fn send<'a>(
+        &'a self,
+        route: Route,
+        to: &'a Address,
+        mut mail: Spool,
+    ) -> BoxFuture<'a, Result<(), smtp::Error>> {
+        Box::pin(async move {
+            if *self.state.lock().unwrap() == State::Unreachable {
+                return Err(smtp::Error::Temporary("nobody is there".to_owned()));
+            }
+            let mut bytes = Vec::new();
+            mail.read_to_end(&mut bytes).unwrap();
+            self.routes.lock().unwrap().push(route);
+            self.mails.lock().unwrap().push((to.clone(), bytes));
+            Ok(())
+        })
+    }
+}
+
+fn sign(shares: &[KeyShare], message: &Message) -> threshold_signing::Token {
+    let signed: Vec<_> = (0..3).zip(shares).map(|(index, share)| (index, share.sign(message))).collect();
+    threshold_signing::combine(3, &signed).unwrap()
+}
+
+fn address(text: &str) -> Address {
+    Address::parse(text).unwrap()
+}
+
+/// An identity that the authority in this folder has certified.
+fn certified(authority: &Path, who: &str) -> Identity {
+    let (mut identity, now) = (Identity::generate(address(who)), fairpost::now());
+    let key = identity.verifying_key();
+    let certificate = ca::issue_for_key(authority, identity.address(), &key, 365, now).unwrap();
+    identity.install(&certificate, now).unwrap();
+    identity
+}
+
+impl World {
+    pub(super) async fn new() -> Self {
+        Self::at("https://pickup.example.org").await
+    }
+
+    /// The same, whose pages are at this public address.
+    pub(super) async fn at(url: &str) -> Self {
+        Self::with(url, None).await
+    }
+
+    /// The same with this database; none: SQLite.
+    pub(super) async fn with(url: &str, database: Option<&str>) -> Self {
+        let (folder, now) = (tempfile::tempdir().unwrap(), fairpost::now());
+        let authorities = ["ca", "pickup-ca"]
+            .map(|name| Anchor::parse(ca::init(&folder.path().join(name), name, now).unwrap()).unwrap());
+        let sender = certified(&folder.path().join("ca"), SENDER);
+        let members = (1..5).map(|number| Member {
+            name: format!("n{number}"),
+            address: format!("127.0.0.1:{number}"),
+            identity: Identity::generate(address(SENDER)).verifying_key(),
+        });
+        let (commitment, shares) = threshold_signing::deal(3, 4, &mut OsRng).unwrap();
+        let constitution = ClusterConfig {
+            members: members.collect(),
+            faults: 1,
+            commitment,
+            operators: vec![],
+            agreeing: 0,
+            anchors: authorities.to_vec(),
+            auditors: vec![],
+            parameters: Parameters { shortest_lifetime: Span::from_seconds(1), ..Parameters::default() },
+        };
+        let genesis = View::genesis("test", constitution).unwrap();
+        let token = sign(&shares, &genesis.message());
+        let trust = Trust::new(genesis, token).unwrap();
+        trust::save(&folder.path().join("cluster.trust"), &trust).unwrap();
+
+        let key = folder.path().join("gateway.key");
+        std::fs::write(&key, age::x25519::Identity::generate().to_string().expose_secret()).unwrap();
+        std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o600)).unwrap();
+        let config = folder.path().join("gateway.toml");
+        let database = database.map(|database| format!("database = '{database}'\n")).unwrap_or_default();
+        let text = format!(
+            "{database}domain = 'certified.example.org'\ncustomers = ['example.org']\n\
+             [[clusters]]\nname = 'test'\ntrust = 'cluster.trust'\n\
+             [pickup]\nlisten = '127.0.0.1:0'\nurl = '{url}'\nauthority = 'pickup-ca'\n"
+        );
+        std::fs::write(&config, text).unwrap();
+        let gateway = Gateway::open(Config::read(&config).unwrap()).await.unwrap();
+        let outside = Arc::new(Fake {
+            trust: trust.clone(),
+            shares,
+            verdicts: Mutex::default(),
+            signed: Mutex::default(),
+            mails: Mutex::default(),
+            routes: Mutex::default(),
+            state: Mutex::new(State::Well),
+            arrived: Notify::new(),
+            goes_on: Notify::new(),
+        });
+        Self { folder, gateway, outside, sender, trust }
+    }
+
+    /// A browser at one of any number of gateways with the same store.
+    pub(super) async fn browser(&self) -> Browser {
+        let pickup = Pickup::new(self.gateway.clone(), Box::new(self.outside.clone())).await.unwrap();
+        Browser { router: router(pickup), cookie: None, headers: vec![] }
+    }
+
+    /// Has a mail for the recipient wait behind a link. Gives the link.
+    pub(super) async fn deliver(&self, mail: impl AsRef<[u8]>) -> Delivery {
+        self.deliver_with(mail, Span::from_seconds(86_400), fairpost::now()).await
+    }
+
+    /// The same for a mail that was sealed then and can be accepted for so long.
+    pub(super) async fn deliver_with(
+        &self,
+        mail: impl AsRef<[u8]>,
+        lifetime: Span,
+        now: Timestamp,
+    ) -> Delivery {
+        let options = seal::Options { protocol: Protocol::Cmp1, lifetime, now: Some(now) };
+        let (mut sealed, recipient) = (Vec::new(), address(RECIPIENT));
+        let made =
+            seal_to_address(&self.sender, &recipient, &self.trust, options, Cursor::new(mail), &mut sealed);
+        self.keep(made.unwrap(), &sealed).await
+    }
+
+    /// A mail for a customer, to whose keys it is sealed.
+    pub(super) async fn deliver_to_customer(&self, mail: &str) -> Delivery {
+        let customer = self.gateway.customers.identity(&address(CUSTOMER)).await.unwrap();
+        let card = fairpost::Card::parse(&customer.card(fairpost::now()).unwrap()).unwrap();
+        let mut sealed = Vec::new();
+        let made = seal::seal(
+            &self.sender,
+            &card,
+            &self.trust,
+            seal::Options::default(),
+            Cursor::new(mail),
+            &mut sealed,
+        );
+        self.keep(made.unwrap(), &sealed).await
+    }
+
+    async fn keep(&self, made: seal::Sealed, sealed: &[u8]) -> Delivery {
+        let exchange = made.exchange.to_string();
+        let delivery = Delivery {
+            link: exchange.chars().rev().take(32).collect(),
+            exchange,
+            cluster: "test".to_owned(),
+            sender: made.terms.sender.address.clone(),
+            recipient: made.terms.recipient.address.clone(),
+            language: "de".to_owned(),
+            protocol: made.terms.protocol,
+            created: made.terms.created,
+            expires: made.terms.expires,
+            identity: None,
+            verdict: None,
+            token: None,
+        };
+        let store = &self.gateway.store;
+        store.files().put(&delivery.sealed_file(), Spool::of(sealed).unwrap()).await.unwrap();
+        assert!(store.add_delivery(&delivery).await.unwrap());
+        delivery
+    }
+
+    /// The code in the newest mail, which is for the recipient.
+    pub(super) fn code(&self) -> String {
+        let mails = self.outside.mails.lock().unwrap();
+        let (_, mail) = mails.last().unwrap();
+        let mail = mail_parser::MessageParser::new().parse(mail).unwrap();
+        let text = mail.body_text(0).unwrap();
+        text.split_whitespace()
+            .find(|word| word.len() == 6 && word.bytes().all(|byte| byte.is_ascii_digit()))
+            .unwrap()
+            .to_owned()
+    }
+
+    /// Accepts a mail with a code. Gives the browser that may read it.
+    pub(super) async fn accept(&self, delivery: &Delivery) -> Browser {
+        let mut browser = self.browser().await;
+        let link = format!("/m/{}", delivery.link);
+        assert_eq!(browser.post(&format!("{link}/code"), "").await.status, StatusCode::SEE_OTHER);
+        let accepted = browser.post(&format!("{link}/accept"), &format!("code={}", self.code())).await;
+        assert_eq!(
+            (accepted.status, accepted.header("location")),
+            (StatusCode::SEE_OTHER, format!("{link}/mail").as_str())
+        );
+        browser
+    }
+
+    pub(super) fn set(&self, state: State) {
+        *self.outside.state.lock().unwrap() = state;
+    }
+
+    pub(super) fn signed(&self) -> Vec<(Request, KeyId)> {
+        self.outside.signed.lock().unwrap().clone()
+    }
+}
+
+/// A browser that reads English, keeps a cookie and follows nothing by itself.
+pub(super) struct Browser {
+    pub(super) router: Router,
+    pub(super) cookie: Option<String>,
+    pub(super) headers: Vec<(&'static str, &'static str)>,
+}
+
+/// What it got.
+pub(super) struct Page {
+    pub(super) status: StatusCode,
+    pub(super) headers: HeaderMap,
+    pub(super) bytes: Bytes,
+}
+
+impl Browser {
+    pub(super) async fn get(&mut self, path: &str) -> Page {
+        self.ask(Method::GET, path, "").await
+    }
+
+    pub(super) async fn post(&mut self, path: &str, form: &str) -> Page {
+        self.ask(Method::POST, path, form).await
+    }
+
+    pub(super) async fn ask(&mut self, method: Method, path: &str, form: &str) -> Page {
+        let mut request = HttpRequest::builder().method(method).uri(path).header("accept-language", "en");
+        if !form.is_empty() {
+            request = request.header("content-type", "application/x-www-form-urlencoded");
+        }
+        if let Some(cookie) = &self.cookie {
+            request = request.header("cookie", cookie);
+        }
+        let mut request = request.body(Body::from(form.to_owned())).unwrap();
+        for (name, value) in &self.headers {
+            request.headers_mut().insert(*name, value.parse().unwrap());
+        }
+        let response = self.router.clone().oneshot(request).await.unwrap();
+        let (parts, body) = response.into_parts();
+        if let Some(cookie) = parts.headers.get("set-cookie") {
+            self.cookie = cookie.to_str().unwrap().split(';').next().map(str::to_owned);
+        }
+        Page {
+            status: parts.status,
+            headers: parts.headers,
+            bytes: to_bytes(body, usize::MAX).await.unwrap(),
+        }
+    }
+}
+
+impl Page {
+    pub(super) fn text(&self) -> &str {
+        std::str::from_utf8(&self.bytes).unwrap()
+    }
+
+    pub(super) fn header(&self, name: &str) -> &str {
+        self.headers.get(name).map_or("", |value| value.to_str().unwrap())
+    }
+}

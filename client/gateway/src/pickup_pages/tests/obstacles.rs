@@ -1,0 +1,94 @@
+//! What the pages say when mail servers, cookies or keys are in the way.
+
+use axum::http::StatusCode;
+use fairpost::Verdict;
+
+use super::{CUSTOMER, MAIL, RECIPIENT, World, address};
+use crate::model::{Delivery, Mail, Progress, Stage, Task};
+use crate::pickup_pages::backends::Route;
+use crate::smtp::ReturnPath;
+use crate::testing::send;
+
+/// A mail that a customer sends to another address of the provider.
+async fn from_customer(world: &World, to: &str) -> (Mail, Delivery) {
+    let mail = send(&world.gateway, "anna@example.org", to, "Lease").await;
+    let delivery = world.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap();
+    (mail, delivery)
+}
+
+fn last_route(world: &World) -> Route {
+    world.outside.routes.lock().unwrap().last().unwrap().clone()
+}
+
+#[tokio::test]
+async fn the_page_says_when_a_code_bounced() {
+    let world = World::new().await;
+    let (link, mut browser) = (format!("/m/{}", world.deliver(MAIL).await.link), world.browser().await);
+    let words = format!("could not be delivered to {RECIPIENT}");
+    browser.post(&format!("{link}/code"), "").await;
+    let Route::Signed(ReturnPath::Code(id)) = last_route(&world) else { panic!("it has no return path") };
+    assert!(!browser.get(&link).await.text().contains(&words));
+
+    assert!(world.gateway.store.mark_code_bounced(&id).await.unwrap());
+    assert!(browser.get(&link).await.text().contains(&words));
+    browser.post(&format!("{link}/code"), "").await;
+    assert!(!browser.get(&link).await.text().contains(&words));
+}
+
+#[tokio::test]
+async fn only_customers_opened_mails_are_signed() {
+    let world = World::new().await;
+    for (delivery, route) in [
+        (world.deliver_to_customer(MAIL).await, Route::Unsigned(ReturnPath::Ignored)),
+        (from_customer(&world, CUSTOMER).await.1, Route::Signed(ReturnPath::Ignored)),
+    ] {
+        let page = world.accept(&delivery).await.post(&format!("/m/{}/deliver", delivery.link), "").await;
+        assert_eq!((page.status, last_route(&world)), (StatusCode::OK, route));
+    }
+}
+
+#[tokio::test]
+async fn cookies_of_the_parent_domain_do_no_harm() {
+    let world = World::new().await;
+    let delivery = world.deliver(MAIL).await;
+    let mut browser = world.accept(&delivery).await;
+    browser.cookie = browser.cookie.map(|own| format!("city=Zürich; fairpost-mail=other; {own}"));
+    assert_eq!(browser.get(&format!("/m/{}/mail", delivery.link)).await.status, StatusCode::OK);
+}
+
+#[tokio::test]
+async fn an_undeliverable_mail_is_not_blamed_on_anna() {
+    let world = World::new().await;
+    let ((mail, delivery), store) = (from_customer(&world, CUSTOMER).await, &world.gateway.store);
+    let end = Progress::Reached { stage: Stage::Undeliverable, at: Some(fairpost::now()) };
+    store.complete(&Task::Withdraw { mail: mail.id }, &end).await.unwrap();
+    store.keep_verdict(&delivery.link, Verdict::Withdrawn.code(), b"token").await.unwrap();
+    let page = world.browser().await.get(&format!("/m/{}", delivery.link)).await;
+    assert!(
+        page.text().contains("withdrawn automatically") && !page.text().contains("called"),
+        "{}",
+        page.text()
+    );
+}
+
+#[tokio::test]
+async fn answering_makes_a_recipient_a_customer() {
+    let world = World::new().await;
+    let (customers, carla) = (&world.gateway.customers, address(CUSTOMER));
+    let deliveries = [from_customer(&world, CUSTOMER).await.1, from_customer(&world, CUSTOMER).await.1];
+    assert!(customers.stored(&carla).await.unwrap().is_none());
+    for delivery in &deliveries {
+        let page = world.accept(delivery).await.get(&format!("/m/{}/mail/whole", delivery.link)).await;
+        assert!(page.text().contains("Text of Lease"));
+        assert_eq!(customers.stored(&carla).await.unwrap().unwrap().key_id(), world.signed()[0].1);
+    }
+}
+
+#[tokio::test]
+async fn mails_to_a_replaced_identity_still_open() {
+    let world = World::new().await;
+    let delivery = world.deliver_to_customer(MAIL).await;
+    world.gateway.customers.replace(&address(CUSTOMER)).await.unwrap().unwrap();
+    let page = world.accept(&delivery).await.get(&format!("/m/{}/mail/whole", delivery.link)).await;
+    assert!(page.text().contains("in June."));
+}

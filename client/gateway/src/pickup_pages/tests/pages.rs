@@ -1,0 +1,219 @@
+//! What holds for all pages.
+
+use axum::http::{Method, StatusCode};
+
+use super::{MAIL, World};
+use crate::pickup_pages::middleware::LARGEST_FORM;
+
+#[tokio::test]
+async fn every_answer_has_its_security_headers() {
+    let world = World::new().await;
+    let delivery = world.deliver(MAIL).await;
+    let mut browser = world.accept(&delivery).await;
+    let link = format!("/m/{}", delivery.link);
+    let requests = [
+        (Method::GET, link.clone()),
+        (Method::HEAD, link.clone()),
+        (Method::GET, format!("{link}/mail")),
+        (Method::GET, format!("{link}/mail/text")),
+        (Method::GET, format!("{link}/mail/whole")),
+        (Method::POST, format!("{link}/accept")),
+        (Method::PUT, link.clone()),
+        (Method::GET, "/".to_owned()),
+        (Method::GET, "/m/%FF".to_owned()),
+    ];
+    for (method, path) in requests {
+        let answer = browser.ask(method.clone(), &path, "").await;
+        let policy = answer.header("content-security-policy");
+        assert!(
+            policy.contains("default-src 'none'") && !policy.contains("script-src"),
+            "{method} {path}: {policy}"
+        );
+        for (name, value) in [
+            ("x-content-type-options", "nosniff"),
+            ("cache-control", "no-store"),
+            ("strict-transport-security", "max-age=31536000"),
+            ("x-robots-tag", "noindex, nofollow"),
+        ] {
+            assert_eq!(answer.header(name), value, "{method} {path}");
+        }
+        assert!(
+            ["same-origin", "no-referrer"].contains(&answer.header("referrer-policy")),
+            "{method} {path}"
+        );
+        let is_page = answer.header("content-type").starts_with("text/html");
+        assert!(!is_page || !answer.text().contains("<script"), "{method} {path}");
+    }
+}
+
+#[tokio::test]
+async fn every_wrong_link_gets_the_same_answer() {
+    let world = World::new().await;
+    let delivery = world.deliver(MAIL).await;
+    let mut browser = world.browser().await;
+    let expected = browser.get(&format!("/m/{}", "0".repeat(32))).await;
+    assert_eq!(expected.status, StatusCode::NOT_FOUND);
+    let shortened = &delivery.link[..31];
+    for path in [
+        "/",
+        "/m/",
+        "/m/x",
+        "/m/%00",
+        "/m/%FF",
+        "/m/%27%20OR%201=1",
+        &format!("/m/{shortened}"),
+        &format!("/m/{}/mail", "0".repeat(32)),
+    ] {
+        let page = browser.get(path).await;
+        assert!(
+            page.status == StatusCode::NOT_FOUND && page.bytes == expected.bytes,
+            "{path}: {}",
+            page.status
+        );
+    }
+    for below in ["code", "accept", "refuse", "deliver", "leave"] {
+        let page = browser.post(&format!("/m/{}/{below}", "0".repeat(32)), "code=123456").await;
+        assert!(
+            page.status == StatusCode::NOT_FOUND && page.bytes == expected.bytes,
+            "{below}: {}",
+            page.status
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_language_is_the_readers() {
+    let world = World::new().await;
+    let delivery = world.deliver(MAIL).await;
+    let mut browser = world.browser().await;
+    let link = format!("/m/{}", delivery.link);
+    let cases =
+        [("nl", "", "de"), ("it-CH, en;q=0.5", "", "it"), ("it", "?lang=en", "en"), ("it", "?lang=nl", "it")];
+    for (accepted, query, expected) in cases {
+        browser.headers = vec![("accept-language", accepted)];
+        let page = browser.get(&format!("{link}{query}")).await;
+        assert!(
+            page.text().contains(&format!("<html lang=\"{expected}\">")),
+            "{accepted} {query}\n{}",
+            page.text()
+        );
+        assert_eq!(page.header("content-language"), expected);
+    }
+    // A language that was chosen stays from page to page, and is that of the mail with the code.
+    let page = browser.get(&format!("{link}?lang=de")).await;
+    assert!(page.text().contains(&format!("action=\"{link}/code?lang=de\"")), "{}", page.text());
+    let sent = browser.post(&format!("{link}/code?lang=de"), "").await;
+    assert_eq!(sent.header("location"), format!("{link}?lang=de"));
+    let (_, mail) = world.outside.mails.lock().unwrap()[0].clone();
+    let mail = mail_parser::MessageParser::new().parse(&mail).unwrap().into_owned();
+    assert_eq!(mail.subject(), Some("Ihr Code für die E-Mail von o'neil&anna@example.org"));
+    assert!(mail.body_text(0).unwrap().contains(&format!("https://pickup.example.org{link}")));
+}
+
+#[tokio::test]
+async fn other_websites_can_press_nothing() {
+    let world = World::new().await;
+    let delivery = world.deliver(MAIL).await;
+    let mut browser = world.browser().await;
+    let send = format!("/m/{}/code", delivery.link);
+    for foreign in [
+        ("sec-fetch-site", "cross-site"),
+        ("sec-fetch-site", "same-site"),
+        ("origin", "https://evil.example"),
+        ("origin", "null"),
+    ] {
+        browser.headers = vec![foreign];
+        let refused = browser.post(&send, "").await;
+        assert!(
+            refused.status == StatusCode::FORBIDDEN && refused.text().contains("Nothing was done"),
+            "{foreign:?}"
+        );
+    }
+    assert!(world.outside.mails.lock().unwrap().is_empty());
+    for own in [("sec-fetch-site", "same-origin"), ("origin", "https://pickup.example.org")] {
+        browser.headers = vec![own];
+        assert_eq!(browser.post(&send, "").await.status, StatusCode::SEE_OTHER, "{own:?}");
+    }
+}
+
+#[tokio::test]
+async fn large_forms_are_not_read() {
+    let world = World::new().await;
+    let delivery = world.deliver(MAIL).await;
+    let mut browser = world.browser().await;
+    let (accept, filler) = (format!("/m/{}/accept", delivery.link), "x".repeat(LARGEST_FORM));
+    browser.post(&format!("/m/{}/code", delivery.link), "").await;
+    let refused = browser.post(&accept, &format!("code={}&more={filler}", world.code())).await;
+    assert!(refused.status == StatusCode::UNPROCESSABLE_ENTITY && world.signed().is_empty());
+}
+
+#[tokio::test]
+async fn pages_lie_where_their_address_says() {
+    for (url, base, secure) in
+        [("https://example.org/post/", "/post", "; Secure"), ("http://127.0.0.1:8080", "", "")]
+    {
+        let world = World::at(url).await;
+        let delivery = world.deliver(MAIL).await;
+        let mut browser = world.browser().await;
+        let link = format!("{base}/m/{}", delivery.link);
+        let page = browser.get(&link).await;
+        assert!(page.text().contains(&format!("action=\"{link}/code\"")), "{}", page.text());
+        // A proxy may take the path off.
+        assert_eq!(browser.post(&format!("/m/{}/code", delivery.link), "").await.header("location"), link);
+        let accepted = browser.post(&format!("{link}/accept"), &format!("code={}", world.code())).await;
+        let cookie = accepted.header("set-cookie");
+        let expected = format!("; Path={link}; Max-Age=3600; HttpOnly; SameSite=Lax{secure}");
+        assert!(cookie.ends_with(&expected), "{cookie}");
+    }
+}
+
+#[tokio::test]
+async fn pages_suit_keyboards_and_screen_readers() {
+    let world = World::new().await;
+    let delivery = world.deliver(MAIL).await;
+    let mut browser = world.browser().await;
+    let link = format!("/m/{}", delivery.link);
+    let mut pages = vec![browser.get(&link).await];
+    browser.post(&format!("{link}/code"), "").await;
+    pages.push(browser.get(&link).await);
+    let failed = browser.post(&format!("{link}/accept"), "code=").await;
+    assert!(
+        failed.text().contains("aria-describedby=\"problem hint\"")
+            && failed.text().contains("id=\"problem\" role=\"alert\"")
+    );
+    pages.push(failed);
+    let form = format!("code={}", world.code());
+    pages.push(browser.post(&format!("{link}/refuse"), &form).await);
+    browser.post(&format!("{link}/accept"), &form).await;
+    pages.push(browser.get(&format!("{link}/mail")).await);
+    for page in pages {
+        let text = page.text();
+        assert_eq!(text.matches("<h1>").count(), 1, "{text}");
+        assert!(
+            text.contains("<html lang=\"en\">") && text.contains("<main>") && text.contains("<title>"),
+            "{text}"
+        );
+        let fields = text.matches("<input").count() - text.matches("type=\"hidden\"").count();
+        assert_eq!(fields, text.matches("<label for=\"code\">").count(), "{text}");
+        // What the sender wrote is text.
+        assert!(!text.contains("<script>") && !text.contains("Anna <b>"), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn the_verification_page_trusts_this_providers_cluster() {
+    let world = World::at("https://example.org/certified").await;
+    let mut browser = world.browser().await;
+    let armor = fairpost::trust::to_text(&world.trust);
+    for path in ["/verify", "/certified/verify"] {
+        let page = browser.get(path).await;
+        assert_eq!(page.status, StatusCode::OK, "{path}");
+        assert_eq!(page.header("content-type"), "text/html; charset=utf-8");
+        assert_eq!(page.header("x-content-type-options"), "nosniff");
+        assert!(page.text().contains(&format!("id=\"provider-trust\" hidden>{armor}</pre>")));
+        let policy = page.header("content-security-policy");
+        let own = policy.strip_suffix("; frame-ancestors 'none'").unwrap();
+        assert!(own.starts_with("default-src 'none'; script-src 'sha256-"), "{policy}");
+        assert!(page.text().contains(&format!("content=\"{own}\"")), "{policy}");
+    }
+}

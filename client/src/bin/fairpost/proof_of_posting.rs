@@ -1,0 +1,135 @@
+//! `fairpost post`: gets proof of when a mail was posted, whatever its verdict.
+
+use std::path::Path;
+
+use clap::Args;
+use fairpost::delivery_certificate::Certificate;
+use fairpost::identity::Identity;
+use fairpost::secret_file::Destination;
+use fairpost::{Client, PostingProof, SealedMail, Trust, client};
+use fairpost_proto::proof_of_posting::VerifiedPosting;
+use serde::Serialize;
+
+use crate::exit::Exit;
+use crate::files::{Exchange, Output, block_on, write};
+use crate::pdf::Pdf;
+use crate::query::load_header;
+use crate::show::{VERSION, names, table};
+use crate::trust_cache::CachingClient;
+
+/// Get proof of when you posted a mail, accepted or not: for notices where the date of sending counts.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Example:\n  fairpost post --identity anna.id --cluster cluster.trust --output posting \
+                  sealed.eml\n\n\
+                  Run it when you send the mail, or let `fairpost seal --post` do it. It proves that the mail \
+                  existed then, and who sent it to whom, but not that it arrived. `fairpost verify` verifies it, \
+                  and with --mail also checks that a mail is the one that was posted."
+)]
+pub(crate) struct Post {
+    #[command(flatten)]
+    exchange: Exchange,
+    /// Write a human-readable certificate of posting: a PDF with the proof embedded.
+    #[arg(long)]
+    pdf: bool,
+    #[command(flatten)]
+    certificate: Pdf,
+    #[command(flatten)]
+    output: Output,
+}
+
+impl Post {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
+        self.output.not_to_a_terminal()?;
+        let inputs: Vec<_> = self.exchange.files().into_iter().chain(self.certificate.files()).collect();
+        let output = self.output.find(&inputs)?;
+        let (file, posted) = block_on(async {
+            let (identity, client, mail) = load_header(&self.exchange)?;
+            let (proof, posted) = prove(&client, &identity, &mail).await?;
+            if !self.pdf {
+                return Ok((proof.to_bytes(), posted));
+            }
+            let certificate = Certificate::of_posting(&proof, client.trust());
+            Ok((self.certificate.write(certificate, posted.exchange, None).await?, posted))
+        })?;
+        write(output, &mut file.as_slice())?;
+        tell(&posted);
+        Ok(Exit::Yes)
+    }
+}
+
+/// Has a mail's posting confirmed, and writes the proof to this file.
+pub(crate) fn post(identity: &Identity, trust: &Trust, mail: &SealedMail, path: &Path) -> anyhow::Result<()> {
+    let (proof, posted) = block_on(async {
+        let client = CachingClient(Client::new(trust.clone(), client::Options::default())?);
+        prove(&client, identity, mail).await
+    })?;
+    write(Some(Destination::find(path)?), &mut proof.to_bytes().as_slice())?;
+    tell(&posted);
+    Ok(())
+}
+
+async fn prove(
+    client: &Client,
+    identity: &Identity,
+    mail: &SealedMail,
+) -> anyhow::Result<(PostingProof, VerifiedPosting)> {
+    let proof = client.post(identity, mail).await?;
+    let posted = proof.verify(client.trust())?;
+    Ok((proof, posted))
+}
+
+fn tell(posted: &VerifiedPosting) {
+    say!("Posted by {}, confirmed by {}.", posted.time, names(&posted.witnesses));
+}
+
+/// The JSON form of `fairpost verify` for a proof of posting; null where it does not verify.
+#[derive(Debug, Serialize)]
+pub(crate) struct PostingReport {
+    version: u32,
+    valid: bool,
+    claim: &'static str,
+    posted: Option<String>,
+    from: Option<String>,
+    to: Option<String>,
+    created: Option<String>,
+    expires: Option<String>,
+    exchange: Option<String>,
+    cluster: Option<String>,
+    epoch: Option<u32>,
+    witnesses: Vec<String>,
+}
+
+impl PostingReport {
+    pub(crate) fn new(posted: Option<&VerifiedPosting>) -> Self {
+        Self {
+            version: VERSION,
+            valid: posted.is_some(),
+            claim: "posting",
+            posted: posted.map(|posted| posted.time.to_string()),
+            from: posted.map(|posted| posted.terms.sender.address.to_string()),
+            to: posted.map(|posted| posted.terms.recipient.address.to_string()),
+            created: posted.map(|posted| posted.terms.created.to_string()),
+            expires: posted.map(|posted| posted.terms.expires.to_string()),
+            exchange: posted.map(|posted| posted.exchange.to_string()),
+            cluster: posted.map(|posted| posted.cluster.to_string()),
+            epoch: posted.map(|posted| posted.epoch),
+            witnesses: posted.map(|posted| posted.witnesses.clone()).unwrap_or_default(),
+        }
+    }
+
+    pub(crate) fn table(&self) -> String {
+        let Self { posted: Some(posted), from: Some(from), to: Some(to), exchange: Some(exchange), .. } =
+            self
+        else {
+            return table(&[("Posted", "not proved".to_owned())]);
+        };
+        table(&[
+            ("Posted", format!("by {posted}: this says nothing about the mail's outcome")),
+            ("From", from.clone()),
+            ("To", to.clone()),
+            ("Exchange", exchange.clone()),
+            ("Confirmed by", names(&self.witnesses)),
+        ])
+    }
+}

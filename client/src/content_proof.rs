@@ -1,0 +1,173 @@
+//! The opening of a mail's commitment: with it the sender proves a mail's content, even if it was never accepted.
+//!
+//! # Specification
+//!
+//! The terms commit to SHA-256(salt ‖ mail). An opening is one file:
+//!
+//! | bytes | content |
+//! |---|---|
+//! | 8 | [`MAGIC`] |
+//! | 32 | the exchange id |
+//! | 32 | the salt |
+//! | the rest | the mail, byte for byte |
+//!
+//! [`seal_with_opening`](crate::seal::seal_with_opening) writes it. It is not encrypted: **whoever has it can read the
+//! mail** without signing a receipt.
+//!
+//! # Guarantees
+//!
+//! [`check`] succeeds only for the mail that the sender signed. It says nothing about the sealed body, which a
+//! dishonest sender may have filled with something else.
+
+use std::io::{self, Read, Seek as _, Write};
+
+use fairpost_proto::exchange_terms::ExchangeTerms;
+use fairpost_proto::ids::{Digest, ExchangeId};
+use fairpost_proto::mail_sealing::Salt;
+use ring::digest::{Context, SHA256};
+
+use crate::mail::walk::{self, Leaf, VisitResult, Visitor};
+use crate::spool::Spool;
+use crate::{delivery_certificate, mail};
+
+/// The first bytes of an opening.
+pub const MAGIC: &[u8] = b"FPOPEN1\n";
+/// The usual file name.
+pub const FILE_NAME: &str = "message.opening";
+/// The media type, for attachments.
+pub const MEDIA_TYPE: &str = "application/vnd.fairpost.opening";
+/// How many bytes precede the mail.
+pub const HEADER_BYTES: usize = MAGIC.len() + 32 + Salt::SIZE;
+
+/// Why an opening is rejected.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// Reading or writing failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The file is not an opening.
+    #[error(
+        "this is not an opening (a mail's plaintext and salt): give the file that `fairpost seal --opening` wrote or \
+         your provider sent"
+    )]
+    NotAnOpening,
+    /// It belongs to another mail.
+    #[error(
+        "the opening (disclosed plaintext) belongs to exchange {found}, but the proof is about {expected}"
+    )]
+    OtherExchange {
+        /// The exchange of the proof.
+        expected: ExchangeId,
+        /// The exchange that the opening names.
+        found: ExchangeId,
+    },
+    /// Mail or salt differ from what the sender signed.
+    #[error(
+        "the opening (disclosed plaintext) does not match the hash that the sender signed: it was changed or truncated"
+    )]
+    Mismatch,
+    /// It should be inside a certificate, which can't be read.
+    #[error(transparent)]
+    Certificate(#[from] delivery_certificate::ReadError),
+}
+
+pub(crate) fn write_header(
+    exchange: ExchangeId,
+    salt: &[u8; Salt::SIZE],
+    out: &mut impl Write,
+) -> io::Result<()> {
+    [MAGIC, exchange.as_bytes(), salt].into_iter().try_for_each(|field| out.write_all(field))
+}
+
+/// Checks `opening` against the commitment in `terms`, copies the mail to `out`, and returns the mail's length.
+///
+/// Take the terms from a verified proof. What was written to `out` is valid only if this returns `Ok`.
+///
+/// # Errors
+///
+/// Any [`Error`] but [`Error::Certificate`].
+pub fn check(terms: &ExchangeTerms, mut opening: impl Read, out: impl Write) -> Result<u64, Error> {
+    let mut header = Vec::new();
+    opening.by_ref().take(HEADER_BYTES as u64).read_to_end(&mut header)?;
+    let fields = header.strip_prefix(MAGIC).ok_or(Error::NotAnOpening)?;
+    let (exchange, salt) = fields.split_first_chunk::<32>().ok_or(Error::Mismatch)?;
+    let (expected, found) = (terms.exchange(), ExchangeId::new(*exchange));
+    if expected != found {
+        return Err(Error::OtherExchange { expected, found });
+    }
+    let (digest, length) = copy_committed(salt, opening, out)?;
+    if salt.len() != Salt::SIZE || digest != terms.content {
+        return Err(Error::Mismatch);
+    }
+    Ok(length)
+}
+
+/// Copies `mail` to `out`, and returns its commitment and its length.
+pub(crate) fn copy_committed(salt: &[u8], mut mail: impl Read, out: impl Write) -> io::Result<(Digest, u64)> {
+    let mut tee = Hashing { hash: Context::new(&SHA256), out };
+    tee.hash.update(salt);
+    let length = io::copy(&mut mail, &mut tee)?;
+    tee.flush()?;
+    Ok((Digest::new(tee.hash.finish().as_ref().try_into().map_err(io::Error::other)?), length))
+}
+
+/// Finds the opening in `input`: the file itself, a certificate that embeds it, or a saved mail with either attached.
+/// Among several attached openings it prefers that of `exchange`.
+///
+/// # Errors
+///
+/// [`Error::NotAnOpening`] if there is none, [`Error::Certificate`] and [`Error::Io`].
+pub fn find(input: impl Read, exchange: ExchangeId) -> Result<Spool, Error> {
+    let (mut file, mut head) = (Spool::of(input)?, Vec::new());
+    Read::take(&mut file, MAGIC.len() as u64).read_to_end(&mut head)?;
+    file.rewind()?;
+    if head == MAGIC {
+        return Ok(file);
+    }
+    let mut search = Search { wanted: [MAGIC, exchange.as_bytes()].concat(), found: None };
+    if let Err(mail::Error::Io(error)) = walk::walk(&mut file, &mut search) {
+        return Err(error.into());
+    }
+    if let Some(found) = search.found {
+        return Ok(found);
+    }
+    file.rewind()?;
+    let embedded = delivery_certificate::read(file)?.and_then(|contents| contents.opening);
+    Ok(Spool::of(embedded.ok_or(Error::NotAnOpening)?.as_slice())?)
+}
+
+struct Search {
+    /// How the preferred opening begins.
+    wanted: Vec<u8>,
+    found: Option<Spool>,
+}
+
+impl Visitor for Search {
+    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<VisitResult, mail::Error> {
+        if !leaf.head.starts_with(MAGIC) {
+            return Ok(VisitResult::Nothing);
+        }
+        if self.found.is_none() || leaf.head.starts_with(&self.wanted) {
+            self.found = Some(Spool::of(content)?);
+        }
+        Ok(VisitResult::All)
+    }
+}
+
+struct Hashing<W> {
+    hash: Context,
+    out: W,
+}
+
+impl<W: Write> Write for Hashing<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.out.write_all(bytes)?;
+        self.hash.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}

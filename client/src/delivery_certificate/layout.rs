@@ -1,0 +1,262 @@
+//! Page layout. Content that slightly exceeds one page is set smaller; more flows onto further pages.
+
+use std::ops::Range;
+
+use krilla::image::Image;
+use qrcodegen::{QrCode, QrCodeEcc};
+
+use super::fonts::Fonts;
+use super::page::{Block, Row};
+
+/// A4, in points.
+pub(super) const PAGE: (f32, f32) = (595.28, 841.89);
+/// The room on all sides.
+pub(super) const MARGIN: f32 = 54.0;
+const RIGHT: f32 = PAGE.0 - MARGIN;
+const BOTTOM: f32 = PAGE.1 - MARGIN;
+/// Where values begin, beside their names; and events, beside their times.
+const VALUES: f32 = MARGIN + 138.0;
+const EVENTS: f32 = MARGIN + 256.0;
+/// From one line to the next, in sizes of its letters.
+const LEADING: f32 = 1.36;
+/// The most lines of one value, and of one sentence.
+const MOST: usize = 6;
+/// The letter sizes that are tried to fit one page, in parts of the usual size.
+const SCALES: [f32; 4] = [1.0, 0.96, 0.92, 0.88];
+/// The largest logo, and the side of the QR code.
+const LOGO: (f32, f32) = (110.0, 34.0);
+const QR_SIDE: f32 = 78.0;
+
+/// How something looks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum TextStyle {
+    Text,
+    Faint,
+    /// In the verdict's colour.
+    Verdict,
+}
+
+/// Something that is drawn, at the baseline of a text or the top of a picture.
+pub(super) struct DrawItem {
+    pub(super) page: usize,
+    pub(super) x: f32,
+    pub(super) y: f32,
+    pub(super) shape: Shape,
+}
+
+pub(super) enum Shape {
+    Line { text: String, size: f32, is_bold: bool, ink: TextStyle },
+    Image { image: Image, width: f32, height: f32 },
+    QrCode { code: QrCode, side: f32 },
+}
+
+/// Consecutive entries of [`Layout::marks`].
+pub(super) type DrawRange = Range<usize>;
+
+/// What marks are, for screen readers.
+pub(super) enum Part {
+    Title(DrawRange),
+    Heading(DrawRange),
+    Paragraph(DrawRange),
+    Code(DrawRange),
+    /// With its alternative text.
+    Figure(DrawRange, String),
+    /// Names and values.
+    Table(Vec<(DrawRange, DrawRange)>),
+    /// Signs and texts.
+    List(Vec<(DrawRange, DrawRange)>),
+}
+
+/// All pages, with everything in its place.
+#[derive(Default)]
+pub(super) struct Layout {
+    pub(super) marks: Vec<DrawItem>,
+    pub(super) parts: Vec<Part>,
+    /// From where to where the verdict stands on the first page.
+    pub(super) verdict: (f32, f32),
+    /// Page, top and bottom of each tinted area.
+    pub(super) tints: Vec<(usize, f32, f32)>,
+    pub(super) last_page: usize,
+}
+
+pub(super) fn lay_out(blocks: &[Block], fonts: &Fonts) -> Layout {
+    let set = |scale| {
+        let mut pen = Pen::new(fonts, scale);
+        blocks.iter().for_each(|block| pen.set(block));
+        (pen.layout, pen.y)
+    };
+    let (usual, bottom) = set(1.0);
+    if usual.last_page != 1 || bottom > PAGE.1 / 3.0 {
+        return usual;
+    }
+    let mut smaller = SCALES.into_iter().skip(1).map(|scale| set(scale).0);
+    smaller.find(|layout| layout.last_page == 0).unwrap_or(usual)
+}
+
+/// How a text is set.
+#[derive(Clone, Copy)]
+struct Style {
+    size: f32,
+    is_bold: bool,
+    ink: TextStyle,
+    most: usize,
+}
+
+const TITLE: Style = Style { size: 10.5, is_bold: false, ink: TextStyle::Faint, most: 2 };
+const VERDICT: Style = Style { size: 25.0, is_bold: true, ink: TextStyle::Verdict, most: 2 };
+const LEAD: Style = Style { size: 12.5, is_bold: false, ink: TextStyle::Text, most: 2 * MOST };
+const HEADING: Style = Style { size: 11.0, is_bold: true, ink: TextStyle::Text, most: 2 };
+const BODY: Style = Style { size: 9.5, is_bold: false, ink: TextStyle::Text, most: MOST };
+const NAME: Style = Style { ink: TextStyle::Faint, ..BODY };
+const TIME: Style = Style { size: 8.5, ..NAME };
+const CODE: Style = Style { is_bold: true, ..BODY };
+
+struct Pen<'f> {
+    fonts: &'f Fonts,
+    scale: f32,
+    /// Where the next line begins.
+    y: f32,
+    /// Where lines end: pictures at the right take room away.
+    right: f32,
+    /// The bottom of the logos.
+    letterhead: f32,
+    layout: Layout,
+}
+
+impl<'f> Pen<'f> {
+    fn new(fonts: &'f Fonts, scale: f32) -> Self {
+        Self { fonts, scale, y: MARGIN, right: RIGHT, letterhead: MARGIN, layout: Layout::default() }
+    }
+
+    fn set(&mut self, block: &Block) {
+        let part = match block {
+            Block::Logo(logo, name) => Part::Figure(self.logo(&logo.image), name.clone()),
+            Block::Issuer(text) => Part::Paragraph(self.write(text, HEADING, MARGIN, 0.0)),
+            Block::Title(text) => Part::Title(self.write(text, TITLE, MARGIN, 0.0)),
+            Block::Verdict(text) => {
+                (self.y, self.right) = (self.y.max(self.letterhead), RIGHT);
+                self.layout.verdict.0 = self.y + 14.0 * self.scale;
+                Part::Heading(self.write(text, VERDICT, MARGIN + 14.0, 10.0))
+            }
+            Block::Lead(text) => {
+                let lines = self.write(text, LEAD, MARGIN + 14.0, 2.0);
+                self.layout.verdict.1 = self.y;
+                Part::Paragraph(lines)
+            }
+            Block::Heading(text) => {
+                // A heading is not the last line of a page.
+                self.make_room(60.0);
+                Part::Heading(self.write(text, HEADING, MARGIN, 12.0))
+            }
+            Block::Text(text) => Part::Paragraph(self.write(text, BODY, MARGIN, 3.0)),
+            Block::Note(text) => Part::Paragraph(self.write(text, NAME, MARGIN, 7.0)),
+            Block::Command(text) => Part::Code(self.write(text, CODE, MARGIN + 14.0, 4.0)),
+            Block::Rows(rows) => self.table(rows, NAME, VALUES),
+            Block::TimeLine(rows) => self.table(rows, TIME, EVENTS),
+            Block::Points(points) => {
+                Part::List(points.iter().map(|text| self.pair(("–", BODY), (text, MARGIN + 12.0))).collect())
+            }
+            Block::Tinted(blocks) => return self.tinted(blocks),
+            Block::Together(url, blocks) => return self.together(url.as_deref(), blocks),
+        };
+        self.layout.parts.push(part);
+    }
+
+    /// Begins a new page unless this one has `height` left.
+    fn make_room(&mut self, height: f32) {
+        if self.y + height > BOTTOM {
+            self.layout.last_page += 1;
+            self.y = MARGIN;
+        }
+    }
+
+    fn place(&mut self, x: f32, y: f32, shape: Shape) -> DrawRange {
+        self.layout.marks.push(DrawItem { page: self.layout.last_page, x, y, shape });
+        self.layout.marks.len() - 1..self.layout.marks.len()
+    }
+
+    fn logo(&mut self, image: &Image) -> DrawRange {
+        let (width, height) = (image.size().0 as f32, image.size().1 as f32);
+        let factor = (LOGO.0 / width).min(LOGO.1 / height);
+        let (width, height) = (width * factor, height * factor);
+        let x = self.right - width;
+        (self.right, self.letterhead) = (x - 12.0, self.letterhead.max(MARGIN + height));
+        self.place(x, MARGIN, Shape::Image { image: image.clone(), width, height })
+    }
+
+    fn tinted(&mut self, blocks: &[Block]) {
+        self.y += 10.0 * self.scale;
+        self.make_room(80.0);
+        let (first, top) = (self.layout.last_page, self.y);
+        self.y += self.scale * if matches!(blocks.first(), Some(Block::Heading(_))) { -5.0 } else { 4.0 };
+        blocks.iter().for_each(|block| self.set(block));
+        self.y += 7.0 * self.scale;
+        let last = self.layout.last_page;
+        for page in first..=last {
+            let top = if page == first { top } else { MARGIN - 4.0 };
+            self.layout.tints.push((page, top, if page == last { self.y } else { BOTTOM + 4.0 }));
+        }
+    }
+
+    fn together(&mut self, url: Option<&str>, blocks: &[Block]) {
+        // A URL too long for a QR code is still printed.
+        let code = url.and_then(|url| Some((QrCode::encode_text(url, QrCodeEcc::Medium).ok()?, url)));
+        self.right = if code.is_some() { RIGHT - QR_SIDE - 14.0 } else { RIGHT };
+        let mut trial = Self { right: self.right, ..Self::new(self.fonts, self.scale) };
+        blocks.iter().for_each(|block| trial.set(block));
+        self.make_room((trial.y - MARGIN).max(60.0));
+        let top = self.y + 32.0 * self.scale;
+        blocks.iter().for_each(|block| self.set(block));
+        self.right = RIGHT;
+        if let Some((code, url)) = code {
+            let marks = self.place(RIGHT - QR_SIDE, top, Shape::QrCode { code, side: QR_SIDE });
+            self.layout.parts.push(Part::Figure(marks, crate::sanitize::printable(url)));
+            self.y = self.y.max(top + QR_SIDE);
+        }
+    }
+
+    fn table(&mut self, rows: &[Row], names: Style, values: f32) -> Part {
+        Part::Table(rows.iter().map(|row| self.pair((&row.name, names), (&row.value, values))).collect())
+    }
+
+    /// A text from `x` to the right margin, `above` it some room.
+    fn write(&mut self, text: &str, style: Style, x: f32, above: f32) -> DrawRange {
+        let lines = self.wrap(text, style, self.right - x);
+        self.y += above * self.scale;
+        self.make_room(self.height(&lines, style));
+        self.lines(lines, style, x)
+    }
+
+    /// Two texts beside each other, the second from `x` on.
+    fn pair(&mut self, (name, style): (&str, Style), (value, x): (&str, f32)) -> (DrawRange, DrawRange) {
+        let (name, value) =
+            (self.wrap(name, style, x - 6.0 - MARGIN), self.wrap(value, BODY, self.right - x));
+        self.y += 3.0 * self.scale;
+        self.make_room(self.height(&name, style).max(self.height(&value, BODY)));
+        let top = self.y;
+        // Both share their first baseline.
+        self.y += (BODY.size - style.size) * self.scale;
+        let name = self.lines(name, style, MARGIN);
+        let bottom = std::mem::replace(&mut self.y, top);
+        let value = self.lines(value, BODY, x);
+        self.y = self.y.max(bottom);
+        (name, value)
+    }
+
+    fn wrap(&self, text: &str, style: Style, width: f32) -> Vec<String> {
+        self.fonts.weight(style.is_bold).wrap(text, style.size * self.scale, width, style.most)
+    }
+
+    fn height(&self, lines: &[String], style: Style) -> f32 {
+        lines.len() as f32 * style.size * self.scale * LEADING
+    }
+
+    fn lines(&mut self, lines: Vec<String>, style: Style, x: f32) -> DrawRange {
+        let (first, size) = (self.layout.marks.len(), style.size * self.scale);
+        for text in lines {
+            self.place(x, self.y + size, Shape::Line { text, size, is_bold: style.is_bold, ink: style.ink });
+            self.y += size * LEADING;
+        }
+        first..self.layout.marks.len()
+    }
+}

@@ -1,0 +1,293 @@
+//! `certificate.pdf`: the delivery certificate, a human-readable summary of a proof with the proof embedded.
+//!
+//! # Specification
+//!
+//! PDF/A-3a (ISO 19005-3): one or more pages in a reader's language, and embedded files, which `pdfdetach` and most
+//! viewers extract unchanged:
+//!
+//! | file | relationship | what it is |
+//! |---|---|---|
+//! | `proof.cbor` | Data | the [`Proof`] that the page sums up; in a certificate of posting, the [`PostingProof`] |
+//! | `posting.cbor` | Data | the [`PostingProof`] that accompanies a [`Proof`], after the bytes [`SELF_DESCRIBED`] |
+//! | `message.fairpost` | Supplement | the sealed part of the mail |
+//! | `message.opening` | Supplement | the [opening](content_proof) of the mail's commitment |
+//!
+//! [`read()`] extracts them, also where a viewer has saved the PDF again, or where it is attached to a mail. It
+//! recognizes them by their first bytes, whatever they are called by then.
+//!
+//! # Guarantees
+//!
+//! - The page says what the verifier found in the proofs, and sets the provider's statements apart. It shows nothing of
+//!   the content without [`Certificate::describe_mail`] or [`Certificate::subject`] (test
+//!   `the_page_says_what_was_proved`).
+//! - A recipient's copy has nothing of a mail that was not released (test `recipient_copy_hides_unreleased_content`).
+//! - Whoever reads a certificate trusts the embedded evidence alone ([`read()`] gives nothing else).
+//! - No text breaks the page or its conformity, whatever its length and characters (test
+//!   `any_subject_fits_on_the_page`).
+//! - The same inputs make the same bytes (test `the_same_proof_makes_the_same_file`).
+
+mod brand;
+mod event;
+mod fonts;
+mod layout;
+pub(crate) mod load;
+mod page;
+mod read;
+mod summary;
+mod texts;
+mod verified_facts;
+mod write;
+
+use std::io::{self, Read, Seek};
+
+use fairpost_proto::ids::ExchangeId;
+use fairpost_proto::proof::Proof;
+use fairpost_proto::proof_of_posting::{self, PostingProof};
+use fairpost_proto::trust::Trust;
+use fairpost_proto::verify;
+
+pub use brand::{Brand, Logo, SettingError, TimeZone};
+pub use event::{Event, EventKind};
+pub use read::{Contents, ReadError, read, read_with_pdf};
+pub use texts::{Language, Texts};
+
+use crate::authentication::Method;
+use crate::content_proof;
+use verified_facts::Facts;
+
+/// The maximum combined size of the sealed part and the opening in a certificate, in bytes.
+pub const MAX_SEALED: usize = 64 << 20;
+
+/// The tag "self-described CBOR" (RFC 8949 §3.4.6), with which `posting.cbor` begins. Older readers refuse a PDF with
+/// two proofs; this makes them skip the second.
+pub const SELF_DESCRIBED: &[u8] = b"\xD9\xD9\xF7";
+
+/// Why a certificate can't be written.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The proof does not verify, or is about a different mail.
+    #[error(transparent)]
+    Proof(#[from] verify::Error),
+    /// It is the recipient's proof of the sender's fraud.
+    #[error(
+        "no delivery certificate can be made from a proof that the sender cheated: pass on the proof itself, with the \
+         sealed mail"
+    )]
+    Fraud,
+    /// The sealed part is too long.
+    #[error(
+        "the sealed mail is larger than the {MAX_SEALED} bytes that fit into a delivery certificate: create the \
+         certificate without the mail, and pass the mail on separately"
+    )]
+    TooLong,
+    /// The mail can't be read.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The document does not conform to PDF/A-3: a bug in this library.
+    #[error("the delivery certificate could not be written: {0}")]
+    Document(String),
+    /// The proof of posting is not valid.
+    #[error(transparent)]
+    Posting(#[from] proof_of_posting::Error),
+    /// The proof of posting is about another mail.
+    #[error("the proof of posting is for exchange {found}, but the proof of the verdict is about {expected}")]
+    OtherPosting {
+        /// The exchange of the proof.
+        expected: ExchangeId,
+        /// The exchange of the proof of posting.
+        found: ExchangeId,
+    },
+    /// The opening does not match the mail's commitment.
+    #[error(transparent)]
+    Opening(#[from] content_proof::Error),
+}
+
+/// The proof that a certificate sums up.
+#[derive(Clone, Copy, Debug)]
+enum Basis<'b> {
+    Verdict(&'b Proof),
+    Posting(&'b PostingProof),
+}
+
+/// A certificate to be written.
+#[derive(Clone, Copy)]
+pub struct Certificate<'c> {
+    basis: Basis<'c>,
+    trust: &'c Trust,
+    language: Language,
+    texts: Option<&'c Texts>,
+    time_zone: Option<&'c TimeZone>,
+    subject: Option<&'c str>,
+    posting: Option<&'c PostingProof>,
+    opening: Option<&'c [u8]>,
+    events: &'c [Event],
+    authentication: Option<Method>,
+    provider: Option<&'c Brand>,
+    customer: Option<&'c Brand>,
+    verification_page: Option<&'c str>,
+    is_undeliverable: bool,
+    describes_mail: bool,
+    is_for_recipient: bool,
+    is_to_be_sealed: bool,
+}
+
+// The opening must not end up in a log.
+impl std::fmt::Debug for Certificate<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Certificate")
+            .field("basis", &self.basis)
+            .field("language", &self.language)
+            .finish_non_exhaustive()
+    }
+}
+
+impl<'c> Certificate<'c> {
+    /// Creates a certificate for `proof`, which is verified against `trust`. By default it is in English and has no
+    /// subject.
+    pub const fn new(proof: &'c Proof, trust: &'c Trust) -> Self {
+        Self::of(Basis::Verdict(proof), trust)
+    }
+
+    /// A certificate of posting, for a mail that has no verdict yet.
+    pub const fn of_posting(posting: &'c PostingProof, trust: &'c Trust) -> Self {
+        Self::of(Basis::Posting(posting), trust)
+    }
+
+    const fn of(basis: Basis<'c>, trust: &'c Trust) -> Self {
+        Self {
+            basis,
+            trust,
+            language: Language::English,
+            texts: None,
+            time_zone: None,
+            subject: None,
+            posting: None,
+            opening: None,
+            events: &[],
+            authentication: None,
+            provider: None,
+            customer: None,
+            verification_page: None,
+            is_undeliverable: false,
+            describes_mail: false,
+            is_for_recipient: false,
+            is_to_be_sealed: false,
+        }
+    }
+
+    /// Sets the language.
+    #[must_use]
+    pub const fn language(self, language: Language) -> Self {
+        Self { language, ..self }
+    }
+
+    /// Prints the mail's subject, which the page marks as unproven.
+    #[must_use]
+    pub const fn subject(self, subject: &'c str) -> Self {
+        Self { subject: Some(subject), ..self }
+    }
+
+    /// States that the sender's provider withdrew the mail because it could not be delivered. The proof does not show
+    /// the reason, so the page marks it as the provider's statement. Other verdicts are not affected.
+    #[must_use]
+    pub const fn undeliverable(self) -> Self {
+        Self { is_undeliverable: true, ..self }
+    }
+
+    /// Uses these texts instead of those of [`Certificate::language`].
+    #[must_use]
+    pub const fn texts(self, texts: &'c Texts) -> Self {
+        Self { texts: Some(texts), ..self }
+    }
+
+    /// Prints times in this zone instead of UTC.
+    #[must_use]
+    pub const fn time_zone(self, time_zone: &'c TimeZone) -> Self {
+        Self { time_zone: Some(time_zone), ..self }
+    }
+
+    /// Embeds the mail's proof of posting in addition to the proof of its verdict.
+    #[must_use]
+    pub const fn posting(self, posting: &'c PostingProof) -> Self {
+        Self { posting: Some(posting), ..self }
+    }
+
+    /// Embeds the mail's [opening](content_proof). **Anybody who has the certificate can then read the mail.** It is
+    /// left out if the sealed mail inside opens.
+    #[must_use]
+    pub const fn opening(self, opening: &'c [u8]) -> Self {
+        Self { opening: Some(opening), ..self }
+    }
+
+    /// Prints Subject, Message-ID and attachments, if the certificate has the opening or a sealed mail that opens.
+    #[must_use]
+    pub const fn describe_mail(self) -> Self {
+        Self { describes_mail: true, ..self }
+    }
+
+    /// Makes the recipient's copy. Unless the mail was released, it has no sealed mail, opening, subject or
+    /// description.
+    #[must_use]
+    pub const fn for_recipient(self) -> Self {
+        Self { is_for_recipient: true, ..self }
+    }
+
+    /// Prints the provider's timeline, sorted by time. If there are more than 60 events, the middle ones are omitted.
+    #[must_use]
+    pub const fn events(self, events: &'c [Event]) -> Self {
+        Self { events, ..self }
+    }
+
+    /// States how a recipient who signed was authenticated, unless the recipient's X.509 certificate does.
+    #[must_use]
+    pub const fn authentication(self, authentication: Method) -> Self {
+        Self { authentication: Some(authentication), ..self }
+    }
+
+    /// Names the provider that issues the certificate.
+    #[must_use]
+    pub const fn provider(self, provider: &'c Brand) -> Self {
+        Self { provider: Some(provider), ..self }
+    }
+
+    /// Names the provider's customer, who sent the mail. Its color takes precedence.
+    #[must_use]
+    pub const fn customer(self, customer: &'c Brand) -> Self {
+        Self { customer: Some(customer), ..self }
+    }
+
+    /// Prints the URL of a verification page, also as a QR code.
+    #[must_use]
+    pub const fn verification_page(self, url: &'c str) -> Self {
+        Self { verification_page: Some(url), ..self }
+    }
+
+    /// Makes the page mention the PAdES seal, which the caller must then apply.
+    #[must_use]
+    pub const fn to_be_sealed(self) -> Self {
+        Self { is_to_be_sealed: true, ..self }
+    }
+
+    /// Writes the PDF with the proof inside, and without the mail.
+    ///
+    /// # Errors
+    ///
+    /// If a proof or the opening is not valid; [`Error::Fraud`]; [`Error::TooLong`] for the opening.
+    pub fn write(&self) -> Result<Vec<u8>, Error> {
+        write::document(self, Facts::gather(self, None)?)
+    }
+
+    /// Like [`Certificate::write`], and embeds `sealed`, the mail's complete sealed part
+    /// ([`SealedMail::part`](crate::SealedMail::part)). **Anybody who has this file can then read the mail**, if it was
+    /// released and the proof discloses its lock. Memory use is a few times the mail's size.
+    ///
+    /// # Errors
+    ///
+    /// Any [`Error`].
+    pub fn write_with_mail(&self, mut sealed: impl Read + Seek) -> Result<Vec<u8>, Error> {
+        let mut part = Vec::new();
+        (&mut sealed).take(MAX_SEALED as u64 + 1).read_to_end(&mut part)?;
+        write::document(self, Facts::gather(self, Some(part))?)
+    }
+}

@@ -1,0 +1,317 @@
+//! What the pages say, in their order.
+
+use fairpost_proto::ids::{Timestamp, Verdict};
+
+use super::summary::Summary;
+use super::verified_facts::{Facts, Mail};
+use super::{Brand, Certificate, Logo, Texts, TimeZone};
+
+/// How a certificate is checked. It is the same in every language.
+const COMMAND: &str = "fairpost verify certificate.pdf --cluster cluster.trust";
+/// The most events of a time line that are listed.
+const MAX_EVENTS: usize = 60;
+
+/// Something on the page.
+pub(super) enum Block {
+    /// A logo at the top right, and whose it is.
+    Logo(Logo, String),
+    /// Who issued the document.
+    Issuer(String),
+    /// What the document is.
+    Title(String),
+    /// What was proved, in a word or two.
+    Verdict(String),
+    /// The same in a sentence.
+    Lead(String),
+    /// Names and their values.
+    Rows(Vec<Row>),
+    /// Times and what happened.
+    TimeLine(Vec<Row>),
+    /// What the blocks below are about.
+    Heading(String),
+    Text(String),
+    /// What to bear in mind of the rows above.
+    Note(String),
+    Command(String),
+    Points(Vec<String>),
+    /// Blocks on a tinted background: what is only the provider's word.
+    Tinted(Vec<Block>),
+    /// Blocks that stay on one page, with the QR code of a URL beside them.
+    Together(Option<String>, Vec<Block>),
+}
+
+/// A name and its value.
+pub(super) struct Row {
+    pub(super) name: String,
+    pub(super) value: String,
+}
+
+/// Turns facts into words.
+pub(super) struct Page<'p> {
+    pub(super) facts: &'p Facts,
+    pub(super) options: &'p Certificate<'p>,
+    pub(super) texts: &'p Texts,
+    pub(super) zone: TimeZone,
+}
+
+impl Page<'_> {
+    pub(super) fn blocks(&self) -> Vec<Block> {
+        let (facts, texts) = (self.facts, self.texts);
+        let mut blocks = self.letterhead();
+        blocks.extend([
+            Block::Verdict(self.heading()),
+            Block::Lead(texts.with(self.outcome(), &[("from", &facts.from), ("to", &facts.to)])),
+            Block::Heading(texts.get("proved")),
+            Block::Rows(self.proved()),
+            Block::Note(match self.zone.name() {
+                "UTC" => texts.get("times-utc"),
+                zone => texts.with("times-local", &[("zone", zone)]),
+            }),
+        ]);
+        if let Some(summary) = &facts.summary {
+            blocks.extend([Block::Heading(texts.get("content")), Block::Rows(self.content(summary))]);
+        }
+        blocks.extend(self.stated());
+        blocks.extend([
+            Block::Together(
+                None,
+                vec![Block::Heading(texts.get("not-proved")), Block::Points(self.not_proved())],
+            ),
+            Block::Heading(texts.get("inside")),
+            Block::Text(self.inside()),
+            self.verification(),
+        ]);
+        blocks.extend(
+            [self.options.customer, self.options.provider]
+                .into_iter()
+                .flatten()
+                .filter_map(|brand| self.contacts(brand)),
+        );
+        blocks
+    }
+
+    pub(super) fn heading(&self) -> String {
+        self.texts.get(&format!("{}-heading", self.outcome()))
+    }
+
+    /// The id of the outcome's texts.
+    const fn outcome(&self) -> &'static str {
+        match self.facts.verdict {
+            None => "posted",
+            Some((Verdict::Released, _)) => "released",
+            Some((Verdict::Refused, _)) => "refused",
+            Some((Verdict::Expired, _)) => "expired",
+            Some((Verdict::Withdrawn, _)) if self.options.is_undeliverable => "undeliverable",
+            Some((Verdict::Withdrawn, _)) => "withdrawn",
+        }
+    }
+
+    fn letterhead(&self) -> Vec<Block> {
+        let Certificate { provider, customer, is_for_recipient, .. } = *self.options;
+        let logo = |brand: &Brand| Some(Block::Logo(brand.logo.clone()?, brand.name.clone()));
+        let mut blocks: Vec<_> = [provider, customer].into_iter().flatten().filter_map(logo).collect();
+        blocks.extend(match (provider, customer) {
+            (Some(provider), Some(customer)) if provider.name != customer.name => {
+                let names = [("provider", provider.name.as_str()), ("customer", &customer.name)];
+                Some(Block::Issuer(self.texts.with("issued-for", &names)))
+            }
+            _ => provider.or(customer).map(|brand| Block::Issuer(brand.name.clone())),
+        });
+        let copy = if is_for_recipient {
+            format!(" · {}", self.texts.get("recipient-copy"))
+        } else {
+            String::new()
+        };
+        blocks.push(Block::Title(self.texts.get("title") + &copy));
+        blocks
+    }
+
+    fn row(&self, id: &str, value: String) -> Row {
+        Row { name: self.texts.get(id), value }
+    }
+
+    fn moment(&self, time: Timestamp) -> String {
+        self.texts.moment(time, &self.zone)
+    }
+
+    fn proved(&self) -> Vec<Row> {
+        let (facts, texts) = (self.facts, self.texts);
+        let certified = |authority: &str, address: &str| {
+            texts.with("certified", &[("authority", authority), ("address", address)])
+        };
+        let mut rows = vec![self.row("from", facts.from.clone()), self.row("to", facts.to.clone())];
+        rows.extend(facts.posted.map(|time| self.row("posted-time", self.moment(time))));
+        rows.extend(
+            facts.verdict.map(|(_, time)| self.row(&format!("{}-time", self.outcome()), self.moment(time))),
+        );
+        rows.push(self.row("deadline", self.moment(facts.expires)));
+        rows.push(self.row("created", texts.with("created-value", &[("time", &self.moment(facts.created))])));
+        if facts.verdict.is_some() {
+            let recipient =
+                facts.recipient_authority.as_ref().map(|authority| certified(authority, &facts.to));
+            rows.push(self.row("recipient", recipient.unwrap_or_else(|| texts.get("nobody"))));
+        }
+        let servers = texts.with(
+            "servers",
+            &[
+                ("names", &facts.servers.join(", ")),
+                ("count", &facts.servers.len().to_string()),
+                ("members", &facts.members.to_string()),
+                ("cluster", &facts.cluster_name),
+            ],
+        );
+        rows.extend([
+            self.row("sender", certified(&facts.sender_authority, &facts.from)),
+            self.row(if facts.verdict.is_some() { "decided-by" } else { "confirmed-by" }, servers),
+            self.row("exchange", facts.exchange.clone()),
+            self.row("cluster", facts.cluster.clone()),
+        ]);
+        rows
+    }
+
+    fn content(&self, summary: &Summary) -> Vec<Row> {
+        let texts = self.texts;
+        let mut rows = Vec::new();
+        rows.extend(summary.subject.clone().map(|subject| self.row("subject", subject)));
+        rows.extend(summary.message_id.clone().map(|id| self.row("message-id", id)));
+        for attachment in &summary.attachments {
+            // A long name must not push the size off the row.
+            let name = attachment.name.as_ref().map_or_else(|| texts.get("unnamed"), |name| shortened(name));
+            let value =
+                texts.with("attachment-value", &[("name", &name), ("bytes", &attachment.bytes.to_string())]);
+            rows.push(self.row("attachment", value));
+            rows.push(Row { name: "SHA-256".to_owned(), value: attachment.sha256.to_string() });
+        }
+        if summary.attachments.is_empty() {
+            rows.push(self.row("attachments", texts.get("no-attachments")));
+        } else if summary.omitted > 0 {
+            rows.push(self.row(
+                "attachments",
+                texts.with("more-attachments", &[("count", &summary.omitted.to_string())]),
+            ));
+        }
+        rows
+    }
+
+    /// What only the provider says; none if it says nothing.
+    fn stated(&self) -> Option<Block> {
+        let (facts, texts) = (self.facts, self.texts);
+        let mut rows = Vec::new();
+        // The note comes first: a subject may be longer than its room.
+        let subject =
+            facts.subject.as_ref().map(|subject| texts.with("stated-subject", &[("subject", subject)]));
+        rows.extend(subject.map(|subject| self.row("subject", subject)));
+        if let Some(authentication) = &facts.authentication {
+            rows.push(
+                self.row("authenticated", texts.get(&format!("method-{}", authentication.method.code()))),
+            );
+            rows.extend(authentication.name.clone().map(|name| self.row("verified-name", name)));
+        }
+        // A subject alone is the sender's statement, and says so itself.
+        let has_provider = facts.authentication.is_some() || !self.options.events.is_empty();
+        let mut blocks: Vec<_> =
+            has_provider.then(|| Block::Heading(texts.get("stated"))).into_iter().collect();
+        if !self.options.events.is_empty() {
+            blocks.push(Block::TimeLine(self.time_line()));
+        }
+        if !rows.is_empty() {
+            blocks.push(Block::Rows(rows));
+        }
+        (!blocks.is_empty()).then_some(Block::Tinted(blocks))
+    }
+
+    fn time_line(&self) -> Vec<Row> {
+        let (facts, texts) = (self.facts, self.texts);
+        let mut events: Vec<_> = self.options.events.iter().collect();
+        events.sort_by_key(|event| event.time);
+        // The first and the last events matter most.
+        let omitted = events.len().saturating_sub(MAX_EVENTS);
+        let gap =
+            (omitted > 0).then(|| events.drain(MAX_EVENTS / 2..MAX_EVENTS / 2 + omitted).next()).flatten();
+        let mut lines: Vec<_> = events
+            .iter()
+            .map(|event| {
+                let detail = event.detail.as_ref().map(|detail| format!(": {}", shortened(detail)));
+                (event.time, texts.get(event.kind.text_id()) + &detail.unwrap_or_default())
+            })
+            .collect();
+        lines.extend(
+            gap.map(|event| (event.time, texts.with("more-events", &[("count", &omitted.to_string())]))),
+        );
+        let proved = |id: &str| texts.with("event-proved", &[("event", &texts.get(id))]);
+        // A proof of posting can be taken after a quick verdict, which then is the earlier evidence of the mail.
+        let posted = facts.posted.map(|time| facts.verdict.map_or(time, |(_, recorded)| time.min(recorded)));
+        lines.extend(posted.map(|time| (time, proved("posted-heading"))));
+        lines.extend(facts.verdict.map(|(_, time)| (time, proved(&format!("{}-time", self.outcome())))));
+        lines.sort_by_key(|(time, _)| *time);
+        lines.into_iter().map(|(time, value)| Row { name: self.moment(time), value }).collect()
+    }
+
+    fn not_proved(&self) -> Vec<String> {
+        let arrival = if self.facts.posted.is_some() { "not-arrived" } else { "not-sent" };
+        let mut ids = match self.outcome() {
+            "released" => vec!["not-read", "not-who"],
+            "refused" => vec!["not-known", "not-who"],
+            "undeliverable" => vec!["not-why"],
+            _ => vec![arrival],
+        };
+        if self.facts.mail == Mail::Committed {
+            ids.push("not-opened");
+        }
+        let last = ids.len() - 1;
+        ids.iter()
+            .enumerate()
+            .map(|(place, id)| self.texts.get(id) + if place == last { "." } else { ";" })
+            .collect()
+    }
+
+    fn inside(&self) -> String {
+        let (facts, texts) = (self.facts, self.texts);
+        let files: Vec<_> =
+            facts.files.iter().map(|file| format!("{} ({})", texts.get(file.text_id), file.name)).collect();
+        let mut sentences = vec![texts.with("attached", &[("files", &files.join(", "))])];
+        sentences.push(texts.get(match facts.mail {
+            Mail::Absent => "mail-absent",
+            Mail::Locked => "mail-locked",
+            Mail::Opened | Mail::Committed => "mail-readable",
+        }));
+        if facts.mail == Mail::Committed && facts.verdict.is_none() {
+            sentences.push(texts.get("mail-pending"));
+        }
+        sentences.join(" ")
+    }
+
+    fn verification(&self) -> Block {
+        let (texts, url) = (self.texts, self.options.verification_page);
+        let mut blocks = vec![
+            Block::Heading(texts.get("check")),
+            Block::Text(texts.get(if self.options.is_to_be_sealed { "sealed" } else { "unsealed" })),
+        ];
+        if let Some(url) = url {
+            blocks.extend([Block::Text(texts.get("check-page")), Block::Command(url.to_owned())]);
+        }
+        blocks.extend([
+            Block::Text(texts.get("check-command")),
+            Block::Command(COMMAND.to_owned()),
+            Block::Text(texts.get("check-trust")),
+        ]);
+        Block::Together(url.map(str::to_owned), blocks)
+    }
+
+    fn contacts(&self, brand: &Brand) -> Option<Block> {
+        let help = brand.help.iter().map(|contact| format!("{}: {contact}", self.texts.get("help")));
+        let links = brand.links.iter().map(|(label, url)| format!("{label}: {url}"));
+        let contacts: Vec<_> = help.chain(links).collect();
+        (!contacts.is_empty()).then(|| Block::Note(format!("{} · {}", brand.name, contacts.join(" · "))))
+    }
+}
+
+/// `text` with its middle left out if it is long: a file name's extension is at the end.
+fn shortened(text: &str) -> String {
+    const KEPT: usize = 80;
+    let count = text.chars().count();
+    if count <= 2 * KEPT {
+        return text.to_owned();
+    }
+    text.chars().take(KEPT).chain(['…']).chain(text.chars().skip(count - KEPT)).collect()
+}

@@ -1,0 +1,233 @@
+//! Extracts the embedded evidence from a delivery certificate.
+//!
+//! The PDF is read by `lopdf`. What is embedded in it is recognized by its first bytes, since viewers rename, compress
+//! and move files when they save.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read};
+
+use fairpost_proto::proof;
+use lopdf::{Dictionary, Document, Object, ObjectId, Stream};
+
+use super::SELF_DESCRIBED;
+use super::load::{Budget, MAX_BYTES, MAX_OBJECTS, is_too_large};
+use crate::content_proof;
+use crate::mail::walk::{self, Leaf, VisitResult, Visitor};
+use crate::mail::{self, MAGIC};
+use crate::saved_files::Kind;
+
+/// Why a certificate can't be read from a PDF.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReadError {
+    /// Reading failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The enclosing mail exceeds a limit of [`crate::mail`].
+    #[error(transparent)]
+    Mail(mail::Error),
+    /// The file exceeds the size limit.
+    #[error(
+        "the PDF is larger than any delivery certificate: more than {MAX_BYTES} bytes, or {MAX_OBJECTS} objects, once \
+         it is unpacked. If it contains one, extract its files with `pdfdetach -saveall`, and give the proof and --mail"
+    )]
+    TooLarge,
+    /// Parsing it takes far longer than a real certificate would.
+    #[error(
+        "the PDF takes far longer to read than any delivery certificate. If it contains one, extract its files with \
+         `pdfdetach -saveall`, and give the proof and --mail"
+    )]
+    TooSlow,
+    /// The PDF is password-protected.
+    #[error(
+        "the PDF is protected with a password: open it in a PDF viewer, save it without one, and give that"
+    )]
+    Password,
+    /// The PDF is damaged or truncated.
+    #[error(
+        "the PDF is damaged, or its end is missing: get the certificate again, and give the file unmodified"
+    )]
+    Damaged,
+    /// The PDF contains no proof.
+    #[error(
+        "this PDF has no embedded proof. Printing, scanning or exporting a certificate to a new PDF loses the \
+         proof, and the page alone proves nothing: give the file unmodified"
+    )]
+    NoCertificate,
+    /// The PDF contains several proofs.
+    #[error("the file contains {found} delivery certificates: save the one that you mean, and give that")]
+    Several {
+        /// How many.
+        found: usize,
+    },
+}
+
+impl From<mail::Error> for ReadError {
+    fn from(error: mail::Error) -> Self {
+        match error {
+            mail::Error::Io(error) => Self::Io(error),
+            other => Self::Mail(other),
+        }
+    }
+}
+
+/// The files embedded in a certificate, not yet verified. Nothing else in the PDF is evidence.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Contents {
+    /// The proof, for [`Proof::parse_for`](crate::Proof::parse_for).
+    pub proof: Vec<u8>,
+    /// The sealed part of the mail, if it is embedded.
+    pub sealed: Option<Vec<u8>>,
+    /// The proof of posting that accompanies the proof of a verdict. In a certificate of posting, it is
+    /// [`Contents::proof`].
+    pub posting: Option<Vec<u8>>,
+    /// The [opening](content_proof) of the mail's commitment.
+    pub opening: Option<Vec<u8>>,
+}
+
+/// Reads a certificate: the PDF itself, or a saved mail to which it is attached. Returns `None` if there is no PDF.
+///
+/// # Errors
+///
+/// Any [`ReadError`].
+pub fn read(input: impl Read) -> Result<Option<Contents>, ReadError> {
+    Ok(read_with_pdf(input)?.map(|(contents, _)| contents))
+}
+
+/// Like [`read()`], and also returns the PDF itself, whose seal can then be verified.
+///
+/// # Errors
+///
+/// Any [`ReadError`].
+pub fn read_with_pdf(mut input: impl Read) -> Result<Option<(Contents, Vec<u8>)>, ReadError> {
+    let mut head = Vec::new();
+    input.by_ref().take(1024).read_to_end(&mut head)?;
+    let input = head.as_slice().chain(input);
+    let mut search = Search { found: BTreeMap::new(), problem: None, budget: Budget::new() };
+    if is_pdf(&head) {
+        return take_out(input, &mut search.budget).map(Some);
+    }
+    walk::walk(input, &mut search)?;
+    match (search.found.pop_first(), search.found.len(), search.problem) {
+        // The PDFs that were not read may be certificates too.
+        (.., Some(ReadError::TooSlow)) => Err(ReadError::TooSlow),
+        (Some(found), 0, _) => Ok(Some(found)),
+        (Some(_), others, _) => Err(ReadError::Several { found: others + 1 }),
+        (None, _, problem) => problem.map_or(Ok(None), Err),
+    }
+}
+
+fn is_pdf(head: &[u8]) -> bool {
+    Kind::of(head.trim_ascii_start()) == Some(Kind::Pdf)
+}
+
+/// Looks for certificates among a mail's attachments.
+struct Search {
+    /// Each with its PDF.
+    found: BTreeMap<Contents, Vec<u8>>,
+    /// Why there is none in a PDF.
+    problem: Option<ReadError>,
+    budget: Budget,
+}
+
+impl Visitor for Search {
+    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<VisitResult, mail::Error> {
+        if !is_pdf(&leaf.head) {
+            return Ok(VisitResult::Nothing);
+        }
+        if matches!(self.problem, Some(ReadError::TooSlow)) {
+            return Ok(VisitResult::All);
+        }
+        match take_out(content, &mut self.budget) {
+            Ok((contents, pdf)) => drop(self.found.insert(contents, pdf)),
+            Err(ReadError::Io(error)) => return Err(error.into()),
+            Err(ReadError::TooSlow) => self.problem = Some(ReadError::TooSlow),
+            // A mail may have other documents beside the certificate.
+            Err(problem) => drop(self.problem.get_or_insert(problem)),
+        }
+        Ok(VisitResult::All)
+    }
+}
+
+/// What is embedded in a PDF, and the PDF.
+fn take_out(input: impl Read, budget: &mut Budget) -> Result<(Contents, Vec<u8>), ReadError> {
+    let mut bytes = Vec::new();
+    input.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > MAX_BYTES {
+        return Err(ReadError::TooLarge);
+    }
+    budget.run(bytes.len(), move |loader| {
+        let contents = match take_out_of(&loader.load(&bytes, false)?) {
+            // The table of its objects may be wrong although it can be read. Then they are searched for.
+            Err(ReadError::NoCertificate | ReadError::Damaged) => take_out_of(&loader.load(&bytes, true)?),
+            taken => taken,
+        };
+        Ok((contents?, bytes))
+    })
+}
+
+fn take_out_of(document: &Document) -> Result<Contents, ReadError> {
+    let [mut proofs, mut postings, mut parts, mut openings] = [const { BTreeSet::new() }; 4];
+    let mut room = MAX_BYTES;
+    let files = embedded_files(document);
+    for file in files.iter().flatten() {
+        let content = match file.get_plain_content_with_limit(room) {
+            Ok(content) => content,
+            Err(error) if is_too_large(&error) => return Err(ReadError::TooLarge),
+            Err(_) => return Err(ReadError::Damaged),
+        };
+        room -= content.len();
+        let is_proof =
+            |bytes: &&[u8]| bytes.len() <= proof::MAX_BYTES && Kind::of(bytes) == Some(Kind::Proof);
+        if is_proof(&content.as_slice()) {
+            proofs.insert(content);
+        } else if let Some(posting) = content.strip_prefix(SELF_DESCRIBED).filter(is_proof) {
+            postings.insert(posting.to_vec());
+        } else if content.starts_with(MAGIC) {
+            parts.insert(content);
+        } else if content.starts_with(content_proof::MAGIC) {
+            openings.insert(content);
+        }
+    }
+    let most = proofs.len().max(postings.len()).max(parts.len()).max(openings.len());
+    match (proofs.pop_first(), most.saturating_sub(1)) {
+        // The one that is missing may be the mail: the proof alone would be judged as if there never was one.
+        _ if files.iter().any(Option::is_none) => Err(ReadError::Damaged),
+        (Some(proof), 0) => Ok(Contents {
+            proof,
+            sealed: parts.pop_first(),
+            posting: postings.pop_first(),
+            opening: openings.pop_first(),
+        }),
+        (Some(_), others) => Err(ReadError::Several { found: others + 1 }),
+        (None, _) => Err(ReadError::NoCertificate),
+    }
+}
+
+/// All files that the document names as embedded, wherever it does; none for one that is missing.
+fn embedded_files(document: &Document) -> Vec<Option<&Stream>> {
+    let mut ids = BTreeSet::new();
+    for object in document.objects.values() {
+        find_files(document, object, &mut ids);
+    }
+    let stream = |id: ObjectId| document.get_object(id).and_then(Object::as_stream).ok();
+    ids.into_iter().map(stream).collect()
+}
+
+/// Adds the files that are named in `object`: a file specification has them under `EF` (ISO 32000-1 §7.11.3). Objects
+/// that it refers to are looked at by themselves.
+fn find_files(document: &Document, object: &Object, ids: &mut BTreeSet<ObjectId>) {
+    let within = |dictionary: &Dictionary, ids: &mut BTreeSet<ObjectId>| {
+        if let Ok(files) = dictionary.get_deref(b"EF", document).and_then(Object::as_dict) {
+            ids.extend(files.iter().filter_map(|(_, file)| file.as_reference().ok()));
+        }
+        dictionary.iter().for_each(|(_, value)| find_files(document, value, ids));
+    };
+    match object {
+        Object::Array(values) => values.iter().for_each(|value| find_files(document, value, ids)),
+        Object::Dictionary(dictionary) => within(dictionary, ids),
+        Object::Stream(stream) => within(&stream.dict, ids),
+        _ => {}
+    }
+}

@@ -1,0 +1,275 @@
+//! Writes the PDF from the laid-out pages and the embedded files.
+
+use std::num::NonZeroU16;
+
+use fairpost_proto::ids::{Timestamp, Verdict};
+use krilla::color::rgb;
+use krilla::configure::{Configuration, Validator};
+use krilla::embed::{AssociationKind, EmbeddedFile, MimeType};
+use krilla::geom::{PathBuilder, Point, Rect, Size, Transform};
+use krilla::image::Image;
+use krilla::metadata::{DateTime, Metadata};
+use krilla::page::PageSettings;
+use krilla::paint::Fill;
+use krilla::surface::Surface;
+use krilla::tagging::{
+    ArtifactType, ContentTag, Identifier, ListNumbering, SpanTag, TableHeaderScope, Tag, TagGroup, TagKind,
+    TagTree,
+};
+use krilla::text::TextDirection;
+use krilla::{Document, SerializeSettings};
+use time::OffsetDateTime;
+
+use super::fonts::Fonts;
+use super::layout::{self, DrawItem, DrawRange, Layout, MARGIN, PAGE, Part, Shape, TextStyle};
+use super::page::Page;
+use super::verified_facts::{CBOR, Facts};
+use super::{Certificate, Error, Texts};
+use crate::sanitize::printable;
+
+/// The background of what only the provider states.
+const TINT: [u8; 3] = [0xf3, 0xf0, 0xe8];
+
+/// The document, with the files of `facts` inside.
+pub(super) fn document(options: &Certificate<'_>, facts: Facts) -> Result<Vec<u8>, Error> {
+    let texts = options.texts.unwrap_or_else(|| Texts::builtin(options.language));
+    let words = Page { facts: &facts, options, texts, zone: options.time_zone.cloned().unwrap_or_default() };
+    // The present time would make another file of the same proof each time.
+    let date = date(facts.verdict.map(|(_, time)| time).or(facts.posted).unwrap_or(facts.created));
+    let mut document = conforming_to(Validator::A3_A);
+    document.set_metadata(
+        Metadata::new()
+            .title(printable(&format!("{}: {}", texts.get("title"), words.heading())))
+            .language(texts.code().to_owned())
+            .creator("Fairpost".to_owned())
+            .creation_date(date),
+    );
+    let fonts = Fonts::load()?;
+    let layout = layout::lay_out(&words.blocks(), &fonts);
+    let band = [options.customer, options.provider].into_iter().flatten().find_map(|brand| brand.color);
+    let mut identifiers = Vec::new();
+    for number in 0..=layout.last_page {
+        let size = PageSettings::from_wh(PAGE.0, PAGE.1).ok_or_else(|| fault("the page has no size"))?;
+        let mut page = document.start_page_with(size);
+        let mut canvas = Canvas {
+            surface: page.surface(),
+            fonts: &fonts,
+            verdict: facts.verdict.map(|(verdict, _)| verdict),
+        };
+        canvas.background(&layout, number, band);
+        identifiers
+            .extend(layout.marks.iter().filter(|mark| mark.page == number).map(|mark| canvas.draw(mark)));
+        if layout.last_page > 0 {
+            let (page, pages) = ((number + 1).to_string(), (layout.last_page + 1).to_string());
+            canvas.footer(&format!(
+                "{} · {}",
+                texts.with("page", &[("page", &page), ("pages", &pages)]),
+                facts.exchange
+            ));
+        }
+        drop(canvas);
+        page.finish();
+    }
+    document.set_tag_tree(tag_tree(&layout, &identifiers));
+    for file in facts.files {
+        let embedded = EmbeddedFile {
+            path: file.name.to_owned(),
+            mime_type: MimeType::new(file.media_type),
+            description: Some(printable(&texts.get(file.text_id))),
+            association_kind: if file.media_type == CBOR {
+                AssociationKind::Data
+            } else {
+                AssociationKind::Supplement
+            },
+            data: file.bytes.into(),
+            modification_date: Some(date),
+            // Encrypted or signed bytes do not get shorter, and the verification page limits what it inflates.
+            compress: Some(false),
+            location: None,
+        };
+        document.embed_file(embedded).ok_or_else(|| fault("two embedded files have the same name"))?;
+    }
+    document.finish().map_err(|error| fault(&format!("{error:?}")))
+}
+
+fn conforming_to(validator: Validator) -> Document {
+    let configuration = Configuration::new_with_validator(validator);
+    Document::new_with(SerializeSettings { configuration, ..SerializeSettings::default() })
+}
+
+/// Whether an image decodes, and PDF/A-3 allows it.
+pub(super) fn can_embed(image: &Image) -> bool {
+    let Some(size) = Size::from_wh(10.0, 10.0) else { return false };
+    let mut document = conforming_to(Validator::A3_B);
+    document.set_metadata(Metadata::new().creation_date(date(Timestamp::EPOCH)));
+    document.start_page().surface().draw_image(image.clone(), size);
+    document.finish().is_ok()
+}
+
+fn fault(what: &str) -> Error {
+    Error::Document(what.to_owned())
+}
+
+fn date(time: Timestamp) -> DateTime {
+    let seconds = i64::try_from(time.seconds()).unwrap_or_default();
+    let date = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
+    DateTime::new(u16::try_from(date.year()).unwrap_or_default())
+        .month(date.month().into())
+        .day(date.day())
+        .hour(date.hour())
+        .minute(date.minute())
+        .second(date.second())
+        .utc_offset_hour(0)
+}
+
+/// The document's structure for screen readers. `identifiers` has one entry for each mark.
+fn tag_tree(layout: &Layout, identifiers: &[Identifier]) -> TagTree {
+    let group = |tag: TagKind, marks: &DrawRange| {
+        let mut group = TagGroup::new(tag);
+        identifiers
+            .get(marks.clone())
+            .unwrap_or_default()
+            .iter()
+            .for_each(|identifier| group.push(*identifier));
+        group
+    };
+    let heading = |level: NonZeroU16, marks: &DrawRange| {
+        let lines =
+            layout.marks.get(marks.clone()).unwrap_or_default().iter().map(|mark| match &mark.shape {
+                Shape::Line { text, .. } => text.as_str(),
+                _ => "",
+            });
+        group(Tag::Hn(level, Some(lines.collect())).into(), marks)
+    };
+    let pairs = |outer: TagKind, [row, first, second]: [TagKind; 3], pairs: &[(DrawRange, DrawRange)]| {
+        let mut outer = TagGroup::new(outer);
+        for pair in pairs {
+            let mut row = TagGroup::new(row.clone());
+            row.push(group(first.clone(), &pair.0));
+            row.push(group(second.clone(), &pair.1));
+            outer.push(row);
+        }
+        outer
+    };
+    let mut tree = TagTree::new();
+    for part in &layout.parts {
+        tree.push(match part {
+            Part::Title(marks) => heading(NonZeroU16::MIN, marks),
+            Part::Heading(marks) => heading(NonZeroU16::MIN.saturating_add(1), marks),
+            Part::Paragraph(marks) => group(Tag::P.into(), marks),
+            Part::Code(marks) => group(Tag::Code.into(), marks),
+            Part::Figure(marks, text) => {
+                group(Tag::Figure(Some(format!("[{}]", printable(text)))).into(), marks)
+            }
+            Part::Table(rows) => pairs(
+                Tag::Table.into(),
+                [Tag::TR.into(), Tag::TH(TableHeaderScope::Row).into(), Tag::TD.into()],
+                rows,
+            ),
+            Part::List(items) => pairs(
+                Tag::L(ListNumbering::None).into(),
+                [Tag::LI.into(), Tag::Lbl.into(), Tag::LBody.into()],
+                items,
+            ),
+        });
+    }
+    tree
+}
+
+/// One page being drawn.
+struct Canvas<'c> {
+    surface: Surface<'c>,
+    fonts: &'c Fonts,
+    verdict: Option<Verdict>,
+}
+
+impl Canvas<'_> {
+    fn background(&mut self, layout: &Layout, page: usize, band: Option<[u8; 3]>) {
+        self.surface.start_tagged(ContentTag::Artifact(ArtifactType::Other));
+        if let Some(color) = band {
+            self.fill([[0.0, 0.0, PAGE.0, 12.0]], color);
+        }
+        if page == 0 {
+            self.fill(
+                [[MARGIN, layout.verdict.0, MARGIN + 4.0, layout.verdict.1]],
+                self.color(TextStyle::Verdict),
+            );
+        }
+        let tints = layout.tints.iter().filter(|tint| tint.0 == page);
+        self.fill(tints.map(|&(_, top, bottom)| [MARGIN - 8.0, top, PAGE.0 - MARGIN + 8.0, bottom]), TINT);
+        self.surface.end_tagged();
+    }
+
+    fn footer(&mut self, text: &str) {
+        self.surface.start_tagged(ContentTag::Artifact(ArtifactType::Footer));
+        for line in self.fonts.regular.wrap(text, 8.0, PAGE.0 - 2.0 * MARGIN, 1) {
+            self.text(Point::from_xy(MARGIN, PAGE.1 - 30.0), &line, 8.0, false, TextStyle::Faint);
+        }
+        self.surface.end_tagged();
+    }
+
+    fn draw(&mut self, mark: &DrawItem) -> Identifier {
+        let is_text = matches!(mark.shape, Shape::Line { .. });
+        let tag = if is_text { ContentTag::Span(SpanTag::empty()) } else { ContentTag::Other };
+        let identifier = self.surface.start_tagged(tag);
+        match &mark.shape {
+            Shape::Line { text, size, is_bold, ink } => {
+                self.text(Point::from_xy(mark.x, mark.y), text, *size, *is_bold, *ink)
+            }
+            Shape::Image { image, width, height } => {
+                self.surface.push_transform(&Transform::from_translate(mark.x, mark.y));
+                if let Some(size) = Size::from_wh(*width, *height) {
+                    self.surface.draw_image(image.clone(), size);
+                }
+                self.surface.pop();
+            }
+            Shape::QrCode { code, side } => {
+                let step = side / code.size() as f32;
+                let modules = (0..code.size()).flat_map(|y| (0..code.size()).map(move |x| (x, y)));
+                let squares = modules.filter(|&(x, y)| code.get_module(x, y)).map(|(x, y)| {
+                    let (left, top) = (mark.x + x as f32 * step, mark.y + y as f32 * step);
+                    [left, top, left + step, top + step]
+                });
+                self.fill(squares, [0; 3]);
+            }
+        }
+        self.surface.end_tagged();
+        identifier
+    }
+
+    fn text(&mut self, start: Point, text: &str, size: f32, is_bold: bool, ink: TextStyle) {
+        self.set_color(self.color(ink));
+        let font = self.fonts.weight(is_bold).font.clone();
+        self.surface.draw_text(start, font, size, text, false, TextDirection::LeftToRight);
+    }
+
+    /// Fills rectangles, each given as left, top, right and bottom.
+    fn fill(&mut self, rectangles: impl IntoIterator<Item = [f32; 4]>, color: [u8; 3]) {
+        let mut path = PathBuilder::new();
+        for rectangle in rectangles
+            .into_iter()
+            .filter_map(|[left, top, right, bottom]| Rect::from_ltrb(left, top, right, bottom))
+        {
+            path.push_rect(rectangle);
+        }
+        if let Some(path) = path.finish() {
+            self.set_color(color);
+            self.surface.draw_path(&path);
+        }
+    }
+
+    fn set_color(&mut self, [red, green, blue]: [u8; 3]) {
+        self.surface
+            .set_fill(Some(Fill { paint: rgb::Color::new(red, green, blue).into(), ..Fill::default() }));
+    }
+
+    const fn color(&self, ink: TextStyle) -> [u8; 3] {
+        match (ink, self.verdict) {
+            (TextStyle::Text, _) => [0x1a; 3],
+            (TextStyle::Faint, _) => [0x59; 3],
+            (TextStyle::Verdict, Some(Verdict::Released)) => [0x14, 0x66, 0x3b],
+            (TextStyle::Verdict, Some(_)) => [0x8a, 0x3d, 0x0a],
+            (TextStyle::Verdict, None) => [0x1d, 0x4f, 0x91],
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Detects a file's kind from its first bytes, for error messages when a user gives the wrong file.
+
+use std::fmt;
+
+use fairpost_proto::armor;
+
+use crate::mail::MAGIC;
+
+/// How Outlook's `.msg` files begin, and all others in Microsoft's compound file format (MS-CFB §2.2).
+const COMPOUND: &[u8] = b"\xD0\xCF\x11\xE0\xA1\xB1\x1A\xE1";
+const ZIP: &[u8] = b"PK\x03\x04";
+/// The content type of enveloped data in CMS (RFC 5652 §6.1), as an object identifier.
+const ENVELOPED_DATA: &[u8] = b"\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x07\x03";
+
+/// How the tags of proofs begin.
+const PROOFS: [&[u8]; 4] =
+    [b"fairpost/proof/", b"fairpost/fraud/", b"fairpost/posted/", b"fairpost/misconduct/"];
+
+/// The type of a file. For formats that can't be searched, its `Display` text tells the user what to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Kind {
+    /// A recipient's card.
+    Card,
+    /// A cluster's trust file.
+    Trust,
+    /// A server's card.
+    NodeCard,
+    /// A proposal for a cluster.
+    Proposal,
+    /// An identity file.
+    Identity,
+    /// A certificate in PEM.
+    Certificate,
+    /// A certificate request in PEM.
+    Request,
+    /// A proof of a verdict or of misconduct.
+    Proof,
+    /// The sealed part of a mail.
+    Sealed,
+    /// A mail that Outlook has saved in its own format.
+    OutlookMail,
+    /// A zip archive.
+    Zip,
+    /// A PDF document.
+    Pdf,
+    /// A mail that is encrypted with S/MIME or PGP.
+    Encrypted,
+    /// The opening of a mail's commitment.
+    Opening,
+}
+
+impl Kind {
+    /// Detects the type from a file's first bytes. A few hundred are enough.
+    pub fn of(head: &[u8]) -> Option<Self> {
+        let is_proof = |tag: &&[u8]| head.get(3..).is_some_and(|head| head.starts_with(tag));
+        if head.starts_with(COMPOUND) {
+            return Some(Self::OutlookMail);
+        } else if head.starts_with(ZIP) {
+            return Some(Self::Zip);
+        } else if head.starts_with(b"%PDF-") {
+            return Some(Self::Pdf);
+        } else if head.starts_with(MAGIC) {
+            return Some(Self::Sealed);
+        } else if head.starts_with(crate::content_proof::MAGIC) {
+            return Some(Self::Opening);
+        } else if PROOFS.iter().any(is_proof) {
+            return Some(Self::Proof);
+        } else if head.get(..32).unwrap_or(head).windows(11).any(|bytes| bytes == ENVELOPED_DATA) {
+            return Some(Self::Encrypted);
+        }
+        let text = armor::text(head.get(..1024).unwrap_or(head));
+        let text = text.trim_start();
+        if text.starts_with("Fairpost identity of ") {
+            return Some(Self::Identity);
+        }
+        let label = text.strip_prefix("-----BEGIN ")?.split("-----").next()?;
+        match label {
+            armor::CARD => Some(Self::Card),
+            armor::TRUST => Some(Self::Trust),
+            armor::NODE_CARD => Some(Self::NodeCard),
+            armor::PROPOSAL => Some(Self::Proposal),
+            "CERTIFICATE" => Some(Self::Certificate),
+            "CERTIFICATE REQUEST" | "NEW CERTIFICATE REQUEST" => Some(Self::Request),
+            "PGP MESSAGE" => Some(Self::Encrypted),
+            _ => None,
+        }
+    }
+
+    /// The same text as `Display`.
+    pub const fn described(self) -> &'static str {
+        match self {
+            Self::Card => "a card",
+            Self::Trust => "a cluster's trust file",
+            Self::NodeCard => "a server's card",
+            Self::Proposal => "a proposal for a cluster",
+            Self::Identity => "an identity",
+            Self::Certificate => "a certificate",
+            Self::Request => "a certificate request",
+            Self::Proof => "a proof",
+            Self::Sealed => "the sealed part of a mail",
+            Self::OutlookMail => {
+                "an Outlook .msg file, which only Outlook can read: save the attachment from there, and give that"
+            }
+            Self::Zip => "a zip archive: unpack it, and give what was in it",
+            Self::Opening => "the opening of a mail",
+            Self::Pdf => "a PDF document",
+            Self::Encrypted => {
+                "an encrypted mail: open it in your mail program, save the attachment from there, and give that"
+            }
+        }
+    }
+
+    /// Whether nothing in it can be read: it must be opened with another program first.
+    pub(crate) const fn is_closed(&self) -> bool {
+        matches!(self, Self::OutlookMail | Self::Zip | Self::Pdf | Self::Encrypted)
+    }
+
+    /// What an attachment is, if something may be in it that was to be found, and it can't be read.
+    pub(crate) fn closed_in(media_type: Option<&str>, name: Option<&str>, head: &[u8]) -> Option<Self> {
+        let has = |extension: &str, types: &[&str]| {
+            name.is_some_and(|name| name.trim_end().to_ascii_lowercase().ends_with(extension))
+                || media_type.is_some_and(|found| types.contains(&found))
+        };
+        // Documents of Office begin as these two do.
+        match Self::of(head)? {
+            Self::OutlookMail if has(".msg", &["application/vnd.ms-outlook"]) => Some(Self::OutlookMail),
+            Self::Zip if has(".zip", &["application/zip", "application/x-zip-compressed"]) => Some(Self::Zip),
+            Self::Encrypted => Some(Self::Encrypted),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.described())
+    }
+}

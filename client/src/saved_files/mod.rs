@@ -1,0 +1,169 @@
+//! Extracts a card, a trust file, a certificate or a proof from a mail or file that a user has saved.
+//!
+//! A mail may bring such a thing in its text or as an attachment, in any encoding, in HTML alone, forwarded, quoted;
+//! and Windows may have converted it to UTF-16. [`pieces`] returns all parts, decoded; [`text`] returns the PEM blocks.
+//! For the sealed part, which may be long, see [`crate::mail::find`], which uses the same traversal.
+//!
+//! # Guarantees
+//!
+//! - Memory stays within a few times [`MAX_PIECE`], however long the mail is (`Pieces`).
+//! - What is longer than [`MAX_MAIL`], or longer than [`MAX_PIECE`] and not a mail, is refused and not read to its end
+//!   ([`pieces`]; test `what_is_too_long_is_refused`).
+
+mod kind;
+
+use std::collections::BTreeSet;
+use std::io::{self, Read};
+
+use fairpost_proto::armor;
+use fairpost_proto::ids::Digest;
+use mail_parser::decoders::html::html_to_text;
+
+use crate::mail;
+use crate::mail::walk::{self, Leaf, VisitResult, Visitor};
+
+pub use kind::Kind;
+
+// The released name, which programs may use.
+#[doc(hidden)]
+pub use self::DecodedPart as Piece;
+
+/// The maximum size of a piece, in bytes. Everything that [`pieces`] is meant to find fits.
+pub const MAX_PIECE: usize = armor::MAX_BYTES;
+
+/// The maximum size of a mail that is searched, in bytes.
+pub const MAX_MAIL: u64 = 256 << 20;
+
+/// Why a saved file can't be searched.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// Reading failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The mail exceeds a limit of [`crate::mail`].
+    #[error(transparent)]
+    Mail(mail::Error),
+    /// The input exceeds the size limit.
+    #[error(
+        "the file is larger than {limit} bytes: save only the attachment that you mean, or only the mail's \
+             text"
+    )]
+    TooLong {
+        /// [`MAX_MAIL`], or [`MAX_PIECE`] if the input is not a mail.
+        limit: u64,
+    },
+    /// The file's format can't be searched.
+    #[error("this is {0}")]
+    Closed(Kind),
+}
+
+impl From<mail::Error> for Error {
+    fn from(error: mail::Error) -> Self {
+        match error {
+            mail::Error::Io(error) => Self::Io(error),
+            other => Self::Mail(other),
+        }
+    }
+}
+
+/// One part of a saved file: the file itself, or a mail's text or attachment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DecodedPart {
+    /// Its media type in lower case, if one is declared.
+    pub media_type: Option<String>,
+    /// Its file name, without control characters.
+    pub name: Option<String>,
+    /// Its content, without transfer encoding.
+    pub bytes: Vec<u8>,
+}
+
+impl DecodedPart {
+    /// Its text, converted to UTF-8 with LF line endings. HTML tags are removed.
+    pub fn text(&self) -> String {
+        let text = armor::text(&self.bytes);
+        let is_html = self.media_type.as_deref() == Some("text/html")
+            || text
+                .trim_start()
+                .get(..5)
+                .is_some_and(|start| ["<html", "<!doc"].contains(&&*start.to_ascii_lowercase()));
+        if is_html { html_to_text(&text) } else { text }
+    }
+}
+
+/// Calls `take` with each piece of a saved file: first the file itself, if it is no longer than [`MAX_PIECE`], and
+/// then, if it is a mail, its decoded texts and attachments, including nested ones. A mail's unencoded text is
+/// therefore passed twice. Attachments longer than [`MAX_PIECE`] are skipped.
+///
+/// # Errors
+///
+/// Any [`Error`]. Pieces that were passed before the error may be used.
+pub fn pieces(mut input: impl Read, take: impl FnMut(&DecodedPart)) -> Result<(), Error> {
+    let mut bytes = Vec::new();
+    input.by_ref().take(MAX_PIECE as u64 + 1).read_to_end(&mut bytes)?;
+    if let Some(kind) = Kind::of(&bytes).filter(Kind::is_closed) {
+        return Err(Error::Closed(kind));
+    }
+    let mut pieces = Pieces { take };
+    let file = DecodedPart { media_type: None, name: None, bytes };
+    if file.bytes.len() <= MAX_PIECE {
+        (pieces.take)(&file);
+    } else if !walk::is_mail(&file.bytes)? {
+        return Err(Error::TooLong { limit: MAX_PIECE as u64 });
+    }
+    let mut mail = file.bytes.as_slice().chain(input).take(MAX_MAIL + 1);
+    walk::walk(&mut mail, &mut pieces)?;
+    if mail.limit() == 0 {
+        return Err(Error::TooLong { limit: MAX_MAIL });
+    }
+    Ok(())
+}
+
+/// Extracts all PEM blocks from a saved file, in order and without duplicates, as input for
+/// [`Card::parse`](crate::Card::parse), [`trust::parse`](crate::trust::parse) and
+/// [`Identity::install`](crate::Identity::install). If no block is readable, returns the text that most resembles one.
+///
+/// # Errors
+///
+/// Any [`Error`].
+pub fn text(input: impl Read) -> Result<String, Error> {
+    let (mut blocks, mut seen, mut closest, mut closed) = (String::new(), BTreeSet::new(), None, None);
+    pieces(input, |piece| {
+        let text = piece.text();
+        for (label, bytes) in armor::labelled(&text) {
+            // What is longer is no longer read by anybody.
+            if blocks.len() <= MAX_PIECE && seen.insert((label.clone(), Digest::of(&bytes))) {
+                blocks.push_str(&armor::encode(&label, &bytes));
+            }
+        }
+        closed = closed
+            .or_else(|| Kind::closed_in(piece.media_type.as_deref(), piece.name.as_deref(), &piece.bytes));
+        if closest.is_none() || text.contains("BEGIN ") {
+            closest = Some(text);
+        }
+    })?;
+    match closed {
+        _ if !blocks.is_empty() => Ok(blocks),
+        Some(kind) => Err(Error::Closed(kind)),
+        None => Ok(closest.unwrap_or_default()),
+    }
+}
+
+/// Gives the leaves of a mail away as pieces.
+struct Pieces<T> {
+    take: T,
+}
+
+impl<T: FnMut(&DecodedPart)> Visitor for Pieces<T> {
+    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<VisitResult, mail::Error> {
+        let mut bytes = Vec::new();
+        content.take(MAX_PIECE as u64 + 1).read_to_end(&mut bytes)?;
+        if bytes.len() > MAX_PIECE {
+            return Ok(VisitResult::All);
+        }
+        let piece = DecodedPart { media_type: leaf.media_type.clone(), name: leaf.name.clone(), bytes };
+        (self.take)(&piece);
+        Ok(VisitResult::Copy(piece.bytes))
+    }
+}

@@ -1,0 +1,209 @@
+//! A custom text for the cover mail around a sealed part, in any language.
+//!
+//! ```
+//! use fairpost::mail::Cover;
+//! use fairpost::seal::cover_text::CoverText;
+//!
+//! # fn pack(cover: &Cover<'_>, sealed: &[u8]) -> Result<Vec<u8>, fairpost::mail::Error> {
+//! let wording = Wording::new(
+//!     "Einschreiben von {from}",
+//!     "Sie haben ein Einschreiben. Es öffnet sich, wenn Sie den Empfang bestätigen,\n\
+//!      spätestens am {expires}.\n\nVorgang: {exchange}",
+//! );
+//! let mut mail = Vec::new();
+//! wording.pack(cover, sealed, &mut mail)?;
+//! # Ok(mail)
+//! # }
+//! ```
+//!
+//! # Guarantees
+//!
+//! - Deadline and exchange are in each text: they are appended to a text that has no placeholder for them (test
+//!   `the_facts_are_in_every_wording`).
+//! - No wording and no address adds a header or an element of HTML (test `a_wording_adds_no_header`).
+
+use std::io::{Read, Write};
+
+use mail_builder::headers::Header as _;
+use mail_builder::headers::text::Text;
+
+use crate::mail::{self, Cover};
+
+// The released name, which programs may use.
+#[doc(hidden)]
+pub use self::CoverText as Wording;
+
+/// A custom text for the cover mail, which replaces the English text of [`mail::pack()`].
+///
+/// The placeholders `{from}`, `{to}`, `{expires}` and `{exchange}` are replaced everywhere with the values in the
+/// [`Cover`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CoverText {
+    subject: String,
+    text: String,
+    html: Option<String>,
+}
+
+impl CoverText {
+    /// Creates it from a subject and a plain text. The HTML part has the same text, unless [`CoverText::html`] sets
+    /// another.
+    pub fn new(subject: impl Into<String>, text: impl Into<String>) -> Self {
+        Self { subject: subject.into(), text: text.into(), html: None }
+    }
+
+    /// Sets a separate HTML document, which is used as it is.
+    #[must_use]
+    pub fn html(self, html: impl Into<String>) -> Self {
+        Self { html: Some(html.into()), ..self }
+    }
+
+    /// Writes a mail to `out` that carries all of `sealed`, as [`mail::pack()`] does, with this text.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`mail::pack()`].
+    pub fn pack(&self, cover: &Cover<'_>, sealed: impl Read, out: impl Write) -> Result<(), mail::Error> {
+        let facts = facts(cover);
+        let text = fill(&with_facts(&self.text, "\n", str::to_owned), &facts, str::to_owned);
+        let html = match &self.html {
+            Some(html) => with_facts(html, "<br>\n", |facts| format!("<p>{facts}</p>\n")),
+            None => document(&with_facts(&self.text, "\n", str::to_owned)),
+        };
+        let html = fill(&html, &facts, Cover::escape);
+        let mut subject = Vec::new();
+        Text::new(fill(&self.subject, &facts, str::to_owned)).write_header(&mut subject, "Subject: ".len());
+        cover.write(&subject, &cover.alternatives(text, html), sealed, out)
+    }
+}
+
+/// The places in a text, and what goes there.
+type Facts = [(&'static str, String); 4];
+
+fn facts(cover: &Cover<'_>) -> Facts {
+    // The same in every language.
+    let expires = cover.expires.to_string().replace('T', " ").replace('Z', " UTC");
+    [
+        ("{from}", cover.from.to_string()),
+        ("{to}", cover.to.to_string()),
+        (EXPIRES, expires),
+        (EXCHANGE, cover.exchange.to_string()),
+    ]
+}
+
+const EXPIRES: &str = "{expires}";
+const EXCHANGE: &str = "{exchange}";
+
+/// `text` with places for the facts that it lacks, at the end of what is shown.
+fn with_facts(text: &str, line_end: &str, paragraph: impl Fn(&str) -> String) -> String {
+    let missing =
+        [("Expires", EXPIRES), ("Exchange", EXCHANGE)].into_iter().filter(|(_, place)| !text.contains(place));
+    let missing: Vec<String> = missing.map(|(name, place)| format!("{name}: {place}")).collect();
+    if missing.is_empty() {
+        return text.to_owned();
+    }
+    let missing = paragraph(&missing.join(line_end));
+    let end = text.to_ascii_lowercase().rfind("</body>").unwrap_or(text.len());
+    let (shown, rest) = text.split_at(end);
+    format!("{}\n\n{missing}\n{rest}", shown.trim_end())
+}
+
+/// Puts the facts in their places.
+fn fill(text: &str, facts: &Facts, written: impl Fn(&str) -> String) -> String {
+    let (mut rest, mut filled) = (text, String::with_capacity(text.len()));
+    while let Some(start) = rest.find('{') {
+        let (before, from) = rest.split_at(start);
+        filled.push_str(before);
+        let found = facts.iter().find_map(|(place, fact)| Some((fact, from.strip_prefix(place)?)));
+        rest = match found {
+            Some((fact, after)) => {
+                filled.push_str(&written(fact));
+                after
+            }
+            None => {
+                filled.push('{');
+                from.strip_prefix('{').unwrap_or_default()
+            }
+        };
+    }
+    filled + rest
+}
+
+/// A text as an HTML document.
+fn document(text: &str) -> String {
+    let text = Cover::escape(text).replace("\r\n", "\n").replace('\n', "<br>\n");
+    format!(
+        "<!DOCTYPE html>\n<html>\n<head><meta charset=\"utf-8\"></head>\n<body>\n<p>{text}</p>\n</body>\n</html>\n"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use fairpost_proto::exchange_terms::Address;
+    use fairpost_proto::ids::{ExchangeId, Protocol, Timestamp};
+    use mail_parser::MessageParser;
+
+    use super::*;
+
+    const SEALED: &[u8] = b"FPSEAL1\nsealed bytes";
+
+    fn packed(wording: &CoverText) -> Vec<u8> {
+        let cover = Cover {
+            from: &Address::parse("o'neil&co@example.org").unwrap(),
+            to: &Address::parse("ben@example.net").unwrap(),
+            expires: Timestamp::from_seconds(1_795_478_399).unwrap(),
+            exchange: ExchangeId::new([7; 32]),
+            protocol: Protocol::Cmp2,
+            message_id: "one@example.org",
+            date: Timestamp::from_seconds(1_795_391_999).unwrap(),
+        };
+        let mut mail = Vec::new();
+        wording.pack(&cover, SEALED, &mut mail).unwrap();
+        mail
+    }
+
+    /// Subject, text and HTML, as a mail program reads them.
+    fn read(mail: &[u8]) -> [String; 3] {
+        let parsed = MessageParser::new().parse(mail).unwrap();
+        assert_eq!(parsed.attachment(0).unwrap().contents(), SEALED);
+        let subject = parsed.subject().unwrap().to_owned();
+        [subject, parsed.body_text(0).unwrap().into_owned(), parsed.body_html(0).unwrap().into_owned()]
+    }
+
+    #[test]
+    fn the_facts_are_in_every_wording() {
+        let exchange = ExchangeId::new([7; 32]).to_string();
+        let silent = CoverText::new("簡易書留", "開封するには受領書に署名してください。");
+        let full =
+            CoverText::new("Von {from}", "Grüße! Bis {expires}, Vorgang {exchange}. {anderes} bleibt.");
+        let document = silent.clone().html("<html><body><h1>書留</h1></BODY></html>");
+        for wording in [silent, full, document] {
+            let [subject, text, html] = read(&packed(&wording));
+            assert!(!subject.contains('{'), "{subject}");
+            for shown in [&text, &html] {
+                assert!(shown.contains("2026-11-23 23:59:59 UTC") && shown.contains(&exchange), "{shown}");
+            }
+            assert!(html.find(&exchange) < html.to_lowercase().find("</body>"), "{html}");
+        }
+        let [_, text, _] = read(&packed(&CoverText::new("x", "{anderes} {expires} {exchange}")));
+        assert!(text.starts_with("{anderes} 2026"), "{text}");
+    }
+
+    #[test]
+    fn a_wording_adds_no_header() {
+        let wording = CoverText::new("Post\r\nBcc: all@example.org\r\n\r\nbody", "<script> & {from}");
+        let mail = packed(&wording);
+        let parsed = MessageParser::new().parse(&mail).unwrap();
+        assert!(parsed.bcc().is_none());
+        let [_, text, html] = read(&mail);
+        assert!(text.contains("<script> & o'neil&co@example.org"), "{text}");
+        assert!(html.contains("&lt;script&gt; &amp; o&#39;neil&amp;co@example.org"), "{html}");
+    }
+
+    #[test]
+    fn the_sealed_part_is_found_again() {
+        let mail = packed(&CoverText::new("Einschreiben", "Öffnen Sie es."));
+        let mut found = Vec::new();
+        mail::find(mail.as_slice(), &mut found).unwrap();
+        assert_eq!(found, SEALED);
+    }
+}

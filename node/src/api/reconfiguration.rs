@@ -1,0 +1,271 @@
+//! The gRPC service with which operators reconfigure a cluster. A call's content determines whether it is for the old
+//! or the new epoch, so both can share a port.
+
+use std::sync::Arc;
+
+use fairpost_api::v1::epochs_server::Epochs;
+use fairpost_api::v1::{
+    BeginEpochRequest, BeginEpochResponse, CancelChangeRequest, CancelChangeResponse, EndEpochRequest,
+    EndEpochResponse, GetClaimsRequest, GetClaimsResponse, GetClosingRequest, GetClosingResponse,
+    GetNextCardRequest, GetNextCardResponse, ListExchangeIdsRequest, ListExchangeIdsResponse,
+    OpenOldShareRequest, OpenOldShareResponse, PrepareEpochRequest, PrepareEpochResponse, ReshareRequest,
+    ReshareResponse,
+};
+use fairpost_proto::config_change::ApprovedChange;
+use fairpost_proto::ids::{Digest, ExchangeId};
+use fairpost_proto::key_ceremony::NewShares;
+use fairpost_proto::trust::Trust;
+use tokio::task::spawn_blocking;
+use tonic::{Request, Response, Status};
+use zeroize::Zeroizing;
+
+use super::auth::Authenticator;
+use super::epoch_engines::{ActiveEngine, Engines, PendingEpoch};
+use super::error::{self, Answer};
+use crate::history_replication;
+use crate::host::background;
+use crate::host::clock;
+use crate::keys::Passphrase;
+use crate::reconfiguration::change_driver::ChangeDriver;
+use crate::reconfiguration::epoch_files::ConfirmedView;
+use crate::reconfiguration::handover::EpochHandover;
+use crate::reconfiguration::joining::{self, JoiningServer};
+use crate::reconfiguration::next_epoch::SharedEpochState;
+use crate::reconfiguration::sign_next_view::Caller;
+use crate::reconfiguration::{fetch_voted_exchanges, sign_next_view};
+
+const NOT_YET: &str = "this server's epoch (cluster configuration) has not begun yet";
+
+pub struct EpochService {
+    /// Admits whom any engine here admits.
+    pub gate: Authenticator,
+    pub engines: Engines,
+    pub succession: Arc<SharedEpochState>,
+    pub history: history_replication::Handle,
+}
+
+impl EpochService {
+    /// The engine of the epoch that ends, for an operator.
+    fn ending<T>(&self, request: &Request<T>) -> Result<Arc<ChangeDriver>, Status> {
+        self.gate.operator_alone(request)?;
+        Ok(Arc::clone(&self.engines.of(request).map_err(|_| not_now(&NOT_YET))?.member))
+    }
+
+    /// The engine of the epoch that this change ends.
+    fn ended_by(&self, change: &ApprovedChange) -> Option<Arc<ActiveEngine>> {
+        self.engines.get(change.change().epoch() - 1)
+    }
+
+    /// The hand-over of the epoch that has ended, for a member of the next one.
+    fn handing_over<T>(&self, epoch: u32, request: &Request<T>) -> Result<EpochHandover, Status> {
+        let newest = self.history.trust();
+        let next = epoch.checked_add(1).and_then(|next| newest.view_of(next));
+        Authenticator::new(next.unwrap_or(newest.view())).member(request)?;
+        let engine =
+            self.engines.get(epoch).ok_or_else(|| not_now(&"that epoch is not running on this server"))?;
+        Ok(engine.member.hand_over.clone())
+    }
+
+    /// The epoch that waits for its shares, for an operator or a member.
+    fn joining<T>(&self, request: &Request<T>) -> Result<JoiningServer, Status> {
+        let pending = self.engines.pending();
+        pending.as_ref().map_or(&self.gate, |pending| &pending.gate).operator(request)?;
+        pending
+            .and_then(|pending| pending.joining)
+            .ok_or_else(|| not_now(&"this server has not received the reconfiguration yet"))
+    }
+
+    /// Gives a change to a member that has no epoch yet. Returns whether it joins by that.
+    async fn prepare_newcomer(&self, pending: PendingEpoch, change: ApprovedChange) -> Result<bool, Status> {
+        let (trust, succession) = (self.history.trust(), Arc::clone(&self.succession));
+        off(move || {
+            let takes = match &pending.joining {
+                Some(joining) if joining.is_of(&change) => return Ok(true),
+                Some(joining) => joining.take_other(&trust, &change),
+                None => joining::take_change(&succession.config, &succession.identity, &trust, &change)
+                    .map(|()| true),
+            };
+            let takes = takes.map_err(|error| not_now(&error))?;
+            pending.done.send_if_modified(|done| takes && !std::mem::replace(done, true));
+            Ok(takes)
+        })
+        .await
+    }
+}
+
+fn malformed(field: &'static str, problem: &impl std::fmt::Display) -> Status {
+    error::bad_field(field, "malformed", problem.to_string())
+}
+
+fn not_now(problem: &impl std::fmt::Display) -> Status {
+    error::precondition("other_epoch", problem.to_string(), &[])
+}
+
+/// Reads what a request has, and does what takes a thread its time.
+async fn off<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Status> + Send + 'static,
+) -> Result<T, Status> {
+    spawn_blocking(work).await.map_err(|_| error::unavailable("the server is shutting down"))?
+}
+
+#[tonic::async_trait]
+impl Epochs for EpochService {
+    async fn get_next_card(&self, request: Request<GetNextCardRequest>) -> Answer<GetNextCardResponse> {
+        let member = self.ending(&request)?;
+        let card =
+            off(move || member.successor.card(member.level()).map_err(|error| not_now(&error))).await?;
+        Ok(Response::new(GetNextCardResponse { card }))
+    }
+
+    async fn prepare_epoch(&self, request: Request<PrepareEpochRequest>) -> Answer<PrepareEpochResponse> {
+        let pending = self.engines.pending();
+        let of_change = || pending.as_ref().map(|pending| pending.gate.operator_alone(&request));
+        self.gate.operator_alone(&request).or_else(|refused| of_change().unwrap_or(Err(refused)))?;
+        let change = request.into_inner().change;
+        let change = ApprovedChange::parse(&change).map_err(|error| malformed("change", &error))?;
+        let runs = if let Some(engine) = self.ended_by(&change) {
+            let member = Arc::clone(&engine.member);
+            off(move || member.successor.prepare(&change, member.level()).map_err(|error| not_now(&error)))
+                .await?
+        } else if let Some(pending) = pending.filter(|_| self.engines.newest().is_none()) {
+            if change.change().epoch() - 1 > self.history.trust().view().epoch() {
+                self.history.refresh_trust().await;
+            }
+            self.prepare_newcomer(pending, change).await?
+        } else {
+            return Err(not_now(&"the epoch that this reconfiguration ends is not running on this server"));
+        };
+        Ok(Response::new(PrepareEpochResponse { runs }))
+    }
+
+    async fn cancel_change(&self, request: Request<CancelChangeRequest>) -> Answer<CancelChangeResponse> {
+        let member = self.ending(&request)?;
+        let change = Digest::from_slice(&request.into_inner().change);
+        let change = change.ok_or_else(|| malformed("change", &"a digest must be 32 bytes long"))?;
+        let signed = off(move || {
+            let signed = joining::change_of(&member.successor.config) == Some(change)
+                || member.ending.cancel(change).map_err(|error| not_now(&error))?;
+            if !signed {
+                member.successor.cancel(change, member.level()).map_err(|error| not_now(&error))?;
+            }
+            Ok(signed)
+        });
+        Ok(Response::new(CancelChangeResponse { signed: signed.await? }))
+    }
+
+    async fn open_old_share(&self, request: Request<OpenOldShareRequest>) -> Answer<OpenOldShareResponse> {
+        let joining = self.joining(&request)?;
+        let passphrase = Zeroizing::new(request.into_inner().passphrase);
+        let passphrase = Passphrase::new(&passphrase).map_err(|error| malformed("passphrase", &error))?;
+        off(move || joining.open(passphrase).map_err(|error| not_now(&error))).await?;
+        Ok(Response::new(OpenOldShareResponse {}))
+    }
+
+    async fn reshare(&self, request: Request<ReshareRequest>) -> Answer<ReshareResponse> {
+        let (joining, transcript) = (self.joining(&request)?, request.into_inner().transcript);
+        // Each step replays the whole transcript, which must not delay the requests of parties.
+        let said = background::spawn_for(0, move || joining.reshare(&transcript));
+        let said = said.await.map_err(error::internal)?.map_err(|error| malformed("transcript", &error))?;
+        Ok(Response::new(ReshareResponse { messages: said.messages, lost: said.lost.unwrap_or_default() }))
+    }
+
+    async fn end_epoch(&self, request: Request<EndEpochRequest>) -> Answer<EndEpochResponse> {
+        if self.engines.newest().is_none() {
+            return after_loss(self.joining(&request)?, request.into_inner()).await;
+        }
+        self.gate.operator(&request)?;
+        let engine = match ApprovedChange::parse(&request.get_ref().change) {
+            Ok(change) => self.ended_by(&change).ok_or_else(|| {
+                not_now(&"the epoch that this reconfiguration ends is not running on this server")
+            }),
+            Err(_) => self.engines.of(&request),
+        }?;
+        let caller = engine.gate.operator(&request)?.map_or(Caller::Operator, |_| Caller::Member);
+        let (member, request) = (&engine.member, request.into_inner());
+        let ends = Arc::clone(member);
+        let given = off(move || {
+            ends.ending.end(&request, caller, clock::now()).map_err(|error| match error {
+                sign_next_view::Error::Malformed { field, problem } => malformed(field, &problem),
+                sign_next_view::Error::Witness(error) => error::unavailable(error.to_string()),
+                error => not_now(&error),
+            })
+        });
+        let given = given.await?;
+        if given.is_new {
+            // Whoever has led the change so far may be gone, and half an epoch's end would leave this server alone with its word.
+            tokio::spawn(Arc::clone(member).finish());
+        }
+        Ok(Response::new(given.into()))
+    }
+
+    async fn begin_epoch(&self, request: Request<BeginEpochRequest>) -> Answer<BeginEpochResponse> {
+        let pending = self.engines.pending();
+        let of_change = || pending.as_ref().map(|pending| pending.gate.operator(&request));
+        self.gate.operator(&request).or_else(|refused| of_change().unwrap_or(Err(refused)))?;
+        let BeginEpochRequest { trust, starts } = request.into_inner();
+        let begun = off(move || {
+            let trust = Trust::parse(&trust).map_err(|error| malformed("trust", &error))?;
+            ConfirmedView::new(trust, starts).map_err(|error| malformed("starts", &error))
+        });
+        let begun = begun.await?;
+        let epoch = begun.trust.view().epoch();
+        if let Some(before) = self.engines.get(epoch - 1) {
+            Arc::clone(&before.member).take_next(begun.clone()).await.map_err(error::internal)?;
+        }
+        self.history.learn(&begun.trust);
+        let has_begun = self.engines.newest().is_some_and(|newest| newest.epoch() >= epoch);
+        match pending.filter(|_| !has_begun) {
+            Some(PendingEpoch { joining: Some(joining), done, .. }) => {
+                off(move || joining.begin(&begun).map_err(|error| not_now(&error))).await?;
+                done.send_replace(true);
+            }
+            Some(_) => return Err(not_now(&NOT_YET)),
+            // Its directory is there, and is about to be opened: whoever tells it must try again.
+            None if !has_begun && self.succession.is_prepared(epoch) => return Err(not_now(&NOT_YET)),
+            None => {}
+        }
+        Ok(Response::new(BeginEpochResponse {}))
+    }
+
+    async fn get_claims(&self, request: Request<GetClaimsRequest>) -> Answer<GetClaimsResponse> {
+        let (GetClaimsRequest { epoch, offset }, newest) = (*request.get_ref(), self.history.trust());
+        let next = epoch.checked_add(1).and_then(|next| newest.view_of(next));
+        Authenticator::new(next.unwrap_or(newest.view())).member(&request)?;
+        let claims = self.engines.all().iter().find_map(|engine| engine.member.claims(epoch));
+        let claims = claims.ok_or_else(|| {
+            not_now(&"this server has no list of the exchanges that it claimed in that epoch")
+        })?;
+        let size = claims.size();
+        let piece =
+            off(move || claims.piece(offset, fetch_voted_exchanges::PIECE).map_err(error::internal)).await?;
+        Ok(Response::new(GetClaimsResponse { size, piece }))
+    }
+
+    async fn get_closing(&self, request: Request<GetClosingRequest>) -> Answer<GetClosingResponse> {
+        let hand_over = self.handing_over(request.get_ref().epoch, &request)?;
+        let exchange = ExchangeId::from_slice(&request.get_ref().exchange);
+        let exchange = exchange.ok_or_else(|| malformed("exchange", &"an ID must be 32 bytes long"))?;
+        hand_over.closer().await?.closing(exchange, hand_over.has_given_up_before()).await.map(Response::new)
+    }
+
+    async fn list_exchange_ids(
+        &self,
+        request: Request<ListExchangeIdsRequest>,
+    ) -> Answer<ListExchangeIdsResponse> {
+        let hand_over = self.handing_over(request.get_ref().epoch, &request)?;
+        let closer = hand_over.closer().await?.clone();
+        off(move || closer.list(request.get_ref(), hand_over.has_given_up_before())).await.map(Response::new)
+    }
+}
+
+/// What a server of the next epoch signs if those before it are lost.
+async fn after_loss(joining: JoiningServer, request: EndEpochRequest) -> Answer<EndEpochResponse> {
+    let signed = off(move || {
+        let shares =
+            NewShares::parse(&request.new_shares).map_err(|error| malformed("new_shares", &error))?;
+        joining.sign_after_loss(&shares).map_err(|error| not_now(&error))
+    });
+    let (view, share) = signed.await?;
+    let (view, share) = (view.bytes().to_vec(), share.to_bytes().to_vec());
+    Ok(Response::new(EndEpochResponse { view, share, ..EndEpochResponse::default() }))
+}

@@ -1,0 +1,494 @@
+//! Filters out Byzantine Raft messages before openraft sees them.
+//!
+//! # Specification
+//!
+//! openraft trusts its peers. So a peer's message is rejected here unless
+//!
+//! - its authenticated sender is the node named in its vote;
+//! - a leader's vote is marked as elected, and a candidate's is not;
+//! - its entries are consecutive, follow the stated previous entry, and have no term above the leader's;
+//! - a snapshot has no term above the leader's either;
+//! - no term or index exceeds [`MAX_NUMBER`], because openraft would overflow when incrementing it;
+//! - a leader presents a majority's grants for its term, and no membership but the view's (`vote_grants`);
+//! - no entry's timestamp is more than the skew ahead of the local clock, and a candidate's clock is within the skew
+//!   ([`clocks`](super::clocks));
+//! - each ledger entry is signed by the leader of its term (`vote_grants`), so nobody can frame another leader.
+//!
+//! These rules need only the message. Others need local state:
+//!
+//! - the term in a vote request or a response is at most [`AHEAD`] above this server's, so terms cannot be exhausted;
+//! - a response acknowledges only entries that were sent, and reports no conflict before the first entry, because
+//!   openraft would overflow;
+//! - a follower that has lost an acknowledged entry is no longer counted (`follower_acks`);
+//! - a higher term in a response is accepted if other members confirm it, and from a single member only with
+//!   exponential backoff; elections by one member are rate-limited too (`election_limits`);
+//! - a leader that `f + 1` members suspect is not followed in that term, and gets no vote for a while; a member proven
+//!   to be Byzantine is never followed (`leader_suspicion`);
+//! - a leader that has heard from a majority within its lease rejects vote requests. openraft applies the lease to
+//!   followers only, so one request would depose any leader (test `a_call_deposes_no_leader`);
+//! - during the leader's lease only the successor that it has named gets a vote (`leader_transfer`);
+//! - the message is consistent with the committed log: earlier positions have no later leader, and later positions no
+//!   earlier one. openraft treats a commit from a later term as later whatever its index, and panics when applying from
+//!   there (test `a_false_leader_does_not_stop_raft`). The commit position is read just before openraft gets the
+//!   message, with no other message or snapshot in between (test
+//!   `what_comes_before_a_snapshot_is_installed_is_compared_with_it`). Only this server's own commits as leader can
+//!   intervene.
+//!
+//! A leader that breaks a rule which no honest leader breaks is suspected (`failure_detector`).
+//!
+//! Whether sequence numbers are consecutive is checked by the ledger, not here. Two honest leaders may use the same
+//! number, and an entry's predecessor is known only when all earlier entries are applied. An entry that breaks this
+//! rule is stored but has no effect.
+//!
+//! # Relies on
+//!
+//! `from` is the sender that the connection authenticated.
+
+use fairpost_proto::ids::{Span, Timestamp};
+use fairpost_proto::log_entry;
+use openraft::EntryPayload;
+
+use super::message::{AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, InstallRequest};
+use super::types::{LogId, Vote};
+
+/// The greatest term and index that is taken. No cluster gets there by counting.
+pub const MAX_NUMBER: u64 = 1 << 62;
+
+/// How far a term may be beyond this node's own: a cluster without a majority calls an election a second for twelve days
+/// until then.
+pub const AHEAD: u64 = 1 << 20;
+
+/// The rule that a message breaks.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Violation {
+    #[error("node {found} sent a message in the name of node {expected}")]
+    NotTheSender { expected: u64, found: u64 },
+    #[error("node {found} acts as leader of term {term}, but its Raft vote is not marked as elected")]
+    NotElected { term: u64, found: u64 },
+    #[error("node {found} requests votes in term {term}, but its Raft vote is already marked as elected")]
+    AlreadyElected { term: u64, found: u64 },
+    #[error("{what} is {found}, at most {MAX_NUMBER} expected")]
+    TooGreat { what: &'static str, found: u64 },
+    #[error("the term is {found}, which is implausibly high: expected at most {latest}")]
+    FarAhead { latest: u64, found: u64 },
+    #[error("node {found} is not a member of the current configuration")]
+    NoMember { found: u64 },
+    /// A grant is none, or for another election.
+    #[error("{0}")]
+    Grant(String),
+    /// A leader's word who is to lead next is none, or for another election.
+    #[error("{0}")]
+    Transfer(String),
+    #[error("node {node} presents {found} signed vote grants for term {term}, but a leader needs {expected}")]
+    NotGranted { term: u64, node: u64, expected: usize, found: usize },
+    #[error("the membership {found} differs from the cluster's signed configuration")]
+    Members { found: String },
+    #[error("the follower acknowledged entry {found}, which was not among those sent (up to {sent})")]
+    NotSent { sent: String, found: String },
+    #[error("node {node} has lost entry {index}, which it had acknowledged")]
+    Forgotten { node: u64, index: u64 },
+    #[error("the follower reports a conflict before the first log entry")]
+    BeforeFirst,
+    #[error("entry {expected} expected, {found} found")]
+    NotConsecutive { expected: u64, found: u64 },
+    #[error("entry {found} conflicts with the log that is committed here up to entry {committed}")]
+    Rewrites { committed: String, found: String },
+    #[error(
+        "entry {index} is out of term order: it was written by leader {found}, follows an entry of {last}, and was \
+         sent by {leader}"
+    )]
+    WrongTerm { index: u64, found: String, last: String, leader: String },
+    #[error(
+        "node {node} is rejected as leader of term {term}: {found} members have suspected it of being faulty"
+    )]
+    Suspected { node: u64, term: u64, found: usize },
+    #[error("node {node} made no progress as leader, and gets no vote for {left_millis} ms")]
+    Dropped { node: u64, left_millis: u128 },
+    #[error("node {node} is proven to be Byzantine, and must not be leader")]
+    Convicted { node: u64 },
+    #[error("node {node} starts elections too often, and gets no vote for {left_millis} ms")]
+    TooSoon { node: u64, left_millis: u128 },
+    #[error("ignoring term {term} from node {node}: too few members confirm it")]
+    Claimed { term: u64, node: u64 },
+    #[error("the response reports {found} as a higher term, but the request had {sent}")]
+    NotLater { sent: String, found: String },
+    #[error(
+        "entry {index} has the timestamp {found}, but this server's clock plus the allowed skew is only {latest}; \
+         check both clocks (NTP)"
+    )]
+    Ahead { index: u64, latest: Timestamp, found: Timestamp },
+    #[error("entry {index} is not signed by node {leader}, the leader of its term")]
+    NotSigned { index: u64, leader: u64 },
+    #[error(
+        "the candidate's clock shows {theirs} and this server's {ours}, more than {skew} apart; check both clocks \
+         (NTP)"
+    )]
+    Clock { ours: Timestamp, theirs: Timestamp, skew: Span },
+}
+
+/// Checks that a term is not far beyond `own`.
+pub(super) fn check_ahead(own: u64, found: u64) -> Result<(), Violation> {
+    let latest = own.saturating_add(AHEAD).min(MAX_NUMBER);
+    if found > latest { Err(Violation::FarAhead { latest, found }) } else { Ok(()) }
+}
+
+/// Checks what a follower says to these entries.
+pub(super) fn check_appended(request: &AppendRequest, answer: &AppendResponse) -> Result<(), Violation> {
+    match answer {
+        AppendResponse::HigherVote(vote) => {
+            check_ahead(request.vote.leader_id.term, vote.leader_id.term)?;
+            let (sent, found) = (request.vote.leader_id, vote.leader_id);
+            let not_later = Violation::NotLater { sent: sent.to_string(), found: found.to_string() };
+            if found > sent { Ok(()) } else { Err(not_later) }
+        }
+        AppendResponse::PartialSuccess(found) => {
+            // That it comes before what was sent says nothing: an entry of an earlier leader does, whatever its index.
+            if request.entries.iter().any(|entry| Some(entry.log_id) == *found) {
+                return Ok(());
+            }
+            let sent = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+            let shown = |id: Option<LogId>| id.map_or("none".to_owned(), |id| id.to_string());
+            Err(Violation::NotSent { sent: shown(sent), found: shown(*found) })
+        }
+        AppendResponse::Conflict if request.prev_log_id.is_none() => Err(Violation::BeforeFirst),
+        AppendResponse::Success | AppendResponse::Conflict => Ok(()),
+    }
+}
+
+/// Checks what a voter says to a candidate.
+pub(super) fn check_elected(request: &ElectionRequest, answer: &ElectionResponse) -> Result<(), Violation> {
+    check_numbers("the voter's last entry", answer.last_log_id.as_ref())?;
+    check_ahead(request.vote.leader_id.term, answer.vote.leader_id.term)
+}
+
+/// Checks that no entry is stamped later than `latest`.
+pub(super) fn check_times(request: &AppendRequest, latest: Timestamp) -> Result<(), Violation> {
+    for entry in &request.entries {
+        // What is no entry of the ledger's has no time, and changes nothing.
+        if let EntryPayload::Normal(proposal) = &entry.payload
+            && let Some(found) = log_entry::head(&proposal.0).map(|head| head.payload().time)
+            && found > latest
+        {
+            return Err(Violation::Ahead { index: entry.log_id.index, latest, found });
+        }
+    }
+    Ok(())
+}
+
+/// Checks entries, or a heartbeat, of a leader.
+pub(super) fn check_append(from: u64, request: &AppendRequest) -> Result<(), Violation> {
+    elected(from, &request.vote)?;
+    check_numbers("the committed entry", request.leader_commit.as_ref())?;
+    let mut last = request.prev_log_id;
+    check_term(&request.vote, None, last.as_ref())?;
+    for entry in &request.entries {
+        let found = entry.log_id.index;
+        let next = last.map_or(Some(0), |last| last.index.checked_add(1));
+        if next != Some(found) {
+            return Err(Violation::NotConsecutive { expected: next.unwrap_or(u64::MAX), found });
+        }
+        check_term(&request.vote, last.as_ref(), Some(&entry.log_id))?;
+        last = Some(entry.log_id);
+    }
+    Ok(())
+}
+
+/// Checks that entries, or a heartbeat, leave what is committed in its place.
+pub(super) fn check_history(committed: Option<&LogId>, request: &AppendRequest) -> Result<(), Violation> {
+    let entries = request.entries.iter().map(|entry| &entry.log_id);
+    entries
+        .chain(&request.prev_log_id)
+        .chain(&request.leader_commit)
+        .try_for_each(|id| in_order(committed, id))
+}
+
+/// Checks that a snapshot leaves what is committed in its place.
+pub(super) fn check_replaced(committed: Option<&LogId>, request: &InstallRequest) -> Result<(), Violation> {
+    request.meta.last_log_id.iter().try_for_each(|id| in_order(committed, id))
+}
+
+fn in_order(committed: Option<&LogId>, found: &LogId) -> Result<(), Violation> {
+    let Some(committed) = committed else { return Ok(()) };
+    let (before, at) = (found.leader_id.cmp(&committed.leader_id), found.index.cmp(&committed.index));
+    // The log is in order of leaders as well as of indexes.
+    if (before.is_gt() && at.is_le()) || (before.is_lt() && at.is_ge()) {
+        return Err(Violation::Rewrites { committed: committed.to_string(), found: found.to_string() });
+    }
+    Ok(())
+}
+
+/// Checks a candidate's call.
+pub(super) fn check_vote(from: u64, request: &ElectionRequest) -> Result<(), Violation> {
+    sender(from, &request.vote)?;
+    if request.vote.committed {
+        return Err(Violation::AlreadyElected { term: request.vote.leader_id.term, found: from });
+    }
+    check_term(&request.vote, None, request.last_log_id.as_ref())
+}
+
+/// Checks a leader's offer of its lead.
+pub(super) fn check_offer(from: u64, request: &ElectionRequest) -> Result<(), Violation> {
+    elected(from, &request.vote)?;
+    check_term(&request.vote, None, request.last_log_id.as_ref())
+}
+
+/// Checks what a leader says of a snapshot.
+pub(super) fn check_install(from: u64, request: &InstallRequest) -> Result<(), Violation> {
+    elected(from, &request.vote)?;
+    let last = request.meta.last_log_id.as_ref();
+    let membership = request.meta.last_membership.log_id();
+    check_numbers("the membership entry", membership.as_ref())?;
+    check_term(&request.vote, membership.as_ref(), last)
+}
+
+fn bounded(what: &'static str, found: u64) -> Result<(), Violation> {
+    if found > MAX_NUMBER { Err(Violation::TooGreat { what, found }) } else { Ok(()) }
+}
+
+fn check_numbers(what: &'static str, entry: Option<&LogId>) -> Result<(), Violation> {
+    let Some(entry) = entry else { return Ok(()) };
+    bounded(what, entry.index)?;
+    bounded(what, entry.leader_id.term)
+}
+
+fn sender(from: u64, vote: &Vote) -> Result<(), Violation> {
+    bounded("the term", vote.leader_id.term)?;
+    match vote.leader_id.node_id {
+        expected if expected != from => Err(Violation::NotTheSender { expected, found: from }),
+        _ => Ok(()),
+    }
+}
+
+fn elected(from: u64, vote: &Vote) -> Result<(), Violation> {
+    sender(from, vote)?;
+    let not_elected = Violation::NotElected { term: vote.leader_id.term, found: from };
+    if vote.committed { Ok(()) } else { Err(not_elected) }
+}
+
+/// The entry's leader comes not before `last`'s and not after the sender.
+fn check_term(vote: &Vote, last: Option<&LogId>, entry: Option<&LogId>) -> Result<(), Violation> {
+    let Some(entry) = entry else { return Ok(()) };
+    check_numbers("the entry's number", Some(entry))?;
+    let last = last.map(|last| last.leader_id).unwrap_or_default();
+    if entry.leader_id < last || entry.leader_id > vote.leader_id {
+        return Err(Violation::WrongTerm {
+            index: entry.index,
+            found: entry.leader_id.to_string(),
+            last: last.to_string(),
+            leader: vote.leader_id.to_string(),
+        });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use bytes::Bytes;
+    use openraft::{CommittedLeaderId, EntryPayload};
+
+    use super::super::types::{Entry, Proposal, SnapshotMeta, StoredMembership};
+    use super::super::vote_grants::tests::key;
+    use super::*;
+
+    fn log_id(term: u64, index: u64) -> LogId {
+        LogId::new(CommittedLeaderId::new(term, 2), index)
+    }
+
+    fn append(previous: Option<LogId>, entries: &[LogId]) -> AppendRequest {
+        let entries = entries.iter().map(|log_id| Entry { log_id: *log_id, payload: EntryPayload::Blank });
+        AppendRequest {
+            vote: Vote::new_committed(3, 2),
+            prev_log_id: previous,
+            entries: entries.collect(),
+            leader_commit: None,
+        }
+    }
+
+    #[test]
+    fn what_an_honest_leader_and_candidate_send_passes() {
+        let entries = [log_id(1, 8), log_id(3, 9), log_id(3, 10)];
+        assert_eq!(check_append(2, &append(Some(log_id(1, 7)), &entries)), Ok(()));
+        assert_eq!(check_append(2, &append(None, &[log_id(0, 0), log_id(1, 1)])), Ok(()));
+        assert_eq!(check_append(2, &append(Some(log_id(3, 7)), &[])), Ok(()));
+        let elect = ElectionRequest { vote: Vote::new(4, 2), last_log_id: Some(log_id(3, 9)) };
+        assert_eq!(check_vote(2, &elect), Ok(()));
+    }
+
+    #[test]
+    fn answers_claim_nothing_that_was_not_sent() {
+        let sent = append(Some(log_id(1, 7)), &[log_id(3, 8)]);
+        let claim = |id| check_appended(&sent, &AppendResponse::PartialSuccess(id));
+        assert_eq!(claim(Some(log_id(3, 8))), Ok(()));
+        let earlier = [None, Some(log_id(1, 7)), Some(log_id(1, 8)), Some(log_id(0, u64::MAX))];
+        for id in earlier.into_iter().chain([Some(log_id(3, 9))]) {
+            assert!(matches!(claim(id), Err(Violation::NotSent { .. })), "{id:?}");
+        }
+        assert_eq!(check_appended(&sent, &AppendResponse::Conflict), Ok(()));
+        let first = append(None, &[log_id(0, 0)]);
+        assert_eq!(check_appended(&first, &AppendResponse::Conflict), Err(Violation::BeforeFirst));
+        assert!(matches!(
+            check_appended(&append(None, &[]), &AppendResponse::PartialSuccess(Some(log_id(1, 1)))),
+            Err(Violation::NotSent { .. })
+        ));
+        let higher = |term| check_appended(&sent, &AppendResponse::HigherVote(Vote::new(term, 1)));
+        assert_eq!(higher(3 + AHEAD), Ok(()));
+        let (latest, found) = (3 + AHEAD, u64::MAX);
+        assert_eq!(higher(found), Err(Violation::FarAhead { latest, found }));
+        let asked = ElectionRequest { vote: Vote::new(3, 2), last_log_id: None };
+        let voted =
+            |term| ElectionResponse { vote: Vote::new(term, 1), vote_granted: false, last_log_id: None };
+        assert_eq!(check_elected(&asked, &voted(4)), Ok(()));
+        assert_eq!(check_elected(&asked, &voted(found)), Err(Violation::FarAhead { latest, found }));
+        assert_eq!(check_ahead(MAX_NUMBER, MAX_NUMBER), Ok(()));
+        check_ahead(MAX_NUMBER, MAX_NUMBER + 1).unwrap_err();
+    }
+
+    /// An entry that the leader of its term stamped with this time.
+    pub(in crate::consensus) fn stamped(log_id: LogId, millis: u64) -> Entry {
+        let key = key(log_id.leader_id.node_id);
+        let batch = log_entry::write_batch(&[]);
+        let head = log_entry::EntryHeader {
+            cluster: fairpost_proto::ids::ClusterId::new([1; 32]),
+            epoch: 0,
+            term: 3,
+            sequence: 1,
+            previous: fairpost_proto::ids::Digest::new([0; 32]),
+            time: Timestamp::from_millis(millis).unwrap(),
+            batch: fairpost_proto::ids::Digest::of(&batch),
+        };
+        let signer = fairpost_proto::cert_chain::key_id(&key.verifying_key());
+        let head = fairpost_proto::cose::Signed::sign(head, signer, &key);
+        let payload = EntryPayload::Normal(Proposal(log_entry::write(&head, &batch).into()));
+        Entry { log_id, payload }
+    }
+
+    #[test]
+    fn an_entry_from_the_future_is_not_stored() {
+        let stamped = |millis| stamped(log_id(3, 9), millis);
+        let latest = Timestamp::from_millis(70_000).unwrap();
+        let mut request = append(Some(log_id(3, 7)), &[log_id(3, 8)]);
+        request.entries.push(stamped(70_000));
+        assert_eq!(check_times(&request, latest), Ok(()));
+        request.entries.pop();
+        request.entries.push(stamped(70_001));
+        let found = Timestamp::from_millis(70_001).unwrap();
+        let ahead = Err(Violation::Ahead { index: 9, latest, found });
+        assert_eq!(check_times(&request, latest), ahead);
+        request.entries.push(Entry { log_id: log_id(3, 10), payload: EntryPayload::Blank });
+        assert_eq!(check_times(&request, latest), ahead, "whatever follows it");
+        request.entries.pop();
+        // What is no entry of the ledger's has no time.
+        request.entries.pop();
+        let payload = EntryPayload::Normal(Proposal(bytes::Bytes::from_static(b"no entry")));
+        request.entries.push(Entry { log_id: log_id(3, 9), payload });
+        assert_eq!(check_times(&request, latest), Ok(()));
+    }
+
+    #[test]
+    fn nobody_speaks_for_another() {
+        let refused = Err(Violation::NotTheSender { expected: 2, found: 1 });
+        assert_eq!(check_append(1, &append(None, &[])), refused);
+        assert_eq!(check_vote(1, &ElectionRequest { vote: Vote::new(4, 2), last_log_id: None }), refused);
+        let install = InstallRequest {
+            vote: Vote::new_committed(3, 2),
+            meta: SnapshotMeta::default(),
+            shown: Bytes::new(),
+        };
+        assert_eq!(check_install(1, &install), refused);
+    }
+
+    #[test]
+    fn leaders_are_elected_and_candidates_are_not() {
+        let unelected = AppendRequest { vote: Vote::new(3, 2), ..append(None, &[]) };
+        assert_eq!(check_append(2, &unelected), Err(Violation::NotElected { term: 3, found: 2 }));
+        let elected = ElectionRequest { vote: Vote::new_committed(3, 2), last_log_id: None };
+        assert_eq!(check_vote(2, &elected), Err(Violation::AlreadyElected { term: 3, found: 2 }));
+        let unelected =
+            InstallRequest { vote: Vote::new(3, 2), meta: SnapshotMeta::default(), shown: Bytes::new() };
+        assert_eq!(check_install(2, &unelected), Err(Violation::NotElected { term: 3, found: 2 }));
+    }
+
+    #[test]
+    fn entries_leave_no_hole() {
+        let hole = append(Some(log_id(1, 7)), &[log_id(1, 8), log_id(1, 10)]);
+        assert_eq!(check_append(2, &hole), Err(Violation::NotConsecutive { expected: 9, found: 10 }));
+        let start = append(None, &[log_id(1, 1)]);
+        assert_eq!(check_append(2, &start), Err(Violation::NotConsecutive { expected: 0, found: 1 }));
+    }
+
+    #[test]
+    fn numbers_from_which_openraft_could_not_count_on_are_refused() {
+        let refused = |what, found| Err(Violation::TooGreat { what, found });
+        let entry = "the entry's number";
+        let end = append(Some(log_id(1, u64::MAX)), &[log_id(1, 0)]);
+        assert_eq!(check_append(2, &end), refused(entry, u64::MAX));
+        let beat = append(Some(log_id(1, MAX_NUMBER + 1)), &[]);
+        assert_eq!(check_append(2, &beat), refused(entry, MAX_NUMBER + 1));
+        let commit = AppendRequest { leader_commit: Some(log_id(1, u64::MAX)), ..append(None, &[]) };
+        assert_eq!(check_append(2, &commit), refused("the committed entry", u64::MAX));
+        let term = AppendRequest { vote: Vote::new_committed(u64::MAX, 2), ..append(None, &[]) };
+        assert_eq!(check_append(2, &term), refused("the term", u64::MAX));
+        let elect =
+            |term, index| ElectionRequest { vote: Vote::new(term, 2), last_log_id: Some(log_id(1, index)) };
+        assert_eq!(check_vote(2, &elect(u64::MAX, 1)), refused("the term", u64::MAX));
+        assert_eq!(check_vote(2, &elect(3, u64::MAX)), refused(entry, u64::MAX));
+        assert_eq!(check_vote(2, &elect(MAX_NUMBER, MAX_NUMBER)), Ok(()));
+        let meta = SnapshotMeta { last_log_id: Some(log_id(1, u64::MAX)), ..Default::default() };
+        let install = InstallRequest { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
+        assert_eq!(check_install(2, &install), refused(entry, u64::MAX));
+        let commit = AppendRequest { leader_commit: Some(log_id(u64::MAX, 1)), ..append(None, &[]) };
+        assert_eq!(check_append(2, &commit), refused("the committed entry", u64::MAX));
+        let last_membership = StoredMembership::new(Some(log_id(1, u64::MAX)), Default::default());
+        let meta = SnapshotMeta { last_membership, ..Default::default() };
+        let install = InstallRequest { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
+        assert_eq!(check_install(2, &install), refused("the membership entry", u64::MAX));
+        let asked = elect(3, 1);
+        for id in [log_id(u64::MAX, 1), log_id(1, u64::MAX)] {
+            let voted =
+                ElectionResponse { vote: Vote::new(3, 1), vote_granted: false, last_log_id: Some(id) };
+            assert_eq!(check_elected(&asked, &voted), refused("the voter's last entry", u64::MAX));
+        }
+    }
+
+    #[test]
+    fn what_is_committed_stays_in_its_place() {
+        let committed = log_id(2, 7);
+        let check = |id: LogId| check_history(Some(&committed), &append(Some(id), &[]));
+        for id in [log_id(2, 7), log_id(1, 6), log_id(2, 3), log_id(2, 9), log_id(3, 8)] {
+            assert_eq!(check(id), Ok(()), "{id}");
+            assert_eq!(check_history(None, &append(Some(id), &[])), Ok(()));
+        }
+        for id in [log_id(3, 7), log_id(3, 0), log_id(1, 7), log_id(1, 8)] {
+            assert!(matches!(check(id), Err(Violation::Rewrites { .. })), "{id}");
+            let commit = AppendRequest { leader_commit: Some(id), ..append(None, &[]) };
+            assert!(check_history(Some(&committed), &commit).is_err(), "{id}");
+            assert!(check_history(Some(&committed), &append(None, &[id])).is_err(), "{id}");
+            let meta = SnapshotMeta { last_log_id: Some(id), ..Default::default() };
+            let install = InstallRequest { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
+            assert!(check_replaced(Some(&committed), &install).is_err(), "{id}");
+        }
+    }
+
+    #[test]
+    fn terms_go_neither_back_nor_beyond_the_leader() {
+        let wrong = |checked: Result<(), Violation>| match checked {
+            Err(Violation::WrongTerm { index, .. }) => Some(index),
+            _ => None,
+        };
+        assert_eq!(wrong(check_append(2, &append(Some(log_id(2, 7)), &[log_id(1, 8)]))), Some(8));
+        assert_eq!(wrong(check_append(2, &append(Some(log_id(2, 7)), &[log_id(4, 8)]))), Some(8));
+        assert_eq!(wrong(check_append(2, &append(Some(log_id(4, 7)), &[]))), Some(7));
+        let elect = ElectionRequest { vote: Vote::new(4, 2), last_log_id: Some(log_id(5, 9)) };
+        assert_eq!(wrong(check_vote(2, &elect)), Some(9));
+        let last_membership = StoredMembership::new(Some(log_id(2, 3)), Default::default());
+        let mut meta = SnapshotMeta { last_membership, ..Default::default() };
+        meta.last_log_id = Some(log_id(1, 9));
+        let vote = Vote::new_committed(3, 2);
+        assert_eq!(
+            wrong(check_install(2, &InstallRequest { vote, meta: meta.clone(), shown: Bytes::new() })),
+            Some(9)
+        );
+        meta.last_log_id = Some(log_id(4, 9));
+        assert_eq!(wrong(check_install(2, &InstallRequest { vote, meta, shown: Bytes::new() })), Some(9));
+    }
+}

@@ -1,0 +1,234 @@
+//! Leader probes: checks that the leader commits what it is sent.
+//!
+//! # Specification
+//!
+//! A leader may send heartbeats but commit nothing, censor some clients, or give false answers. So it is judged by its
+//! progress: within the [progress timeout](consensus::Handle::progress_timeout), a valid command must get its quorum
+//! certificate, or be rejected for a reason that this server can confirm (`settles`).
+//!
+//! - The timer runs only while this process does, and only for the oldest pending command ([`super::progress_timers`]).
+//! - After half of the timeout, the server that received the command starts a probe and asks the other members to do so
+//!   too: `f + 1` suspicions are needed, and each member suspects only on its own evidence.
+//! - During a probe a member validates the command and keeps resubmitting it. At the timeout it suspects the leader,
+//!   unless the leader has changed or is sending it a snapshot that it needs ([`suspect`](consensus::Handle::suspect)).
+//! - A probe ends with the certificate or the confirmed rejection, or after `LONGEST` timeouts. It continues if the
+//!   client disconnects.
+//! - A member runs at most `EACH` probes per requester, and per exchange and verdict one of its own and one requested
+//!   by others.
+//!
+//! # Guarantees
+//!
+//! All members suspect a leader that does nothing, whichever of them received the request (e2e test
+//! `a_leader_that_does_nothing_is_replaced`). Requesting a probe achieves nothing else: invalid commands are not
+//! probed, and a commit or a justified rejection does not count against the leader (test
+//! `a_leaders_word_ends_a_trial_only_where_this_node_sees_the_same`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairpost_api::v1::command_result::Kind;
+use fairpost_api::v1::{CommandResult, SuspectRequest};
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence::{self, Nro};
+use fairpost_proto::feature_level::Level;
+use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
+use fairpost_proto::log_entry::{Command, PartyCommand};
+use tracing::debug;
+
+use super::RequestCoordinator;
+use super::progress_timers::Timer;
+use crate::consensus;
+use crate::host::{clock, pause_aware_timers};
+use crate::key_ceremony::leader_timeout::{self, LONGEST, RETRY};
+use crate::members::MemberClients;
+
+/// How many trials may be under way for each member.
+const EACH: usize = 4;
+
+pub type LeaderProbes = leader_timeout::ProbeSet<u16, Key, EACH>;
+
+/// What a trial is about, and whether the command is this node's own. A trial that another asked for does not stand in for that of an own
+/// command, which asks the others: else a leader could forestall it.
+type Key = (ExchangeId, Verdict, bool);
+
+impl LeaderProbes {
+    /// Begins a trial for a command of this node's own, and asks the others for one, once the command has been the oldest
+    /// for half the patience. It was submitted that long ago, while this node `followed` that leader.
+    pub(super) fn begin(
+        &self,
+        contact: &RequestCoordinator,
+        exchange: ExchangeId,
+        demand: &PartyCommand,
+        timer: Timer,
+        followed: Option<(u64, u64)>,
+    ) {
+        let Ok(own) = u16::try_from(contact.consensus.id()) else { return };
+        let (contact, demand) = (contact.clone(), demand.clone());
+        tokio::spawn(async move {
+            let half = contact.consensus.progress_timeout() / 2;
+            let is_oldest = timer.run(|was_restarted| pause_aware_timers::sleep(half * was_restarted.into()));
+            tokio::select! {
+                biased;
+                _ = contact.witness.certified(&exchange) => return,
+                () = is_oldest => {}
+            }
+            let waited = if contact.consensus.followed() == followed { half } else { Duration::ZERO };
+            let asked =
+                SuspectRequest { suspicions: Vec::new(), command: Command::Party(demand.clone()).to_bytes() };
+            let peers = Arc::clone(&contact.peers);
+            let ask = async move { peers.suspect(asked).await };
+            contact.trials.start(&contact, own, (exchange, demand), (timer, waited), ask);
+        });
+    }
+
+    /// Begins a trial for `member`, if the command holds.
+    pub(crate) fn asked(
+        &self,
+        contact: &RequestCoordinator,
+        member: u16,
+        demand: PartyCommand,
+    ) -> Result<(), evidence::Error> {
+        let view = &contact.view;
+        let exchange = check(contact.ledger.level(view), view, &demand, clock::now())?;
+        // By now it may have come about.
+        if !contact.stands(&exchange).unwrap_or(true) {
+            self.start(
+                contact,
+                member,
+                (exchange, demand),
+                (contact.timers.start(), Duration::ZERO),
+                async {},
+            );
+        }
+        Ok(())
+    }
+
+    fn start(
+        &self,
+        contact: &RequestCoordinator,
+        member: u16,
+        (exchange, demand): (ExchangeId, PartyCommand),
+        (timer, waited): (Timer, Duration),
+        ask: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let Some(place) = self.places.take(member) else { return };
+        let key = (exchange, demand.verdict, u64::from(member) == contact.consensus.id());
+        let Some(running) = self.running.take(key) else { return };
+        let contact = contact.clone();
+        tokio::spawn(async move {
+            let (_place, _running, _waits) = (place, running, contact.waiting.enter());
+            debug!(%exchange, member, "a request is slow: probing whether the leader makes progress");
+            let consensus = &contact.consensus;
+            let timed = timer.run(|was_restarted| async move {
+                tokio::select! {
+                    () = leader_timeout::measure(consensus, if was_restarted { Duration::ZERO } else { waited }) => {}
+                    () = pause_aware_timers::sleep(consensus.progress_timeout() * LONGEST) => {}
+                }
+            });
+            let ended = async {
+                tokio::select! {
+                    _ = contact.witness.certified(&exchange) => {}
+                    () = submit_with_retry(&contact, &demand) => {}
+                    () = timed => {}
+                }
+            };
+            tokio::join!(Box::pin(ended), ask);
+        });
+    }
+}
+
+/// Hands the command in until it is refused for a reason, or this epoch takes it no more.
+async fn submit_with_retry(contact: &RequestCoordinator, demand: &PartyCommand) {
+    let command = Command::Party(demand.clone());
+    while !contact.ledger.tenure().rejects(&demand.nro) {
+        match contact.submit_command(&command).await {
+            Ok(result) if contact.settles(&result, demand) => return,
+            // The certificate will show whether that is so; it takes a moment.
+            Ok(result) if result.kind() == Kind::Decided => {
+                tokio::time::sleep(contact.consensus.progress_timeout()).await;
+            }
+            _ => tokio::time::sleep(RETRY).await,
+        }
+    }
+}
+
+/// Whether what a leader says became of a command is an end of it, as far as this node can tell: that it came too late or too early by
+/// this node's clock and the skew, or does not hold at some time within the skew. That it is decided
+/// the ledger must say.
+pub(super) fn settles(
+    level: Level,
+    view: &View,
+    result: &CommandResult,
+    demand: &PartyCommand,
+    now: Timestamp,
+) -> bool {
+    let Ok(nro) = Signed::<Nro>::parse(&demand.nro) else { return true };
+    let (skew, grace) = (view.parameters().skew, view.parameters().grace);
+    let expires = nro.payload().terms.expires;
+    match result.kind() {
+        Kind::TooLate => demand.verdict == Verdict::Released && now.plus(skew) >= expires,
+        Kind::TooEarly => demand.verdict == Verdict::Expired && now < expires.plus(grace).plus(skew),
+        Kind::Invalid => {
+            let earlier = now.millis().saturating_sub(skew.millis());
+            let earlier = Timestamp::from_millis(earlier).unwrap_or(now);
+            [earlier, now, now.plus(skew)].iter().any(|at| check(level, view, demand, *at).is_err())
+        }
+        Kind::Decided | Kind::Void | Kind::Unspecified => false,
+    }
+}
+
+/// The exchange that the command is about, if all that was signed for it holds.
+fn check(
+    level: Level,
+    view: &View,
+    demand: &PartyCommand,
+    at: Timestamp,
+) -> Result<ExchangeId, evidence::Error> {
+    let (nro, evidence) = (&demand.nro, demand.evidence.as_deref());
+    Ok(evidence::check_at(level, view, demand.verdict, nro, evidence, at)?.exchange)
+}
+
+/// Passes suspicions on to the other members as this node hears of them, and again, ever more seldom: some may have missed them.
+pub async fn pass_on(consensus: consensus::Handle, peers: Arc<MemberClients>) {
+    let tell = |suspicions| peers.suspect(SuspectRequest { suspicions, command: Vec::new() });
+    leader_timeout::pass_on(consensus, tell).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{LIFETIME, World, after};
+
+    #[test]
+    fn a_leaders_word_ends_a_trial_only_where_this_node_sees_the_same() {
+        let world = World::new();
+        let parameters = world.view.parameters();
+        let (skew, grace) = (parameters.skew.millis() / 1000, parameters.grace.millis() / 1000);
+        let says = |kind: Kind, demand: &PartyCommand, now| {
+            let result = CommandResult { kind: kind.into(), ..CommandResult::default() };
+            settles(Level::NEWEST, &world.view, &result, demand, after(now))
+        };
+        let receipt = world.command(1, Verdict::Released);
+        let in_time = LIFETIME - skew - 1;
+        assert!(!says(Kind::TooLate, &receipt, in_time), "it is not");
+        assert!(
+            says(Kind::TooLate, &receipt, LIFETIME - skew),
+            "by a clock that is wrong by as much as may be"
+        );
+        assert!(!says(Kind::TooLate, &world.command(2, Verdict::Withdrawn), LIFETIME), "no withdrawal is");
+        let expiry = world.command(3, Verdict::Expired);
+        assert!(says(Kind::TooEarly, &expiry, LIFETIME + grace + skew - 1));
+        assert!(!says(Kind::TooEarly, &expiry, LIFETIME + grace + skew), "it is not");
+        assert!(!says(Kind::TooEarly, &receipt, in_time), "a receipt never is");
+        assert!(!says(Kind::Invalid, &receipt, in_time), "it holds");
+        let mut spoiled = receipt.clone();
+        let evidence = spoiled.evidence.as_mut().unwrap();
+        let last = evidence.len() - 1;
+        evidence[last] ^= 1;
+        assert!(says(Kind::Invalid, &spoiled, in_time));
+        for kind in [Kind::Decided, Kind::Void, Kind::Unspecified] {
+            assert!(!says(kind, &receipt, in_time), "the ledger will say");
+        }
+    }
+}

@@ -1,0 +1,397 @@
+//! The request coordinator. The server that a client contacts drives its request through the cluster.
+//!
+//! # Specification
+//!
+//! 1. **Admit:** verify everything that the parties signed.
+//! 2. **Order:** submit the command to the leader, and retry until it is in the ledger.
+//! 3. **Finish:** wait for the quorum certificate, collect signature shares, and combine them into the token.
+//!
+//! An exchange that already has a verdict goes straight to the last step. Every step is idempotent, so a client may
+//! retry after any failure, on any server.
+
+pub mod leader_probes;
+pub(crate) mod metrics;
+pub mod progress_timers;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use fairpost_api::v1::CommandResult;
+use fairpost_api::v1::command_result::Kind;
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence::{self, Nro};
+use fairpost_proto::feature_level::Level;
+use fairpost_proto::ids::{ExchangeId, KeyId, Timestamp, Verdict};
+use fairpost_proto::log_entry::{Command, PartyCommand};
+use fairpost_proto::request::{self, Method};
+use futures::future::BoxFuture;
+use tokio::sync::mpsc;
+use tonic::Status;
+use tracing::{Instrument as _, debug};
+
+use self::leader_probes::{LeaderProbes, settles};
+use crate::consensus::{self, Leader, sequencer};
+use crate::host::clock;
+use crate::host::drain::Drain;
+use crate::host::trace_spans::step;
+use crate::ledger::{Exchange, Exchanges as _, HandoverStage, revoked};
+use crate::members::{MemberClients, error};
+use crate::recovery::fork::Resubmitter;
+use crate::recovery::log_reset::PendingCommands;
+use crate::signing::collect_shares::{self, Collector};
+use crate::signing::voting_rounds::{self, LeaderAccess};
+use crate::store::{Ledger, VerifiedToken};
+use crate::{disk_space, signing};
+
+/// How long to wait before a command is handed in again, when there is no leader to hand it to.
+const RETRY: Duration = Duration::from_millis(50);
+/// How often the clock is looked at, at least, where something waits for its time: it may have been set.
+const LOOK: Duration = Duration::from_secs(60);
+
+/// Whose requests are counted together, once they are found to hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ClientKey {
+    /// Those of the holder of this key, which an authority has certified.
+    Certified(KeyId),
+    /// Those of all whom the holder of this key names as recipients, and no authority knows.
+    NamedBy(KeyId),
+}
+
+impl ClientKey {
+    /// Whose request this is, which came with this NRO.
+    fn of(view: &View, request: &Signed<request::Request>, nro: &Signed<Nro>, now: Timestamp) -> Self {
+        if request::is_certified(view, request, nro, now) {
+            Self::Certified(request.signer().leaf_key().key_id())
+        } else {
+            Self::NamedBy(nro.payload().terms.sender.key)
+        }
+    }
+}
+
+/// A party's request whose signatures hold.
+pub struct VerifiedRequest {
+    pub exchange: ExchangeId,
+    pub nro: Signed<Nro>,
+    pub party: ClientKey,
+    pub signer: KeyId,
+    pub now: Timestamp,
+}
+
+/// Checks who asks about an exchange of this view, and the NRO. `evidence` is what came with the request, if anything.
+pub fn admit(
+    view: &View,
+    level: Level,
+    method: Method,
+    signed: &[u8],
+    nro: &[u8],
+    evidence: Option<&[u8]>,
+) -> Result<VerifiedRequest, Status> {
+    let now = clock::now();
+    let nro =
+        evidence::check_nro_at(level, view, nro, now).map_err(|fault| error::evidence("nro", &fault))?;
+    let request =
+        request::check(view, method, signed, &nro, evidence, now).map_err(|fault| error::request(&fault))?;
+    let party = ClientKey::of(view, &request, &nro, now);
+    let signer = request.signer().leaf_key().key_id();
+    Ok(VerifiedRequest { exchange: nro.payload().terms.exchange(), nro, party, signer, now })
+}
+
+#[derive(Clone)]
+pub struct RequestCoordinator {
+    pub view: Arc<View>,
+    pub ledger: Ledger,
+    pub consensus: consensus::Handle,
+    pub sequencer: sequencer::Handle,
+    pub peers: Arc<MemberClients>,
+    pub witness: signing::Handle,
+    pub collector: Collector,
+    /// Hears of exchanges for which too few give their shares.
+    pub rounds: voting_rounds::Handle,
+    /// Has the leader suspected that brings nothing about.
+    pub trials: LeaderProbes,
+    pub timers: progress_timers::Timers,
+    /// Whether parties' requests are taken.
+    pub drain: Drain,
+    pub space: disk_space::Handle,
+    /// Counts the commands that wait to be ordered.
+    pub waiting: PendingCommands,
+}
+
+impl RequestCoordinator {
+    /// Checks who asks, and the NRO. `evidence` is what came with the request, if anything.
+    pub fn admit(
+        &self,
+        method: Method,
+        signed: &[u8],
+        nro: &[u8],
+        evidence: Option<&[u8]>,
+    ) -> Result<VerifiedRequest, Status> {
+        let started = Instant::now();
+        let admitted = admit(&self.view, self.ledger.level(&self.view), method, signed, nro, evidence)?;
+        metrics::stage("admit", started.elapsed());
+        Ok(admitted)
+    }
+
+    /// What to have ordered for a verdict, once the evidence for it holds.
+    pub fn demand(
+        &self,
+        admitted: &VerifiedRequest,
+        verdict: Verdict,
+        evidence: Option<Vec<u8>>,
+    ) -> Result<PartyCommand, Status> {
+        let (level, nro) = (self.ledger.level(&self.view), &admitted.nro);
+        evidence::check_evidence_at(level, &self.view, verdict, nro, evidence.as_deref(), admitted.now)
+            .map_err(|fault| error::evidence("evidence", &fault))?;
+        let revoked =
+            revoked(&self.ledger, &[], verdict, nro, evidence.as_deref()).map_err(error::internal)?;
+        if let Some(certificate) = revoked {
+            let message =
+                format!("certificate {certificate} was revoked: new requests that rely on it are rejected");
+            return Err(error::bad_field("evidence", "certificate", message));
+        }
+        Ok(PartyCommand { verdict, nro: admitted.nro.bytes().to_vec(), evidence })
+    }
+
+    /// Brings about a verdict, for which [`Self::demand`] found the evidence to hold, or finds the one that stands.
+    pub async fn decide(
+        &self,
+        admitted: &VerifiedRequest,
+        demand: &PartyCommand,
+    ) -> Result<(Exchange, VerifiedToken), Status> {
+        if self.stands(&admitted.exchange)? {
+            return self.finish(&admitted.exchange).await;
+        }
+        self.space.check()?;
+        self.ledger.tenure().until_votable(&demand.nro).await;
+        let timer = self.timers.start();
+        let mut work = Box::pin(async {
+            let whole = Instant::now();
+            self.check_time(admitted, demand).await?;
+            let started = Instant::now();
+            self.order(Some(&admitted.exchange), demand).instrument(step!("order")).await?;
+            metrics::stage("order", started.elapsed());
+            let finished = self.finish_since(&admitted.exchange, started).await?;
+            timer.complete();
+            metrics::stage("whole", whole.elapsed());
+            Ok(finished)
+        });
+        let (followed, half) = (self.consensus.followed(), self.consensus.progress_timeout() / 2);
+        if let Ok(done) = tokio::time::timeout(half, &mut work).await {
+            return done;
+        }
+        self.trials.begin(self, admitted.exchange, demand, timer.clone(), followed);
+        work.await
+    }
+
+    /// Whether this node's ledger has a verdict for the exchange.
+    pub fn stands(&self, exchange: &ExchangeId) -> Result<bool, Status> {
+        Ok(self.ledger.standing(exchange).map_err(error::internal)?.is_some())
+    }
+
+    /// Whether "undecided" may be said: not by a node that has forgotten for now what it once held.
+    pub fn may_deny(&self) -> Result<(), Status> {
+        if let Some(reason) = self.consensus.recovering() {
+            return Err(error::unavailable(reason));
+        }
+        let applied = self.ledger.state().sequence;
+        let signed = self.witness.voted().map_err(error::internal)?;
+        if applied < signed {
+            let message =
+                format!("this server is catching up (at entry {applied} of {signed}); try another server");
+            return Err(error::unavailable(message));
+        }
+        Ok(())
+    }
+
+    /// Whether deadline and grace have passed, by this node's clock.
+    pub fn is_due(&self, admitted: &VerifiedRequest) -> bool {
+        let expires = admitted.nro.payload().terms.expires;
+        admitted.now >= expires.plus(self.view.parameters().grace)
+    }
+
+    /// Rejects a receipt here that every node would reject later, and keeps when a late one was first seen.
+    pub async fn check_time(&self, admitted: &VerifiedRequest, demand: &PartyCommand) -> Result<(), Status> {
+        if demand.verdict != Verdict::Released {
+            return Ok(());
+        }
+        let (now, parameters) = (admitted.now, self.view.parameters());
+        let expires = admitted.nro.payload().terms.expires;
+        // The leader's clock decides, and it may be behind this one by the skew.
+        if now >= expires.plus(parameters.skew) {
+            return Err(error::too_late(expires, now));
+        }
+        // Only a receipt that might come too late needs a witness that it did not.
+        if now < expires && now.distance(expires).millis() <= self.near_millis() {
+            let (nro, nrr) = (demand.nro.clone(), demand.evidence.clone().unwrap_or_default());
+            let kept = self.witness.saw_receipt(&admitted.exchange, now, nro, nrr).await;
+            kept.map_err(error::internal)?;
+        }
+        Ok(())
+    }
+
+    /// How long before its deadline a receipt might be ordered too late.
+    pub fn near_millis(&self) -> u64 {
+        let parameters = self.view.parameters();
+        parameters.skew.millis() * 2 + parameters.grace.millis()
+    }
+
+    /// Has a command ordered, by whoever leads, until the ledger has decided on it, or has a verdict on `exchange`.
+    /// Takes as long as it takes.
+    async fn order(&self, exchange: Option<&ExchangeId>, demand: &PartyCommand) -> Result<(), Status> {
+        let (command, _waits) = (Command::Party(demand.clone()), self.waiting.enter());
+        loop {
+            // Only the leader's answer may have been lost.
+            if exchange.map(|exchange| self.stands(exchange)).transpose()? == Some(true) {
+                return Ok(());
+            }
+            if self.ledger.tenure().rejects(&demand.nro) {
+                return Err(error::unavailable(
+                    "a reconfiguration is moving this exchange to the new members: retry",
+                ));
+            }
+            let result = match self.submit_command(&command).await {
+                Ok(result) => result,
+                Err(problem) => {
+                    debug!(problem, "failed to commit a command; retrying");
+                    self.consensus.leader_changed(RETRY).await;
+                    continue;
+                }
+            };
+            let time = Timestamp::from_millis(result.time_millis).unwrap_or(Timestamp::EPOCH);
+            let refuses = matches!(result.kind(), Kind::TooLate | Kind::TooEarly | Kind::Invalid);
+            if refuses && !self.settles(&result, demand) {
+                debug!(?result, "the leader rejected a valid command; retrying");
+                tokio::time::sleep(RETRY).await;
+                continue;
+            }
+            match result.kind() {
+                Kind::Decided => return Ok(()),
+                Kind::TooLate => {
+                    let nro = Signed::<Nro>::parse(&demand.nro);
+                    let expires = nro.map_or(Timestamp::EPOCH, |nro| nro.payload().terms.expires);
+                    return Err(error::too_late(expires, time));
+                }
+                Kind::TooEarly => return Err(error::too_early(time)),
+                Kind::Invalid => return Err(error::bad_field("evidence", "invalid", result.reason)),
+                // Another leader's entry came first: the ledger is further by now. Or the leader lies, as often as it is asked.
+                Kind::Void | Kind::Unspecified => tokio::time::sleep(RETRY).await,
+            }
+        }
+    }
+
+    /// Whether what a leader says became of a command is an end of it, as far as this node can tell.
+    pub(super) fn settles(&self, result: &CommandResult, demand: &PartyCommand) -> bool {
+        // It may have been revoked since this node took the command.
+        let nro = Signed::<Nro>::parse(&demand.nro).ok();
+        let revoked =
+            nro.map(|nro| revoked(&self.ledger, &[], demand.verdict, &nro, demand.evidence.as_deref()));
+        matches!(revoked, Some(Ok(Some(_))))
+            || settles(self.ledger.level(&self.view), &self.view, result, demand, clock::now())
+    }
+
+    pub(crate) async fn submit_command(&self, command: &Command) -> Result<CommandResult, String> {
+        let results = match self.sequencer.order(vec![command.clone()]).await {
+            Ok(results) => results,
+            Err(sequencer::Error::NotLeader { leader: Some(leader) }) => {
+                let mut leads = self.consensus.watch_leader();
+                let is_other =
+                    |now: &Option<Leader>| now.as_ref().is_some_and(|now| now.id != u64::from(leader));
+                return tokio::select! {
+                    result = self.peers.forward(leader, command) => result,
+                    _ = leads.wait_for(is_other) => Err("the leader has changed".to_owned()),
+                };
+            }
+            Err(other) => return Err(other.to_string()),
+        };
+        results.into_iter().next().ok_or_else(|| "the leader gave no answer for the command".to_owned())
+    }
+
+    /// Waits until the verdict is certified, and gives it with its token.
+    pub async fn finish(&self, exchange: &ExchangeId) -> Result<(Exchange, VerifiedToken), Status> {
+        self.finish_since(exchange, Instant::now()).await
+    }
+
+    /// The same for a request whose work began at `since`.
+    async fn finish_since(
+        &self,
+        exchange: &ExchangeId,
+        since: Instant,
+    ) -> Result<(Exchange, VerifiedToken), Status> {
+        let started = Instant::now();
+        let mut missing = None;
+        loop {
+            let frozen = self.ledger.tenure().reached(|stage| matches!(stage, HandoverStage::Frozen));
+            let token = tokio::select! {
+                token = self.collector.token_since(exchange, since) => token,
+                () = frozen => return Err(error::unavailable("a reconfiguration has moved this exchange to the next \
+                    epoch: retry")),
+            };
+            match token {
+                Ok((exchange, token)) => {
+                    metrics::stage("finish", started.elapsed());
+                    metrics::verdicts(exchange.leaf.verdict).increment(1);
+                    return Ok((exchange, token));
+                }
+                Err(collect_shares::Error::TooFew { needed, found }) => {
+                    debug!(%exchange, needed, found, "too few signature shares; retrying");
+                    self.rounds.stuck(*exchange);
+                    missing.get_or_insert_with(metrics::MissingSharesGuard::begin);
+                    tokio::time::sleep(RETRY).await;
+                }
+                Err(other) => return Err(error::internal(&other)),
+            }
+        }
+    }
+}
+
+impl LeaderAccess for RequestCoordinator {
+    fn entries(&self) -> Option<mpsc::Receiver<Bytes>> {
+        Some(self.consensus.watch_entries())
+    }
+
+    fn leads(&self) -> bool {
+        self.consensus.is_leader()
+    }
+
+    fn order(&self, command: Command) -> BoxFuture<'static, Result<(), String>> {
+        let contact = self.clone();
+        Box::pin(async move {
+            let result = contact.submit_command(&command).await?;
+            match result.kind() {
+                Kind::Decided => Ok(()),
+                other => Err(format!("{other:?}: {}", result.reason)),
+            }
+        })
+    }
+}
+
+impl Resubmitter for RequestCoordinator {
+    fn bring_in(&self, demand: PartyCommand) -> BoxFuture<'static, Result<(), String>> {
+        let contact = self.clone();
+        Box::pin(async move {
+            let ordered = Self::order(&contact, None, &demand).await;
+            ordered.map_err(|status| status.message().to_owned())
+        })
+    }
+
+    fn due(&self, deadline: Timestamp) -> BoxFuture<'static, ()> {
+        let parameters = self.view.parameters();
+        // The leader's clock decides, and it may be behind this one by the skew.
+        let due = deadline.plus(parameters.grace).plus(parameters.skew);
+        Box::pin(async move {
+            loop {
+                let left = due.millis().saturating_sub(clock::now().millis());
+                if left == 0 {
+                    return;
+                }
+                tokio::time::sleep(Duration::from_millis(left).min(LOOK)).await;
+            }
+        })
+    }
+
+    fn order(&self, command: Command) -> BoxFuture<'static, Result<(), String>> {
+        LeaderAccess::order(self, command)
+    }
+}

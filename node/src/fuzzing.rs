@@ -1,0 +1,432 @@
+//! Fuzzing of everything that a server parses: requests, stored data and configuration.
+//!
+//! Raft's fuzz targets are in `consensus/tests/hostile.rs`.
+
+use std::fmt::Display;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::sync::Arc;
+
+use fairpost_api::tls::{Credentials, PeerCertificate};
+use fairpost_api::v1;
+use fairpost_hostile::{Target, run};
+use fairpost_proto::ids::{ClusterId, Digest, KeyId, Verdict};
+use fairpost_proto::log_entry::Command;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
+use prost::Message;
+
+use crate::config::Config;
+use crate::keys::ShareFile;
+use crate::ledger::tests::Memory as LedgerMemory;
+use crate::ledger::{Block, ClaimedExchanges, Exchange, State};
+use crate::signing;
+use crate::signing::misbehavior::{ClearedBlame, Kind, Record};
+use crate::signing::store::{
+    Error as StoreError, Receipt, Store as WitnessStore, StoredStatement, stored_number,
+};
+use crate::signing::vote_tally::{CountedVote, LeafSet, Tally};
+use crate::state_machine::{IntakeError, SnapshotReader};
+use crate::store::{
+    self, Column, DataDir, DataDirOwner, Database, DatabaseKind, Durability, Handle, MemoryBudget, WriteOps,
+    Writer,
+};
+use crate::testing::{World, after};
+
+/// How errors of records name the place.
+const RECORDS: &[&str] = &[
+    " has length ",
+    "the map",
+    "time",
+    "the leaf",
+    "the round",
+    "the verdict",
+    "the frontier",
+    "Merkle tree of",
+];
+
+/// A ledger in which each verdict has come about.
+fn ledger() -> LedgerMemory {
+    let (world, mut ledger) = (World::new(), LedgerMemory::new());
+    let commands = [(1, Verdict::Released), (2, Verdict::Withdrawn), (3, Verdict::Refused)]
+        .map(|(number, verdict)| world.command(number, verdict));
+    let entry = world.entry(0, &ledger.state, after(10), &commands);
+    ledger.apply(&world, &entry).unwrap();
+    ledger
+}
+
+#[test]
+fn records_of_the_ledger() {
+    let ledger = ledger();
+    let exchange = ledger.exchanges.values().next().unwrap();
+    run(vec![
+        Target::one_encoding("ledger-state", |bytes| State::parse(bytes).map(|state| state.to_bytes()))
+            .seed(ledger.state.to_bytes())
+            .seed(State::empty().to_bytes())
+            .places(RECORDS),
+        Target::one_encoding("ledger-block", |bytes| Block::parse(bytes).map(|block| block.to_bytes()))
+            .seed(ledger.blocks[0].to_bytes())
+            .places(RECORDS),
+        Target::one_encoding("ledger-exchange", |bytes| {
+            Exchange::parse(bytes).map(|exchange| exchange.to_bytes())
+        })
+        .seed(exchange.to_bytes())
+        .places(RECORDS),
+    ]);
+}
+
+/// Records as a snapshot brings them, each behind its length; the last one has what is there.
+fn split(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let (length, rest) = bytes.split_first_chunk::<4>()?;
+        let (record, rest) = rest.split_at((u32::from_be_bytes(*length) as usize).min(rest.len()));
+        bytes = rest;
+        Some(record)
+    })
+}
+
+#[test]
+fn records_of_a_snapshot() {
+    let (ledger, retention) = (ledger(), World::new().view.parameters().retention);
+    let mut records = vec![
+        [&[3][..], &ledger.state.to_bytes()].concat(),
+        [&[1][..], &ledger.blocks[0].to_bytes()].concat(),
+    ];
+    for leaf in &ledger.blocks[0].leaves {
+        records.push([&[2][..], &ledger.exchanges[&leaf.exchange].to_bytes()].concat());
+    }
+    let framed = records.iter().flat_map(|record| {
+        let length = (record.len() as u32).to_be_bytes();
+        [&length[..], record].concat()
+    });
+    let read = move |bytes: &[u8]| -> Result<(), IntakeError> {
+        let mut records = split(bytes);
+        let mut reading = SnapshotReader::begin(records.next(), retention, after(20))?;
+        records.try_for_each(|record| reading.next(record).map(drop))?;
+        reading.finish().map(drop)
+    };
+    run(vec![
+        Target::new("snapshot-records", read).seed(framed.collect::<Vec<u8>>()).places(&["(in record "]),
+    ]);
+}
+
+/// A database in a folder of its own, and what waits for its writer.
+struct Disk {
+    database: Database,
+    writer: Handle,
+    runtime: tokio::runtime::Runtime,
+    folder: tempfile::TempDir,
+}
+
+impl Disk {
+    fn new(store: DatabaseKind, columns: &[Column]) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let database =
+            Database::open(&folder.path().join("db"), columns, &MemoryBudget::new(8 << 20)).unwrap();
+        let (writer, _) = Writer::start(database.clone(), store, |_| {}).unwrap();
+        Self::of(database, writer, folder)
+    }
+
+    fn of(database: Database, writer: Handle, folder: tempfile::TempDir) -> Self {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        Self { database, writer, runtime, folder }
+    }
+
+    fn put(&self, column: &'static str, key: &[u8], value: &[u8]) {
+        let mut ops = WriteOps::new();
+        ops.put(Column::new(column), key, value.to_vec());
+        self.runtime.block_on(self.writer.write(ops, Durability::Buffered)).unwrap();
+    }
+}
+
+/// What a store makes of a value under this key.
+fn stored<E: Display>(
+    name: &'static str,
+    disk: &Arc<Disk>,
+    column: &'static str,
+    key: &[u8],
+    read: impl Fn() -> Result<(), E> + 'static,
+) -> Target {
+    let (disk, key) = (Arc::clone(disk), key.to_vec());
+    Target::new(name, move |bytes| {
+        disk.put(column, &key, bytes);
+        read()
+    })
+    .longest(100_000)
+}
+
+#[test]
+fn values_in_the_ledgers_database() {
+    let memory = ledger();
+    let world = World::new();
+    let folder = tempfile::tempdir().unwrap();
+    let ledger = world.ledger(folder.path());
+    let (database, writer) = ledger.raw();
+    let disk = Arc::new(Disk::of(database, writer, folder));
+    let exchange = memory.exchanges.values().next().unwrap().clone();
+    let id = exchange.leaf.exchange;
+    let packed = store::pack(&exchange);
+    for (digest, certificate) in &packed.certificates {
+        disk.put("certificates", digest.as_bytes(), certificate);
+    }
+    let (blocks, states) = (ledger.clone(), ledger.clone());
+    let places = &["is damaged", "damaged"];
+    run(vec![
+        stored("ledger-db-exchange", &disk, "exchanges", id.as_bytes(), move || {
+            ledger.exchange(&id).map(drop)
+        })
+        .seed(packed.record.clone())
+        .places(places),
+        stored("ledger-db-block", &disk, "blocks", &1_u64.to_be_bytes(), move || blocks.block(1).map(drop))
+            .seed(memory.blocks[0].to_bytes())
+            .places(places),
+        stored("ledger-db-state", &disk, "meta", b"state", move || states.stored_state().map(drop))
+            .seed(memory.state.to_bytes())
+            .places(places),
+    ]);
+}
+
+/// All that a witness has of a block, and of what it has signed about this leaf.
+fn read_witness(store: &WitnessStore, block: &Block, leaf: &Leaf) -> Result<(), StoreError> {
+    store.signed(&leaf.exchange, Round::FIRST)?;
+    store.receipt(&leaf.exchange)?;
+    store.stated(&leaf.exchange, leaf.round)?;
+    store.held(&leaf.exchange)?;
+    store.received_bundle(&leaf.exchange)?;
+    store.acknowledged(&leaf.exchange, leaf.round)?;
+    store.acknowledgements(&leaf.exchange, leaf.round)?;
+    store.chosen(block)?;
+    store.certificate(block)?;
+    store.log()?;
+    store.rolled_back().map(drop)
+}
+
+#[test]
+fn values_in_the_witnesss_database() {
+    let (world, memory) = (World::new(), ledger());
+    let block = memory.blocks[0].clone();
+    let disk = Arc::new(Disk::new(DatabaseKind::Witness, WitnessStore::COLUMNS));
+    let path = disk.folder.path().join("share.toml");
+    let name = world.view.members()[0].name.clone();
+    ShareFile::create(&path, &world.view, &name, &world.shares[0]).unwrap();
+    let mut share = ShareFile::open(&path, &world.view, &name).unwrap();
+    let opening = WitnessStore::open(disk.database.clone(), disk.writer.clone(), &mut share);
+    let (store, _) = disk.runtime.block_on(opening).unwrap();
+
+    let certificate = world.certificate(block.leaves[0], &[0, 1, 2]);
+    let leaf = Leaf { round: Round::new(2).unwrap(), ..block.leaves[0] };
+    let leaves = LeafSet::of(block.leaves.len(), [0]);
+    let vote = world.ballot(0, &block, &leaves, 1).vote;
+    let acknowledgement = world.acknowledgement(0, &leaf, |_| {});
+    let statement = world.statement(0, (1, 2), after(4), |statement| {
+        (statement.exchange, statement.certificate) = (leaf.exchange, Some(certificate.clone()));
+    });
+    let written = disk.runtime.block_on(async {
+        let receipt = Receipt { seen: after(3), signed: Some((b"nro".to_vec(), b"nrr".to_vec())) };
+        store.put_receipt(&leaf.exchange, &receipt).await?;
+        store.choose(&[(block.clone(), leaves.clone())], &[]).await?;
+        let mut tally = Tally::new(block.clone());
+        tally.add(&world.view, CountedVote { vote: vote.clone(), leaves: leaves.clone() }).unwrap();
+        store.put_certificates(&[(tally, leaves)]).await?;
+        let (certificate, clock) = (Some(certificate.clone()), after(4));
+        let stated = StoredStatement { number: 0, certificate, receipt: None, clock };
+        store.state(&leaf.exchange, leaf.round, stated, &[]).await?;
+        store.acknowledge(&[leaf]).await?;
+        store.put_acknowledgements(&[(leaf.exchange, leaf.round, vec![acknowledgement.clone()])]).await?;
+        store.roll_back(7, 12).await
+    });
+    written.unwrap();
+    let (exchange, entry) = (leaf.exchange.as_bytes(), block.sequence.to_be_bytes());
+    let round = |number: u8| [&exchange[..], &[0, 0, 0, number]].concat();
+    disk.put("handed", &round(2), &certificate.to_bytes());
+
+    let votes = [&entry[..], signing::store::name(&block).as_bytes()].concat();
+    let records: [(_, _, &[u8]); 12] = [
+        ("witness-db-voted", "voted", exchange),
+        ("witness-db-promised", "promised", exchange),
+        ("witness-db-seen", "receipts", exchange),
+        ("witness-db-statement", "statements", &round(2)),
+        ("witness-db-held", "held", &round(1)),
+        ("witness-db-handed", "handed", &round(2)),
+        ("witness-db-acknowledged", "acknowledged", &round(2)),
+        ("witness-db-acknowledgements", "acknowledgements", &round(2)),
+        ("witness-db-ballot", "ballots", &entry),
+        ("witness-db-certificate", "certificates", &votes),
+        ("witness-db-log", "meta", b"log"),
+        ("witness-db-rolled-back", "meta", b"rolled back"),
+    ];
+    let places = &["is damaged"];
+    let targets = records.into_iter().map(|(name, column, key)| {
+        let written = disk.database.get(Column::new(column), key).unwrap().unwrap();
+        let (disk, store, block) = (Arc::clone(&disk), store.clone(), block.clone());
+        let (key, seed) = (key.to_vec(), written.clone());
+        let read = move |bytes: &[u8]| {
+            disk.put(column, &key, bytes);
+            let read = read_witness(&store, &block, &leaf);
+            disk.put(column, &key, &written);
+            read
+        };
+        Target::new(name, read).seed(seed).places(places).longest(100_000)
+    });
+    let mut targets: Vec<Target> = targets.collect();
+
+    let member = world.key(2);
+    let blame = Record {
+        member,
+        kind: Kind::Share,
+        first: after(3),
+        last: after(4),
+        count: 2,
+        subject: "exchange 07, Released".into(),
+        evidence: b"share".to_vec(),
+    };
+    let cleared = ClearedBlame { time: after(5), by: KeyId::new([9; 32]), records: 2 };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    targets.extend([
+        Target::one_encoding("witness-db-blame", move |bytes| {
+            let record = Record::parse(member, Kind::Share, bytes).map_err(StoreError::from)?;
+            Ok::<_, StoreError>(record.to_bytes())
+        })
+        .seed(blame.to_bytes())
+        .places(places),
+        Target::one_encoding("witness-db-cleared", |bytes| {
+            Ok::<_, StoreError>(ClearedBlame::parse(bytes).map_err(StoreError::from)?.to_bytes())
+        })
+        .seed(cleared.to_bytes())
+        .places(places),
+        Target::new("witness-db-newest", stored_number)
+            .seed(vote.bytes())
+            .seed(statement.bytes())
+            .seed(acknowledgement.bytes())
+            .places(places)
+            .longest(300_000),
+        stored("witness-db-counter", &disk, "meta", b"number", move || {
+            runtime.block_on(store.choose(&[(block.clone(), LeafSet::none(3))], &[]))
+        })
+        .seed(7_u64.to_be_bytes())
+        .places(places),
+    ]);
+    run(targets);
+}
+
+/// A file that `read` reads, of this mode.
+fn file<T, E: Display>(
+    name: &'static str,
+    file: &'static str,
+    read: impl Fn(&std::path::Path) -> Result<T, E> + 'static,
+) -> Target {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join(file);
+    let read = move |bytes: &[u8]| {
+        fs::write(folder.path().join(file), bytes).unwrap();
+        fs::set_permissions(folder.path().join(file), fs::Permissions::from_mode(0o600)).unwrap();
+        read(&path)
+    };
+    Target::new(name, read).places(&[file])
+}
+
+#[test]
+fn files_of_a_node() {
+    let world = World::new();
+    let view = world.view.clone();
+    let name = view.members()[0].name.clone();
+    let made = tempfile::tempdir().unwrap();
+    let path = made.path().join("share.toml");
+    ShareFile::create(&path, &view, &name, &world.shares[0]).unwrap();
+    let identity = DataDirOwner { node: "alpha".into(), cluster: ClusterId::new([1; 32]) };
+    drop(DataDir::open(&made.path().join("data"), &identity).unwrap());
+    let config = "name = 'n1'\nlisten = '127.0.0.1:7401'\nmetrics_listen = '127.0.0.1:7402'\ndata = 'data'\n\
+                  [raft]\nheartbeat_millis = 90\n[limits]\nbatch = 16\nrequest_millis = 1000\n";
+    run(vec![
+        // figment makes a tree of the file, and a second one of it.
+        file("node-config", "fairpostd.toml", Config::load).seed(config).memory(160, 1 << 20),
+        file("share-file", "share.toml", move |path| ShareFile::open(path, &view, &name))
+            .seed(fs::read(&path).unwrap())
+            .memory(160, 512 << 10),
+        file("claims", "claims", ClaimedExchanges::open)
+            .seed(ClaimedExchanges::encode(after(0), vec![world.nro(1).payload().terms.exchange()]))
+            .places(&["claimed exchanges"]),
+        file("node-json", "node.json", move |path| {
+            DataDir::open(path.parent().unwrap(), &identity).map(drop)
+        })
+        .seed(fs::read(made.path().join("data/node.json")).unwrap())
+        // It names the folder, or the file in it.
+        .places(&["node.json", "the data directory", "/"]),
+    ]);
+}
+
+fn message<M: Message + Default + 'static>(name: &'static str, seed: &M) -> Target {
+    // What is empty is not written, and fields may come in any order: so there are many encodings of one message.
+    Target::new(name, |bytes| M::decode(bytes))
+        .seed(seed.encode_to_vec())
+        .places(&["Protobuf"])
+        .memory(40, 256 << 10)
+}
+
+#[test]
+fn messages_of_callers_and_of_other_nodes() {
+    let world = World::new();
+    let command = world.command(1, Verdict::Released);
+    let (nro, evidence) = (command.nro.clone(), command.evidence.clone().unwrap());
+    let command = Command::Party(command).to_bytes();
+    let digest = || Digest::of(b"some").as_bytes().to_vec();
+    let vote = v1::BallotVote { vote: nro.clone(), leaves: vec![5] };
+    let share = v1::ShareResult { share: vec![1; 192], verdict: 1, token: vec![1; 96], ..Default::default() };
+    let result = v1::CommandResult { sequence: 7, ..Default::default() };
+    run(vec![
+        message(
+            "grpc-party-request",
+            &v1::PartyRequest { request: evidence.clone(), nro: nro.clone(), evidence: evidence.clone() },
+        ),
+        message("grpc-outcome", &v1::Outcome { token: vec![1; 96], evidence, ..Default::default() }),
+        message("grpc-proof-parts", &v1::ProofParts { nro, token: vec![1; 96], ..Default::default() }),
+        message("grpc-raft", &v1::RaftMessage { body: digest() }),
+        message("grpc-forward", &v1::ForwardRequest { commands: vec![command.clone(); 3] }),
+        message(
+            "grpc-suspect",
+            &v1::SuspectRequest { suspicions: vec![digest(); 3], command: command.clone() },
+        ),
+        message("grpc-forwarded", &v1::ForwardResponse { results: vec![result; 3] }),
+        message(
+            "grpc-votes",
+            &v1::CastVotesRequest { votes: vec![vote; 3], acknowledgements: vec![digest(); 3] },
+        ),
+        message(
+            "grpc-ask-votes",
+            &v1::GetVotesRequest { sequences: vec![7; 3], position: digest(), last: 7, history: digest() },
+        ),
+        message("grpc-statement", &v1::GetStatementRequest { exchange: digest(), round: 2 }),
+        message("grpc-stated", &v1::GetStatementResponse { statement: digest(), evidence: vec![command; 3] }),
+        message(
+            "grpc-hand-over",
+            &v1::HandOverRequest {
+                certificate: digest(),
+                nro: digest(),
+                evidence: digest(),
+                acknowledgements: vec![digest(); 3],
+            },
+        ),
+        message("grpc-handed-over", &v1::HandOverResponse { share: Some(share.clone()) }),
+        message("grpc-newest", &v1::GetNewestResponse { newest: digest() }),
+        message("grpc-heal", &v1::HealRequest { era: 1, call: digest(), start: digest() }),
+        message("grpc-compare", &v1::CompareEntriesRequest { heads: vec![digest(); 3] }),
+        message("grpc-shares", &v1::GetSharesRequest { exchanges: vec![digest(); 3] }),
+        message("grpc-shared", &v1::GetSharesResponse { shares: vec![share; 3] }),
+    ]);
+}
+
+#[test]
+fn what_peers_present_before_anybody_is_known() {
+    let key = &World::new().identities[0];
+    let made = Credentials::generate(key, &["n1.example.net".to_owned()], after(0)).unwrap();
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let places = &["certificate", "binding", "TLS", "key"];
+    run(vec![
+        Target::new("tls-certificate", |bytes| PeerCertificate::from_der(bytes).map(drop))
+            .seed(made.certificate_der())
+            .places(places),
+        Target::new("tls-credentials", move |bytes| Credentials::from_pem(&text(bytes)).map(drop))
+            .seed(made.to_pem().unwrap().as_bytes())
+            .places(places)
+            .memory(24, 512 << 10),
+    ]);
+}

@@ -1,0 +1,378 @@
+//! Replicates the verdicts of all past epochs to every member's [history store](store::History).
+//!
+//! # Specification
+//!
+//! | task | file |
+//! |---|---|
+//! | ask the other members which epochs they have, and learn the newest view | `peers` |
+//! | copy an epoch from this member's own ledger after the handover, or from an archive of 0.1.0-2 | `local` |
+//! | choose a member with a more complete copy of an epoch | `fetch_plan` |
+//! | fetch from it, and verify the data | `fetch` |
+//! | run these tasks, and delete signed statements after the retention period | `service` |
+//!
+//! # Guarantees
+//!
+//! - Data from another member is verified before it is stored (e2e test `a_byzantine_source_cannot_spoil_history`).
+//! - A member eventually has as many verdicts and proofs as any honest member that it can reach.
+//! - An epoch may retire only when a quorum of the current members has a copy, and this member has copied its own
+//!   ledger ([`Handle::may_retire`]; e2e test `a_lazy_operator_loses_no_mail`).
+//!
+//! # Details
+//!
+//! - A member that has fewer verdicts fetches the log that more than `f` members have, and then individual verdicts
+//!   from other branches. It switches to another source if one sends invalid or incomplete data.
+//! - A member answers requests about past epochs from its history, and forwards those that it cannot answer.
+//! - The retention period is measured by the time of the newest ledger.
+
+mod fetch;
+mod fetch_plan;
+mod local;
+pub mod metrics;
+mod peers;
+mod service;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+use std::{fs, io};
+
+use fairpost_api::tls::Credentials;
+use fairpost_api::v1::{Holding, HoldingState, Holdings};
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::ids::{ExchangeId, KeyId, Timestamp};
+use fairpost_proto::trust::Trust;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tracing::{error, info};
+
+use crate::reconfiguration::directory_layout::remove;
+use crate::store::{self, Archive, Completeness, MemoryBudget};
+pub use fetch_plan::{completeness, holders};
+pub use local::LocalEpoch;
+pub(crate) use local::{entry_of, kept_of};
+pub use peers::Peer;
+
+/// A file in the data directory: the store is set aside at the next start.
+const DAMAGE_MARKER: &str = "history-is-damaged";
+/// Where it stays until everything is fetched again.
+const DAMAGED_STORE: &str = "history.damaged";
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Store(#[from] store::Error),
+    #[error(transparent)]
+    Witness(#[from] crate::signing::Error),
+    #[error(transparent)]
+    Files(#[from] crate::reconfiguration::epoch_files::Error),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("{}", .0.message())]
+    Call(#[from] tonic::Status),
+    #[error("{0}")]
+    Invalid(String),
+    #[error("only {free_mib} MiB of the disk are free")]
+    NoRoom { free_mib: u64 },
+}
+
+pub struct Options {
+    /// The member's first data directory.
+    pub data: PathBuf,
+    pub memory: MemoryBudget,
+    pub key: KeyId,
+    pub credentials: Credentials,
+    pub newest: watch::Sender<Arc<Trust>>,
+}
+
+/// This member's history. Clones are the same.
+#[derive(Clone)]
+pub struct Handle(Arc<Inner>);
+
+struct Inner {
+    options: Options,
+    /// None until there is something to store.
+    store: OnceLock<store::History>,
+    /// Held while the store is created. Requests read the store meanwhile, and must not wait for the disk.
+    creating: Mutex<()>,
+    is_damaged: AtomicBool,
+    /// Archives of 0.1.0-2 that are not imported yet, by their data directory.
+    archives: Mutex<BTreeMap<PathBuf, Archive>>,
+    /// The epochs whose engines run here.
+    local: watch::Sender<BTreeMap<u32, Arc<LocalEpoch>>>,
+    peers: watch::Sender<Vec<Peer>>,
+    fetching: Mutex<Option<Progress>>,
+    /// The epochs whose ledgers were copied after all conditions for retiring were met.
+    copied_last: Mutex<BTreeSet<u32>>,
+}
+
+/// A fetch that is under way.
+#[derive(Clone, Copy)]
+struct Progress {
+    epoch: u32,
+    started: Instant,
+    verdicts_before: u64,
+    expected: u64,
+}
+
+impl Handle {
+    /// Opens the store if there is one. Damage is no reason not to start: the others have the same.
+    pub fn open(options: Options) -> Result<Self, Error> {
+        let (data, memory) = (&options.data, &options.memory);
+        if data.join(DAMAGE_MARKER).exists() {
+            set_aside(data)?;
+        }
+        let opened = store::History::path(data).exists().then(|| store::History::open(data, memory));
+        let store = match opened.transpose() {
+            Err(problem @ (store::Error::Corrupt { .. } | store::Error::Failed { .. })) => {
+                error!(%problem, "the history store is damaged; fetching it again from the other members");
+                set_aside(data)?;
+                None
+            }
+            opened => opened?,
+        };
+        Ok(Self(Arc::new(Inner {
+            options,
+            store: store.map(OnceLock::from).unwrap_or_default(),
+            creating: Mutex::default(),
+            is_damaged: AtomicBool::default(),
+            archives: Mutex::default(),
+            local: watch::Sender::default(),
+            peers: watch::Sender::default(),
+            fetching: Mutex::default(),
+            copied_last: Mutex::default(),
+        })))
+    }
+
+    /// The newest trust that this member knows.
+    pub fn trust(&self) -> Arc<Trust> {
+        Arc::clone(&self.0.options.newest.borrow())
+    }
+
+    pub fn store(&self) -> Option<store::History> {
+        self.0.store.get().cloned()
+    }
+
+    fn store_or_create(&self) -> Result<store::History, store::Error> {
+        let _creating = self.0.creating.lock();
+        if let Some(store) = self.store() {
+            return Ok(store);
+        }
+        let store = store::History::open(&self.0.options.data, &self.0.options.memory)?;
+        Ok(self.0.store.get_or_init(|| store).clone())
+    }
+
+    pub fn state(&self, epoch: u32) -> store::EpochState {
+        self.store().map(|store| store.state(epoch)).unwrap_or_default()
+    }
+
+    /// An engine has started.
+    pub fn add_engine(&self, local: LocalEpoch) {
+        self.0.local.send_modify(|all| drop(all.insert(local.view.epoch(), Arc::new(local))));
+    }
+
+    pub fn remove_engine(&self, epoch: u32) {
+        self.0.local.send_modify(|all| drop(all.remove(&epoch)));
+    }
+
+    fn engine(&self, epoch: u32) -> Option<Arc<LocalEpoch>> {
+        self.0.local.borrow().get(&epoch).cloned()
+    }
+
+    /// The engine of the newest view; none if this member has left, or has not joined yet.
+    fn current_engine(&self) -> Option<Arc<LocalEpoch>> {
+        self.engine(self.trust().view().epoch())
+    }
+
+    /// The time of the newest ledger here. Retention goes by it, so that a wrong clock loses nothing.
+    fn ledger_time(&self) -> Timestamp {
+        let local = self.0.local.borrow();
+        local.values().map(|local| local.ledger.state().time).max().unwrap_or(Timestamp::EPOCH)
+    }
+
+    /// The verdict on this exchange, if a past epoch has one here.
+    pub fn find(&self, exchange: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
+        let found = self.store().map(|store| store.find(&self.trust(), exchange)).transpose();
+        let mut found = found.inspect_err(|error| self.note_failure(error))?.flatten();
+        let archives: Vec<Archive> = self.0.archives.lock().values().cloned().collect();
+        for archive in archives {
+            if found.is_none() {
+                found = archive.get(exchange)?;
+            }
+        }
+        let engines: Vec<_> = self.0.local.borrow().values().cloned().collect();
+        for frozen in engines.iter().filter(|local| local.ledger.tenure().is_frozen()) {
+            if found.is_none() {
+                found = frozen.witness.verdict_record(exchange)?;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Whether the store has a token of this exchange.
+    pub fn has(&self, exchange: &ExchangeId) -> Result<bool, store::Error> {
+        let found = self.store().map(|store| store.has(exchange)).transpose();
+        Ok(found.inspect_err(|error| self.note_failure(error))? == Some(true))
+    }
+
+    /// Stores a verdict that was verified.
+    pub fn put(&self, view: &View, record: VerdictRecord) -> Result<(), store::Error> {
+        self.store_or_create()?.put_records(view, vec![record])
+    }
+
+    /// How many verdicts of the epochs before this one are stored; none if the store is damaged.
+    pub fn verdicts_before(&self, epoch: u32) -> Option<u64> {
+        let verdicts = (0..epoch).map(|earlier| self.state(earlier).verdicts).sum();
+        (!self.0.is_damaged.load(Ordering::Relaxed)).then_some(verdicts)
+    }
+
+    /// Whether the last epoch before this one is yet to be archived here, or more of any is to come from other members.
+    pub fn is_catching_up(&self, epoch: u32) -> bool {
+        (0..epoch).any(|earlier| {
+            let own = self.holding(earlier);
+            self.lags(&own) || earlier + 1 == epoch && own.state() != HoldingState::Archived
+        })
+    }
+
+    /// Whether at least one honest member has more verdicts of that epoch.
+    fn lags(&self, own: &Holding) -> bool {
+        let others = self.current_holdings(own.epoch);
+        others.iter().filter(|other| other.verdicts > own.verdicts).count() > self.trust().view().quorum().f()
+    }
+
+    /// Whether this epoch runs here, and has inherited everything by closings.
+    pub fn has_complete_closings(&self, epoch: u32) -> bool {
+        self.engine(epoch).is_some_and(|local| local.hand_over.has_complete_closings())
+    }
+
+    /// Whoever reads the store reports its errors here.
+    pub fn note_failure(&self, error: &store::Error) {
+        let own = store::History::path(&self.0.options.data);
+        if matches!(error, store::Error::Corrupt { path, .. } if path.starts_with(&own))
+            && !self.0.is_damaged.swap(true, Ordering::Relaxed)
+        {
+            error!(%error, "the history store is damaged; it will be fetched again if the other members have a \
+                complete copy");
+        }
+    }
+
+    /// What this member tells others of its history.
+    pub fn holdings(&self) -> Holdings {
+        let newest_epoch = self.trust().view().epoch();
+        let has_taken_over = self.current_engine().is_some_and(|current| current.hand_over.has_taken_over());
+        Holdings {
+            epochs: (0..newest_epoch).map(|epoch| self.holding(epoch)).collect(),
+            newest_epoch,
+            has_taken_over,
+        }
+    }
+
+    fn holding(&self, epoch: u32) -> Holding {
+        let (stored, engine) = (self.state(epoch), self.engine(epoch));
+        let fetching = self.0.fetching.lock().filter(|progress| progress.epoch == epoch);
+        let state = match (stored.completeness, &engine) {
+            (Completeness::Complete, _) if !self.0.is_damaged.load(Ordering::Relaxed) => {
+                HoldingState::Archived
+            }
+            (_, Some(engine)) if !engine.is_over() => HoldingState::HandingOver,
+            (_, Some(engine)) if engine.has_whole_ledger() => HoldingState::InLedger,
+            _ if fetching.is_some() => HoldingState::Fetching,
+            (Completeness::Unfinished, _) if self.is_in_archive(epoch) => HoldingState::InLedger,
+            (Completeness::Unfinished, _) => HoldingState::Missing,
+            _ => HoldingState::Partial,
+        };
+        let seconds_left = fetching.and_then(|progress| {
+            let done = stored.verdicts.checked_sub(progress.verdicts_before).filter(|done| *done > 0)?;
+            let left = progress.expected.saturating_sub(stored.verdicts);
+            Some((progress.started.elapsed().as_secs_f64() * left as f64 / done as f64).ceil() as u64)
+        });
+        Holding {
+            epoch,
+            state: state.into(),
+            sequence: stored.sequence,
+            log_size: stored.log_size,
+            log_root: stored.log_root().as_bytes().to_vec(),
+            verdicts: stored.verdicts,
+            proofs: stored.proofs,
+            records: stored.records,
+            expected_verdicts: fetching.map_or(0, |progress| progress.expected),
+            seconds_left,
+            erased: stored.erased.iter().copied().map(u32::from).collect(),
+            has_log: stored.origin.is_some(),
+        }
+    }
+
+    fn is_in_archive(&self, epoch: u32) -> bool {
+        let archives = self.0.archives.lock();
+        archives.values().flat_map(Archive::epochs).flatten().any(|(archived, _)| archived == epoch)
+    }
+
+    /// The epochs before this one of which a verdict may be missing here.
+    pub fn missing_epochs(&self, before: u32) -> Vec<u32> {
+        let is_missing = |epoch: &u32| {
+            let own = self.holding(*epoch);
+            own.state() != HoldingState::Archived || self.lags(&own)
+        };
+        (0..before).filter(is_missing).collect()
+    }
+
+    /// The other members, and former ones that may hold something, as they answered last.
+    pub fn peers(&self) -> Vec<Peer> {
+        self.0.peers.borrow().clone()
+    }
+
+    /// What the current members that answer hold of this epoch, this one included.
+    fn current_holdings(&self, epoch: u32) -> Vec<Holding> {
+        let own = self.current_engine().map(|_| self.holding(epoch));
+        let peers = self.0.peers.borrow();
+        let others = peers.iter().filter(|peer| peer.is_current).filter_map(|peer| peer.holding(epoch));
+        others.cloned().chain(own).collect()
+    }
+
+    /// Whether no other member needs this epoch's engine any more: a quorum holds the epoch, and all current members
+    /// have taken over its open exchanges.
+    fn is_replicated(&self, epoch: u32) -> bool {
+        let (quorum, holdings) = (self.trust().view().quorum(), self.current_holdings(epoch));
+        let has_taken_over = |peer: &Peer| {
+            let said = peer.holdings.as_ref();
+            said.is_some_and(|said| said.has_taken_over && said.newest_epoch >= peer.epoch)
+        };
+        holders(&holdings.iter().collect::<Vec<_>>(), quorum.f()).filter(|holds| *holds).count() >= quorum.q()
+            && self.holdings().has_taken_over
+            && self.0.peers.borrow().iter().filter(|peer| peer.is_current).all(has_taken_over)
+    }
+
+    /// Whether the engine of this epoch may stop, and its databases be deleted.
+    pub fn may_retire(&self, epoch: u32) -> bool {
+        let needs_copy = self.engine(epoch).is_some() && !self.0.copied_last.lock().contains(&epoch);
+        !needs_copy && self.holding(epoch).state() == HoldingState::Archived && self.is_replicated(epoch)
+    }
+
+    /// Whether an engine here still has its share although its epoch has a successor.
+    pub fn has_share_to_erase(&self) -> bool {
+        let local = self.0.local.borrow();
+        local
+            .values()
+            .filter_map(|local| local.hand_over.next_epoch())
+            .any(|next| next.is_agreed && !next.is_share_erased)
+    }
+
+    /// Notes that this member's share of the epoch is gone.
+    pub fn note_erased(&self, epoch: u32) -> Result<(), store::Error> {
+        let trust = self.trust();
+        let own = trust.view_of(epoch).and_then(|view| view.member_by_key(self.0.options.key));
+        self.store_or_create()?.note_erased(epoch, own.map(|(index, _)| index))
+    }
+}
+
+fn set_aside(data: &Path) -> io::Result<()> {
+    let (store, aside) = (store::History::path(data), data.join(DAMAGED_STORE));
+    if store.exists() {
+        remove(&aside)?;
+        fs::rename(&store, &aside)?;
+        info!(path = %aside.display(), "keeping the damaged history store until all epochs are fetched again");
+    }
+    remove(&data.join(DAMAGE_MARKER))
+}

@@ -1,0 +1,146 @@
+//! Asks other members which epochs they have. Former members are asked only while they may have missing data.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairpost_api::limits;
+use fairpost_api::v1::cluster_client::ClusterClient;
+use fairpost_api::v1::history_client::HistoryClient;
+use fairpost_api::v1::{GetHoldingsRequest, GetTrustRequest, Holding, Holdings};
+use fairpost_proto::cluster_view::{Member, View};
+use fairpost_proto::trust::{self, Trust};
+use futures::future::join_all;
+use tonic::transport::Channel;
+
+use super::Handle;
+use crate::members::calls::{answered, connect};
+use crate::store::{self, Completeness};
+
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A member at one of its addresses.
+#[derive(Clone)]
+pub struct Peer {
+    pub member: Member,
+    /// The newest epoch in which it had this address.
+    pub epoch: u32,
+    pub is_current: bool,
+    pub channel: Channel,
+    /// A connection for long streams, so that they delay no other call.
+    pub streams: Channel,
+    /// None if it did not answer the last time.
+    pub holdings: Option<Arc<Holdings>>,
+}
+
+impl Peer {
+    pub fn holding(&self, epoch: u32) -> Option<&Holding> {
+        self.holdings.as_ref()?.epochs.get(epoch as usize).filter(|holding| holding.epoch == epoch)
+    }
+
+    async fn ask_holdings(self) -> Self {
+        let mut client = HistoryClient::new(self.channel.clone()).max_decoding_message_size(limits::STATUS);
+        let holdings = answered(TIMEOUT, client.get_holdings(GetHoldingsRequest {})).await.ok();
+        Self { holdings: holdings.map(Arc::new), ..self }
+    }
+
+    async fn ask_trust(&self, known: &Trust) -> Option<Trust> {
+        let mut client = ClusterClient::new(self.channel.clone()).max_decoding_message_size(trust::MAX_BYTES);
+        let bytes = answered(TIMEOUT, client.get_trust(GetTrustRequest {})).await.ok()?.trust;
+        // Each view takes a pairing to verify.
+        if bytes.len() <= known.to_bytes().len() {
+            return None;
+        }
+        let cluster = known.cluster();
+        tokio::task::spawn_blocking(move || Trust::parse_for(&bytes, cluster).ok()).await.ok()?
+    }
+}
+
+impl Handle {
+    /// Adopts this trust if it extends the newest one known.
+    pub fn learn(&self, trust: &Trust) {
+        self.0.options.newest.send_if_modified(|newest| {
+            let (known, epoch) = (newest.view().digest(), newest.view().epoch());
+            let is_newer =
+                trust.view().epoch() > epoch && trust.view_of(epoch).map(View::digest) == Some(known);
+            if is_newer {
+                *newest = Arc::new(trust.clone());
+            }
+            is_newer
+        });
+        self.list_peers();
+    }
+
+    /// Asks the members of the newest known view for a newer one.
+    pub async fn refresh_trust(&self) {
+        let (known, peers) = (self.trust(), self.peers());
+        let asked: Vec<_> =
+            peers.iter().filter(|peer| peer.is_current).map(|peer| peer.ask_trust(&known)).collect();
+        for trust in join_all(asked).await.into_iter().flatten() {
+            self.learn(&trust);
+        }
+    }
+
+    /// Brings the list of whom to ask up to date, and keeps the connections that it has.
+    pub(super) fn list_peers(&self) {
+        let trust = self.trust();
+        let (newest, is_member) = (trust.view().epoch(), self.current_engine().is_some());
+        let incomplete = (0..newest).find(|epoch| self.state(*epoch).completeness != Completeness::Complete);
+        let unerased = newest.checked_sub(1).and_then(|before| trust.view_of(before));
+        let unerased = unerased.filter(|view| self.state(view.epoch()).erased.len() < view.members().len());
+        let oldest = incomplete.or(unerased.map(View::epoch)).unwrap_or(newest);
+        self.0.peers.send_if_modified(|peers| {
+            let (known, mut seen) = (std::mem::take(peers), BTreeSet::new());
+            for view in (oldest..=newest).rev().filter_map(|epoch| trust.view_of(epoch)) {
+                let (epoch, is_current) = (view.epoch(), view.epoch() == newest);
+                for member in view.members() {
+                    let is_self = is_member && is_current && member.key_id() == self.0.options.key;
+                    if !seen.insert((member.key_id(), &member.address)) || is_self {
+                        continue;
+                    }
+                    let connect = || connect(member, &self.0.options.credentials).ok();
+                    let peer = known.iter().find(|peer| peer.member == *member).cloned().or_else(|| {
+                        let (member, channel, streams) = (member.clone(), connect()?, connect()?);
+                        Some(Peer { member, epoch, is_current, channel, streams, holdings: None })
+                    });
+                    peers.extend(peer.map(|peer| Peer { epoch, is_current, ..peer }));
+                }
+            }
+            false
+        });
+    }
+
+    /// Asks everybody once. Returns whether anybody has said something new.
+    pub(super) async fn poll_peers(&self) -> bool {
+        self.list_peers();
+        let before = self.peers();
+        let answers = join_all(before.clone().into_iter().map(Peer::ask_holdings)).await;
+        let has_news = before.iter().zip(&answers).any(|(before, now)| before.holdings != now.holdings);
+        self.0.peers.send_modify(|peers| {
+            for peer in peers {
+                let answer = answers.iter().find(|answer| answer.member == peer.member);
+                peer.holdings = answer.and_then(|answer| answer.holdings.clone());
+            }
+        });
+        let known = self.trust().view().epoch();
+        let is_behind = answers.iter().flat_map(|peer| &peer.holdings).any(|said| said.newest_epoch > known);
+        // Nobody tells a member that has left of later views, and their operators alone have rights here.
+        if self.current_engine().is_none() || is_behind {
+            self.refresh_trust().await;
+        }
+        has_news
+    }
+
+    /// Records who has erased its share of this view's epoch: by its own word, or that of more than `f` members.
+    pub(super) fn record_erasures(&self, view: &View) -> Result<(), store::Error> {
+        let (epoch, peers, faults) = (view.epoch(), self.peers(), self.trust().view().quorum().f());
+        let erased = (0_u16..).zip(view.members()).filter(|(index, member)| {
+            let says =
+                |peer: &&Peer| peer.holding(epoch).is_some_and(|it| it.erased.contains(&(*index).into()));
+            peers.iter().filter(says).any(|peer| peer.member.identity == member.identity)
+                || peers.iter().filter(says).filter(|peer| peer.is_current).count() > faults
+        });
+        let erased: Vec<u16> = erased.map(|(index, _)| index).collect();
+        if erased.is_empty() { Ok(()) } else { self.store_or_create()?.note_erased(epoch, erased) }
+    }
+}

@@ -1,0 +1,246 @@
+//! The background tasks that keep the history complete.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use fairpost_api::v1::{Holding, HoldingState};
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::ids::KeyId;
+use metrics::counter;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use super::fetch::EpochFetch;
+use super::{DAMAGE_MARKER, DAMAGED_STORE, Error, Handle, Peer, Progress, fetch_plan, remove};
+use crate::host::background;
+use crate::keys::public_file;
+use crate::store::{Completeness, DiskSpace};
+
+/// Members are asked after a fiftieth of the time since the last news, within these bounds.
+const POLL_SOONEST: Duration = Duration::from_millis(200);
+const POLL_LATEST: Duration = Duration::from_secs(5);
+/// The first and the longest pause before a copy or a fetch is repeated.
+const BACKOFF_FIRST: Duration = Duration::from_secs(1);
+const BACKOFF_LONGEST: Duration = Duration::from_secs(600);
+/// Imports leave so much of the disk to the current epoch, or a quarter of a small one.
+const SPARE_BYTES: u64 = 512 << 20;
+const RETENTION_EVERY: Duration = Duration::from_secs(1);
+/// Dropped statements leave the files within this fraction of the retention period.
+const ERASURE_FRACTION: u64 = 30;
+
+/// Exponential backoff, by key.
+struct Backoff<K>(BTreeMap<K, (Instant, Duration)>);
+
+impl<K: Ord> Backoff<K> {
+    fn is_due(&self, key: &K) -> bool {
+        self.0.get(key).is_none_or(|(since, pause)| since.elapsed() >= *pause)
+    }
+
+    fn start(&mut self, key: K) {
+        let pause = self.0.get(&key).map_or(BACKOFF_FIRST, |(_, pause)| (*pause * 2).min(BACKOFF_LONGEST));
+        self.0.insert(key, (Instant::now(), pause));
+    }
+}
+
+impl Handle {
+    /// Returns only if the process must restart, to replace a damaged store.
+    pub async fn run(self) {
+        self.list_peers();
+        // A member of the first epoch has no history.
+        let (mut newest, mut local) = (self.0.options.newest.subscribe(), self.0.local.subscribe());
+        while newest.borrow_and_update().view().epoch() == 0 && local.borrow_and_update().contains_key(&0) {
+            tokio::select! {
+                _ = newest.changed() => {}
+                _ = local.changed() => {}
+            }
+        }
+        tokio::select! {
+            () = Box::pin(self.poll()) => {}
+            () = Box::pin(self.import()) => {}
+            () = Box::pin(self.retain()) => {}
+        }
+    }
+
+    async fn poll(&self) {
+        let (mut local, mut own, mut news) = (self.0.local.subscribe(), self.holdings(), Instant::now());
+        loop {
+            let has_news = self.poll_peers().await;
+            let history = self.clone();
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || history.follow_hand_overs()).await {
+                self.warn_of(&error, "failed to record the end of an epoch");
+            }
+            if has_news | (std::mem::replace(&mut own, self.holdings()) != own) {
+                news = Instant::now();
+            }
+            if self.0.is_damaged.load(Ordering::Relaxed) && self.others_hold_everything() {
+                match public_file::write(&self.0.options.data.join(DAMAGE_MARKER), b"") {
+                    Ok(()) => return,
+                    Err(error) => warn!(%error, "failed to move the damaged history store aside"),
+                }
+            }
+            tokio::select! {
+                () = sleep((news.elapsed() / 50).clamp(POLL_SOONEST, POLL_LATEST)) => {}
+                _ = local.changed() => news = Instant::now(),
+            }
+        }
+    }
+
+    fn follow_hand_overs(&self) -> Result<(), Error> {
+        let (trust, now) = (self.trust(), self.ledger_time());
+        for view in (0..trust.view().epoch()).filter_map(|epoch| trust.view_of(epoch)) {
+            self.record_erasures(view)?;
+            if let Some(local) = self.engine(view.epoch()) {
+                local.end_if_overdue(self.state(view.epoch()).erased.len(), now)?;
+                if local.witness.is_share_erased() {
+                    self.note_erased(view.epoch())?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn others_hold_everything(&self) -> bool {
+        let (peers, trust) = (self.peers(), self.trust());
+        (0..trust.view().epoch()).all(|epoch| {
+            let (own, offers) = (self.state(epoch), offers(&peers, epoch));
+            let has_all =
+                |offer: &Holding| offer.state() == HoldingState::Archived && offer.verdicts >= own.verdicts;
+            own.verdicts == 0
+                || offers.iter().filter(|(_, offer)| has_all(offer)).count() > trust.view().quorum().f()
+        })
+    }
+
+    async fn import(&self) {
+        let mut polled = self.0.peers.subscribe();
+        let (mut copies, mut fetches) = (Backoff(BTreeMap::new()), Backoff(BTreeMap::new()));
+        loop {
+            if let Err(error) = self.import_archives().await {
+                self.warn_of(&error, "failed to import an archive");
+            }
+            let trust = self.trust();
+            let views: Vec<&View> =
+                (0..trust.view().epoch()).rev().filter_map(|epoch| trust.view_of(epoch)).collect();
+            for view in &views {
+                self.copy_if_due(view.epoch(), &mut copies).await;
+            }
+            // One at a time, so that a long catch-up does not keep an own ledger from being copied for longer.
+            let mut has_fetched = false;
+            for view in views {
+                has_fetched = has_fetched || Box::pin(self.fetch_if_behind(view, &mut fetches)).await;
+            }
+            if has_fetched {
+                continue;
+            }
+            if self.current_engine().is_some() && self.missing_epochs(trust.view().epoch()).is_empty() {
+                let _ = remove(&self.0.options.data.join(DAMAGED_STORE));
+            }
+            let _ = polled.changed().await;
+        }
+    }
+
+    async fn copy_if_due(&self, epoch: u32, backoff: &mut Backoff<u32>) {
+        let Some(local) = self.engine(epoch).filter(|local| local.is_over()) else { return };
+        let (stored, is_last) = (self.state(epoch), self.is_replicated(epoch));
+        let may_lack =
+            stored.completeness != Completeness::Complete || stored.proved_until < local.ledger.last();
+        let is_owed = is_last && !self.0.copied_last.lock().contains(&epoch);
+        if !is_owed && !(backoff.is_due(&epoch) && (may_lack || !local.files.is_copied())) {
+            return;
+        }
+        backoff.start(epoch);
+        match self.copy_ledger(&local).await {
+            Ok(()) if is_last => drop(self.0.copied_last.lock().insert(epoch)),
+            Ok(()) => {}
+            Err(error) => self.warn_of(&error, "failed to archive the ledger of an ended epoch"),
+        }
+    }
+
+    /// Returns whether it has tried.
+    async fn fetch_if_behind(&self, view: &View, backoff: &mut Backoff<(u32, KeyId)>) -> bool {
+        let epoch = view.epoch();
+        if self.current_engine().is_none() || self.engine(epoch).is_some_and(|local| !local.is_over()) {
+            return false;
+        }
+        let (peers, trust, own) = (self.peers(), self.trust(), self.state(epoch));
+        let offers = offers(&peers, epoch);
+        let sources =
+            fetch_plan::sources(&trust, &own, &offers.iter().map(|(_, offer)| *offer).collect::<Vec<_>>());
+        let key = |peer: &Peer| (epoch, peer.member.key_id());
+        let is_due = |source: &fetch_plan::Source| {
+            offers.get(source.place).is_some_and(|(peer, _)| backoff.is_due(&key(peer)))
+        };
+        let Some(source) = sources.into_iter().find(is_due) else { return false };
+        let Some(&(peer, offer)) = offers.get(source.place) else { return false };
+        let (started, member) = (Instant::now(), &peer.member.name);
+        info!(epoch, member, verdicts = offer.verdicts, "fetching the history of a past epoch");
+        *self.0.fetching.lock() =
+            Some(Progress { epoch, started, verdicts_before: own.verdicts, expected: offer.verdicts });
+        let fetched = async {
+            let store = self.store_or_create()?;
+            EpochFetch { history: self, store, trust, view, peer, offer, source }.run().await
+        };
+        match fetched.await {
+            Ok(()) => info!(epoch, member, "fetched the history of a past epoch"),
+            Err(error) => self.warn_of(&error, &format!("epoch {epoch} could not be fetched from {member}")),
+        }
+        *self.0.fetching.lock() = None;
+        backoff.start(key(peer));
+        true
+    }
+
+    pub(super) fn check_room(&self) -> Result<(), Error> {
+        let DiskSpace { free, all } = DiskSpace::of(&self.0.options.data)?;
+        if free < SPARE_BYTES.min(all / 4) { Err(Error::NoRoom { free_mib: free >> 20 }) } else { Ok(()) }
+    }
+
+    async fn retain(&self) {
+        let mut erased = BTreeMap::<u32, Instant>::new();
+        loop {
+            sleep(RETENTION_EVERY).await;
+            let (trust, now, mut work) = (self.trust(), self.ledger_time(), Vec::new());
+            let Some(store) = self.store() else { continue };
+            for view in (0..trust.view().epoch()).filter_map(|epoch| trust.view_of(epoch)) {
+                let (epoch, retention) = (view.epoch(), view.parameters().retention);
+                let every = Duration::from_millis(retention.millis() / ERASURE_FRACTION);
+                let erases = erased.get(&epoch).is_none_or(|last| last.elapsed() >= every);
+                if erases {
+                    erased.insert(epoch, Instant::now());
+                }
+                work.push((epoch, retention, erases));
+            }
+            let dropping = background::spawn(move || {
+                work.into_iter().try_for_each(|(epoch, retention, erases)| {
+                    while let Some(dropped) = store.drop_due(epoch, retention, now)? {
+                        counter!("fairpost_evidence_dropped_total").increment(dropped);
+                    }
+                    if erases { store.erase_dropped(epoch) } else { Ok(()) }
+                })
+            });
+            if let Ok(Err(error)) = dropping.await {
+                self.warn_of(
+                    &error.into(),
+                    "failed to delete signed statements whose retention period has ended",
+                );
+            }
+        }
+    }
+
+    fn warn_of(&self, error: &Error, what: &str) {
+        if let Error::Store(error) = error {
+            self.note_failure(error);
+        }
+        warn!(%error, "{what}");
+    }
+}
+
+/// What each member has of this epoch, at the address where it has most.
+fn offers(peers: &[Peer], epoch: u32) -> Vec<(&Peer, &Holding)> {
+    let mut offers: Vec<_> = peers.iter().filter_map(|peer| Some((peer, peer.holding(epoch)?))).collect();
+    offers.sort_by_key(|(_, offer)| {
+        std::cmp::Reverse((offer.state() == HoldingState::Archived, offer.verdicts))
+    });
+    let mut seen = BTreeSet::new();
+    offers.retain(|(peer, _)| seen.insert(peer.member.key_id()));
+    offers
+}

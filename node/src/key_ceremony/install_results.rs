@@ -1,0 +1,211 @@
+//! Installs the results of a key ceremony where the server expects them.
+//!
+//! # Specification
+//!
+//! The key share, transcript and trust file are written in this order, each synced before the next; then the ceremony's
+//! state file is destroyed. Until the transcript exists the ceremony is not over, and all of this is repeated. A share
+//! that does not match the genesis is discarded. If a passphrase is configured, the share is encrypted with it.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use fairpost_proto::armor;
+use fairpost_proto::key_ceremony::{MemberSecrets, Transcript};
+use fairpost_proto::trust::Trust;
+use tracing::{info, warn};
+
+use super::state_machine::State;
+use super::{Error, Paths, state_file};
+use crate::config::Config;
+use crate::keys::{ShareFile, public_file, read_passphrase};
+use crate::store::DatabaseKind;
+
+/// Writes it all, and gives the trust. Fails if the ceremony of this state is not finished, or another cluster's trust file is in
+/// the way.
+pub fn finish(
+    config: &Config,
+    paths: &Paths,
+    state: &State,
+    kept: Option<&MemberSecrets>,
+) -> Result<Trust, Error> {
+    let (_, trust) = state.transcript.check()?;
+    let view = trust.view();
+    if let Ok(bytes) = fs::read(&config.trust) {
+        let found = armor::decode(armor::TRUST, &armor::text(&bytes))
+            .ok()
+            .and_then(|bytes| Trust::parse(&bytes).ok());
+        if found.is_none_or(|found| found.cluster() != trust.cluster()) {
+            return Err(Error::OtherTrust { path: config.trust.clone() });
+        }
+    }
+    let own =
+        view.member_by_name(&config.name).map(|(index, _)| view.constitution().commitment.share_key(index));
+    // What was kept may be of an attempt or a log that others have not finished.
+    match kept.and_then(MemberSecrets::share).filter(|share| own == Some(share.public_share())) {
+        Some(share) => {
+            ShareFile::create(&config.share, view, &config.name, &share)?;
+            if let Some(path) = &config.passphrase {
+                let encrypted = read_passphrase(path).and_then(|passphrase| {
+                    ShareFile::encrypt(&config.share, view, &config.name, &passphrase)
+                });
+                if let Err(problem) = encrypted {
+                    warn!(%problem, "the key share is not encrypted on disk: encrypt it with `fairpostctl \
+                        share close`");
+                }
+            }
+        }
+        None => warn!("the key ceremony finished without this server: it has no key share and cannot sign"),
+    }
+    write(&paths.transcript, &state.transcript.to_bytes())?;
+    complete(config, paths)?;
+    info!(cluster = %trust.cluster(), "the key ceremony is done");
+    Ok(trust)
+}
+
+/// What follows from a transcript, as far as a crash has left it undone: the trust file is there, and what was kept is
+/// not. Where there is no transcript, it does nothing.
+pub fn complete(config: &Config, paths: &Paths) -> Result<(), Error> {
+    if !paths.transcript.exists() {
+        return Ok(());
+    }
+    if !config.trust.exists() {
+        let io = |source| Error::Io { path: paths.transcript.clone(), source };
+        let transcript = Transcript::parse(&fs::read(&paths.transcript).map_err(io)?)?;
+        let (_, trust) = transcript.check()?;
+        write(&config.trust, armor::encode(armor::TRUST, &trust.to_bytes()).as_bytes())?;
+    }
+    state_file::StateFile::new(paths.kept.clone()).erase()
+}
+
+/// Removes the log of a ceremony that is over; it must not be in use any more.
+pub fn remove_log(paths: &Paths) -> Result<(), Error> {
+    // The database first: without the file that says whose it is, a node would not touch it after a crash.
+    for path in [paths.log.join(DatabaseKind::Log.name()), paths.log.clone()] {
+        match fs::remove_dir_all(&path) {
+            Err(source) if source.kind() != ErrorKind::NotFound => return Err(Error::Io { path, source }),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn write(path: &Path, bytes: &[u8]) -> Result<(), Error> {
+    public_file::write(path, bytes).map_err(|source| Error::Io { path: path.to_owned(), source })
+}
+
+#[cfg(test)]
+mod tests {
+    use ed25519_dalek::SigningKey;
+    use fairpost_proto::cert_chain;
+
+    use super::super::testing::{self, begin, state};
+    use super::*;
+    use crate::keys::write_private;
+    use crate::testing::World;
+
+    /// Where the first member has its files.
+    fn here(folder: &Path) -> (Config, Paths) {
+        let config: Config = toml::from_str("name = 'n1'\nlisten = '127.0.0.1:1'").unwrap();
+        let file = |name| folder.join(name);
+        let config = Config { data: file("data"), trust: file("trust"), share: file("share"), ..config };
+        let paths = Paths::new(&config);
+        fs::create_dir_all(&paths.log).unwrap();
+        (config, paths)
+    }
+
+    /// A finished ceremony, and what each member kept.
+    fn finished(world: &World) -> (State, Vec<MemberSecrets>) {
+        let mut state = state(world, "ours");
+        begin(&mut state, world);
+        let kept = testing::finish(&mut state, world);
+        (state, kept)
+    }
+
+    #[test]
+    fn each_file_is_there_before_the_next_and_what_was_kept_goes_last() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (state, kept) = finished(&world);
+        let (config, paths) = here(folder.path());
+        state_file::StateFile::new(paths.kept.clone()).put(&kept[0]).unwrap();
+        let nowhere = || folder.path().join("nowhere").join("file");
+        let there = || {
+            let files = [&config.share, &paths.transcript, &config.trust, &paths.kept];
+            files.map(|path| path.exists())
+        };
+        let fails = |config: &Config, paths: &Paths| {
+            assert!(finish(config, paths, &state, Some(&kept[0])).is_err());
+        };
+        // As if it had been stopped right before each of them.
+        fails(&Config { share: nowhere(), ..config.clone() }, &paths);
+        assert_eq!(there(), [false, false, false, true]);
+        fails(&config, &Paths { transcript: nowhere(), ..paths.clone() });
+        assert_eq!(there(), [true, false, false, true]);
+        fails(&Config { trust: nowhere(), ..config.clone() }, &paths);
+        assert_eq!(there(), [true, true, false, true]);
+        // A node that starts then needs no more than the transcript.
+        complete(&config, &paths).unwrap();
+        assert_eq!(there(), [true, true, true, false]);
+        let trust = finish(&config, &paths, &state, Some(&kept[0])).unwrap();
+        assert_eq!(there(), [true, true, true, false]);
+        let text = fs::read_to_string(&config.trust).unwrap();
+        let written = Trust::parse(&armor::decode(armor::TRUST, &text).unwrap()).unwrap();
+        assert_eq!(written.cluster(), trust.cluster());
+        ShareFile::open(&config.share, trust.view(), "n1").unwrap();
+        remove_log(&paths).unwrap();
+        assert!(!paths.log.exists());
+        remove_log(&paths).unwrap();
+    }
+
+    #[test]
+    fn a_share_that_does_not_match_is_none_and_keeps_nobody_from_finishing() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (state, kept) = finished(&world);
+        let (config, paths) = here(folder.path());
+        state_file::StateFile::new(paths.kept.clone()).put(&kept[1]).unwrap();
+        finish(&config, &paths, &state, Some(&kept[1])).unwrap();
+        assert!(paths.transcript.exists() && config.trust.exists());
+        assert!(!config.share.exists() && !paths.kept.exists());
+        // It had one, unlike a stranger.
+        let key = |identity: &SigningKey| cert_chain::key_id(&identity.verifying_key());
+        assert!(paths.had_share(key(&world.identities[0])));
+        assert!(!paths.had_share(key(&SigningKey::from_bytes(&[99; 32]))));
+    }
+
+    #[test]
+    fn a_share_is_encrypted_at_once_where_the_configuration_names_a_passphrase() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (state, kept) = finished(&world);
+        let (config, paths) = here(folder.path());
+        let passphrase = folder.path().join("passphrase");
+        write_private(&passphrase, "right").unwrap();
+        let config = Config { passphrase: Some(passphrase.clone()), ..config };
+        let trust = finish(&config, &paths, &state, Some(&kept[0])).unwrap();
+        let encrypted = || ShareFile::is_encrypted(&config.share, trust.view(), "n1").unwrap();
+        assert!(encrypted());
+        // Without it the node has its share all the same.
+        fs::remove_file(&passphrase).unwrap();
+        finish(&config, &paths, &state, Some(&kept[0])).unwrap();
+        assert!(!encrypted());
+    }
+
+    #[test]
+    fn another_clusters_trust_file_stays_as_it_is_and_an_unfinished_ceremony_makes_none() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (state, kept) = finished(&world);
+        let (config, paths) = here(folder.path());
+        for other in [armor::encode(armor::TRUST, &world.trust().to_bytes()), "no trust file".to_owned()] {
+            fs::write(&config.trust, &other).unwrap();
+            let refused = finish(&config, &paths, &state, Some(&kept[0]));
+            assert!(matches!(refused, Err(Error::OtherTrust { .. })), "{refused:?}");
+            assert_eq!(fs::read_to_string(&config.trust).unwrap(), other);
+            assert!(!config.share.exists() && !paths.transcript.exists());
+        }
+        fs::remove_file(&config.trust).unwrap();
+        let mut unfinished = testing::state(&world, "ours");
+        begin(&mut unfinished, &world);
+        let refused = finish(&config, &paths, &unfinished, Some(&kept[0]));
+        assert!(matches!(refused, Err(Error::Transcript(_))), "{refused:?}");
+        assert!(!config.share.exists() && !paths.transcript.exists() && !config.trust.exists());
+    }
+}

@@ -1,0 +1,143 @@
+//! The key ceremony: distributed key generation (DKG), from an approved proposal to this server's key share. It runs
+//! before the cluster exists.
+//!
+//! Members that missed the end fetch the transcript rather than the log: once the leader is gone, there may be no
+//! majority left to replicate the log.
+//!
+//! # Specification
+//!
+//! The proposal's members run a separate Raft group that orders the messages of [`fairpost_proto::key_ceremony`];
+//! [`state_machine`] applies them. Messages are submitted to the leader ([`service`]), which commits the valid ones.
+//! Each server takes its next step whenever the log changes ([`participant`]), and persists its secrets in a file
+//! ([`state_file`]). A leader that does not commit valid messages is replaced ([`leader_probe`]).
+//!
+//! Once the genesis has its threshold signature, the server writes its share, the transcript and the trust file, in
+//! this order, and destroys its state file ([`install_results`]). It is then a cluster member, and serves the
+//! transcript to members that missed the end. A server that is given a different proposal before it has a transcript
+//! destroys the old ceremony's state and starts over.
+//!
+//! # Relies on
+//!
+//! - Raft for ordering only. [`fairpost_proto::key_ceremony`] describes what a Byzantine leader can do.
+//! - Synced writes being durable.
+//!
+//! # Guarantees
+//!
+//! - A server that is killed at any step resumes with the same messages (end-to-end test
+//!   `every_node_is_killed_at_every_step_of_the_ceremony`).
+//! - A share is used only after it has matched the commitment of a signed genesis (`install_results`).
+//! - The ceremony's secret state is destroyed before the server joins the cluster (`install_results`).
+
+pub mod install_results;
+pub mod leader_probe;
+pub(crate) mod leader_timeout;
+pub mod participant;
+pub mod peers;
+pub mod service;
+pub mod state_file;
+pub mod state_machine;
+#[cfg(test)]
+pub(crate) mod testing;
+mod transcript;
+
+use std::path::PathBuf;
+
+use fairpost_proto::armor;
+use fairpost_proto::ids::KeyId;
+use fairpost_proto::key_ceremony::{self, Kind, Transcript, TranscriptError};
+
+use crate::config::{Config, credential};
+use crate::keys;
+
+/// Why this node's ceremony can't go on. What hinders only an attempt is in its progress.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("{path}: {source}")]
+    Io { path: PathBuf, source: std::io::Error },
+    #[error(transparent)]
+    Secret(#[from] keys::Error),
+    #[error("{path}: {source}")]
+    Kept { path: PathBuf, source: key_ceremony::Error },
+    #[error("the result of the key ceremony is invalid: {0}")]
+    Transcript(#[from] TranscriptError),
+    #[error("{path} belongs to a different cluster than the one just created: move it away and restart")]
+    OtherTrust { path: PathBuf },
+    #[error("a key ceremony task failed: {0}")]
+    Broken(String),
+}
+
+/// Where a node's ceremony lies in its data folder.
+#[derive(Clone, Debug)]
+pub struct Paths {
+    pub log: PathBuf,
+    /// What the member must not forget during an attempt.
+    pub kept: PathBuf,
+    /// What is left at the end; as soon as it is there, the ceremony is over.
+    pub transcript: PathBuf,
+    folder: PathBuf,
+}
+
+impl Paths {
+    /// In the data folder of this configuration.
+    pub fn new(config: &Config) -> Self {
+        let folder = config.data.join("ceremony");
+        let file = |name| folder.join(name);
+        Self { log: file("log"), kept: file("kept"), transcript: file("transcript"), folder }
+    }
+
+    /// Whether the node with this configuration has a ceremony before it: it has begun one and not finished it, or has no
+    /// trust or share and a proposal to make them from.
+    pub fn is_due(&self, config: &Config) -> bool {
+        if config.joins.is_some() {
+            return false;
+        }
+        let made = config.trust.exists() && config.share.exists();
+        !self.transcript.exists() && (self.folder.exists() || (!made && config.proposal.exists()))
+    }
+
+    /// Whether this member has shown in the ceremony that its share works, as the transcript says: then it had one.
+    pub fn had_share(&self, member: KeyId) -> bool {
+        let transcript = std::fs::read(&self.transcript).ok();
+        let transcript = transcript.and_then(|bytes| Transcript::parse(&bytes).ok());
+        transcript.is_some_and(|transcript| {
+            let mut messages = transcript.messages().iter();
+            messages.any(|message| message.kind() == Kind::Proof && message.author() == member)
+        })
+    }
+
+    /// Whether the node with this configuration serves without a share: the key was made without it, or the file is lost.
+    pub fn is_without_share(&self, config: &Config) -> bool {
+        // A credential is there for the node alone, and only while it runs.
+        (self.transcript.exists() || config.joins.is_some())
+            && !config.share.exists()
+            && !credential::is(&config.share)
+    }
+}
+
+/// Reads an approved proposal, as operators pass it around: armored.
+pub fn read_proposal(
+    path: &std::path::Path,
+) -> Result<fairpost_proto::proposal_approval::ApprovedProposal, String> {
+    let text = armor::text(&std::fs::read(path).map_err(|error| error.to_string())?);
+    let bytes = armor::decode(armor::PROPOSAL, &text).map_err(|error| error.to_string())?;
+    fairpost_proto::proposal_approval::ApprovedProposal::parse(&bytes).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_share_that_is_a_credential_is_one_also_while_the_node_is_stopped() {
+        let folder = tempfile::tempdir().unwrap();
+        let config: Config = toml::from_str("name = 'n1'\nlisten = '127.0.0.1:1'").unwrap();
+        let file = |name| folder.path().join(name);
+        let config = Config { data: file("data"), share: file("share"), ..config };
+        let paths = Paths::new(&config);
+        std::fs::create_dir_all(&paths.folder).unwrap();
+        std::fs::write(&paths.transcript, "").unwrap();
+        assert!(paths.is_without_share(&config));
+        let credential = "/run/credentials/fairpostd@stopped.service/share";
+        assert!(!paths.is_without_share(&Config { share: credential.into(), ..config }));
+    }
+}

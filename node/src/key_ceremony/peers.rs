@@ -1,0 +1,96 @@
+//! This node's calls to the other members of a proposal.
+
+use std::time::Duration;
+
+use fairpost_api::tls::Credentials;
+use fairpost_api::v1::ceremony_client::CeremonyClient;
+use fairpost_api::v1::{CeremonySuspectRequest, GetProgressRequest, GetTranscriptRequest, SubmitRequest};
+use fairpost_proto::cluster_proposal::Proposal;
+use fairpost_proto::key_ceremony::Transcript;
+use futures::future::{BoxFuture, join_all};
+use tonic::Status;
+use tonic::transport::Channel;
+use tracing::debug;
+
+use super::service::PeerLinks;
+use crate::members::calls::{Error, answered, connect, describe, timed, within};
+
+/// How long a call may take: an order waits for a majority's disks.
+const TIMEOUT: Duration = Duration::from_secs(10);
+const TRANSCRIPT: Duration = Duration::from_secs(60);
+
+/// The members of a proposal, by index.
+pub struct Peers {
+    index: u16,
+    members: Vec<CeremonyClient<Channel>>,
+}
+
+impl Peers {
+    /// Prepares a connection to each, for the one at `index`.
+    pub fn new(proposal: &Proposal, index: u16, credentials: &Credentials) -> Result<Self, Error> {
+        let client = |member| connect(member, credentials).map(CeremonyClient::new);
+        Ok(Self { index, members: proposal.members().iter().map(client).collect::<Result<_, _>>()? })
+    }
+
+    /// The transcript that a member has, if it has finished. Nothing in it is checked.
+    pub async fn transcript(&self, member: u16) -> Result<Option<Transcript>, String> {
+        let mut client = self.client(member)?;
+        let asked = client.get_progress(timed(TIMEOUT, GetProgressRequest {}));
+        if answered(TIMEOUT, asked).await?.trust.is_empty() {
+            return Ok(None);
+        }
+        let read = async {
+            let mut parts =
+                client.get_transcript(timed(TRANSCRIPT, GetTranscriptRequest {})).await?.into_inner();
+            let mut bytes = Vec::new();
+            while let Some(part) = parts.message().await? {
+                bytes.extend(part.bytes);
+                if bytes.len() > Transcript::MAX_BYTES {
+                    return Err(Status::out_of_range("the transcript exceeds the size limit"));
+                }
+            }
+            Ok(bytes)
+        };
+        let bytes = within(TRANSCRIPT, read).await.map_err(|status| describe(&status))?;
+        // Its points are checked: not on the threads that keep the network going.
+        let parsed = tokio::task::spawn_blocking(move || Transcript::parse(&bytes)).await;
+        parsed.map_err(|error| error.to_string())?.map(Some).map_err(|error| error.to_string())
+    }
+
+    pub const fn count(&self) -> usize {
+        self.members.len()
+    }
+
+    fn client(&self, member: u16) -> Result<CeremonyClient<Channel>, String> {
+        self.members.get(usize::from(member)).cloned().ok_or_else(|| format!("there is no member {member}"))
+    }
+}
+
+impl PeerLinks for Peers {
+    fn submit(&self, member: u16, message: Vec<u8>) -> BoxFuture<'static, Result<String, String>> {
+        let client = self.client(member);
+        Box::pin(async move {
+            let request = timed(TIMEOUT, SubmitRequest { message, passed_on: true });
+            Ok(answered(TIMEOUT, client?.submit(request)).await?.refusal)
+        })
+    }
+
+    fn suspect(&self, suspicions: Vec<Vec<u8>>, message: Vec<u8>) -> BoxFuture<'static, ()> {
+        let others = self.members.iter().zip(0_u16..).filter(|(_, index)| *index != self.index);
+        let told = others.map(|(client, index)| {
+            let (mut client, suspicions, message) = (client.clone(), suspicions.clone(), message.clone());
+            async move {
+                let request = timed(TIMEOUT, CeremonySuspectRequest { suspicions, message });
+                if let Err(status) = within(TIMEOUT, client.suspect(request)).await {
+                    debug!(
+                        index,
+                        status = describe(&status),
+                        "failed to send a member the complaints about the leader"
+                    );
+                }
+            }
+        });
+        let told = join_all(told);
+        Box::pin(async move { drop(told.await) })
+    }
+}

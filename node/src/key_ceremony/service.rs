@@ -1,0 +1,337 @@
+//! The service of the ceremony: for members and operators of the proposal.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::thread::available_parallelism;
+
+use fairpost_api::v1::ceremony_server::Ceremony as Service;
+use fairpost_api::v1::{
+    CeremonyAwaited, CeremonyComplaint, CeremonyMisdeed, CeremonyProgress, CeremonyStep,
+    CeremonySuspectRequest, CeremonySuspectResponse, GetProgressRequest, GetTranscriptRequest, SubmitRequest,
+    SubmitResponse, TranscriptPart,
+};
+use fairpost_proto::cluster_proposal::Proposal;
+use fairpost_proto::key_ceremony::{Message, Misbehavior, Refusal, Step};
+use fairpost_proto::leader_suspicion;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use tokio::sync::watch;
+use tonic::{Request, Response, Status};
+
+use super::leader_probe::{LeaderProbes, ProbeRequester};
+use super::leader_timeout;
+use super::state_machine::CeremonyMachine;
+use super::transcript::{TranscriptSource, TranscriptStreams};
+use crate::consensus::{self, MAX_SUSPICIONS};
+use crate::host::fair_queue::{LimitScope, QueueLimits};
+use crate::host::fair_semaphore::{FairSemaphore, off_thread};
+use crate::members::auth::Authenticator;
+use crate::members::error::Answer;
+
+/// How many messages may wait to be read on one account.
+const WAITING: usize = 64;
+
+/// Has messages ordered: here if this node leads, else by the one that does. Clones are the same.
+#[derive(Clone)]
+pub struct MessageProposer {
+    pub consensus: consensus::Handle,
+    pub log: CeremonyMachine,
+    pub peers: Arc<dyn PeerLinks>,
+    pub(crate) trials: LeaderProbes,
+    /// Whose messages are read: of each account one at a time, since that takes a thread its time, and there may come any number.
+    reading: FairSemaphore<ProbeRequester, ()>,
+    /// The most bytes that a message has.
+    most: usize,
+}
+
+pub trait PeerLinks: Send + Sync + 'static {
+    /// Has a member order a message, which it does only if it leads. Gives why the message does not count, or nothing; the error says
+    /// why it was not ordered.
+    fn submit(&self, member: u16, message: Vec<u8>) -> BoxFuture<'static, Result<String, String>>;
+
+    /// Tells all others of suspicions, and of a message that waits, if it is not empty. Who gives no answer is not told.
+    fn suspect(&self, suspicions: Vec<Vec<u8>>, message: Vec<u8>) -> BoxFuture<'static, ()>;
+}
+
+impl MessageProposer {
+    /// This node's part in the log, the log's state, and the way to the others.
+    pub fn new(consensus: consensus::Handle, log: CeremonyMachine, peers: Arc<dyn PeerLinks>) -> Self {
+        let quorum = log.ceremony().proposal().quorum();
+        let one = LimitScope { working: 1, held: WAITING };
+        let cores = available_parallelism().map_or(1, usize::from);
+        let all = LimitScope { working: cores, held: usize::MAX };
+        Self {
+            consensus,
+            log,
+            peers,
+            trials: LeaderProbes::default(),
+            reading: FairSemaphore::new(QueueLimits { lane: one, group: one, all }),
+            most: Message::most_bytes(quorum.n(), quorum.q()),
+        }
+    }
+
+    /// Does what takes its time with a message, when it is this account's turn. Fails if too many wait on it.
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        account: ProbeRequester,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, String> {
+        let turn =
+            self.reading.take(account, ()).await.map_err(|_| "too many key ceremony messages are queued")?;
+        off_thread(turn, read).await.map_err(|error| error.to_string())
+    }
+
+    /// Sees to it that a message that counts is ordered, whoever leads.
+    pub fn order_with_retry(&self, account: ProbeRequester, message: Vec<u8>) {
+        self.trials.begin(self, account, message);
+    }
+
+    /// Takes suspicions, and a message that a member would have tried, if it is not empty.
+    pub fn hear(
+        &self,
+        member: u16,
+        suspicions: &[Vec<u8>],
+        message: Vec<u8>,
+    ) -> Result<(), leader_suspicion::Error> {
+        self.consensus.hear_suspicions(suspicions)?;
+        if !message.is_empty() {
+            self.order_with_retry(ProbeRequester::Member(member), message);
+        }
+        Ok(())
+    }
+
+    pub async fn pass_on(self) {
+        leader_timeout::pass_on(self.consensus.clone(), |suspicions| {
+            self.peers.suspect(suspicions, Vec::new())
+        })
+        .await;
+    }
+
+    /// Has a message ordered, on whose account it came, and gives why it does not count; nothing if it does, or if it is in the
+    /// log already. What was `passed_on` once is not passed on again. The error says why it was not ordered, for now: nobody
+    /// leads, or who does gave no answer.
+    pub async fn submit(
+        &self,
+        account: ProbeRequester,
+        message: Vec<u8>,
+        passed_on: bool,
+    ) -> Result<String, String> {
+        if self.consensus.is_leader() {
+            return self.order(account, message).await;
+        }
+        let leader = self.consensus.leader().and_then(|leader| u16::try_from(leader.id).ok());
+        let leader = leader.ok_or("no leader has been elected yet")?;
+        if passed_on {
+            return Err("this server is no longer the leader".into());
+        }
+        self.peers.submit(leader, message).await
+    }
+
+    async fn order(&self, account: ProbeRequester, bytes: Vec<u8>) -> Result<String, String> {
+        let log = self.log.clone();
+        // What does not count is not worth a place in the log.
+        let judged = self.read(account, move || match Message::parse(&bytes) {
+            Ok(message) => (log.judge(&message).map_err(Some), bytes),
+            Err(error) => (Err(None), error.to_string().into_bytes()),
+        });
+        match judged.await? {
+            (Ok(()), bytes) => {
+                let outcome = Box::pin(self.consensus.propose(bytes.into())).await;
+                let outcome = outcome.map_err(|error| error.to_string())?;
+                Ok(String::from_utf8_lossy(&outcome).into_owned())
+            }
+            (Err(Some(Refusal::Repeated { .. })), _) => Ok(String::new()),
+            (Err(Some(refusal)), _) => Ok(refusal.to_string()),
+            (Err(None), problem) => Ok(String::from_utf8_lossy(&problem).into_owned()),
+        }
+    }
+}
+
+pub enum Stage {
+    Running {
+        orderer: MessageProposer,
+        /// Why this node can't go on, if it can't.
+        lost: watch::Receiver<Option<String>>,
+    },
+    Finished {
+        trust: Vec<u8>,
+        transcript: PathBuf,
+        has_share: bool,
+    },
+}
+
+pub struct CeremonyService {
+    gate: Authenticator,
+    name: String,
+    stage: Stage,
+    transcripts: TranscriptStreams,
+}
+
+impl CeremonyService {
+    /// The service of the node with this name, for those whom the gate lets in.
+    pub fn new(gate: Authenticator, name: String, stage: Stage) -> Self {
+        let transcripts = TranscriptStreams::new(match &stage {
+            Stage::Running { orderer, .. } => TranscriptSource::Log(orderer.log.clone()),
+            Stage::Finished { transcript, .. } => TranscriptSource::File(transcript.clone()),
+        });
+        Self { gate, name, stage, transcripts }
+    }
+}
+
+#[tonic::async_trait]
+impl Service for CeremonyService {
+    type GetTranscriptStream = BoxStream<'static, Result<TranscriptPart, Status>>;
+
+    async fn submit(&self, request: Request<SubmitRequest>) -> Answer<SubmitResponse> {
+        let account = self.gate.operator(&request)?.map_or(ProbeRequester::Operators, ProbeRequester::Member);
+        let SubmitRequest { message, passed_on } = request.into_inner();
+        let Stage::Running { orderer, .. } = &self.stage else { return Err(is_over()) };
+        let (found, most) = (message.len(), orderer.most);
+        if found > most {
+            return Err(Status::invalid_argument(format!(
+                "the message has {found} bytes; the limit is {most}"
+            )));
+        }
+        if !passed_on {
+            orderer.order_with_retry(account, message.clone());
+        }
+        // What a member sends is not passed on unread: it would be read on this node's account.
+        let passed_on = passed_on || account != ProbeRequester::Operators;
+        let refusal = orderer.submit(account, message, passed_on).await.map_err(Status::unavailable)?;
+        Ok(Response::new(SubmitResponse { refusal }))
+    }
+
+    async fn suspect(&self, request: Request<CeremonySuspectRequest>) -> Answer<CeremonySuspectResponse> {
+        let member = self.gate.member(&request)?;
+        let CeremonySuspectRequest { suspicions, message } = request.into_inner();
+        let Stage::Running { orderer, .. } = &self.stage else { return Err(is_over()) };
+        if message.len() > orderer.most || suspicions.len() > MAX_SUSPICIONS {
+            return Err(Status::invalid_argument(format!(
+                "the message has {} bytes and {} complaints about the leader; the limits are {} and {MAX_SUSPICIONS}",
+                message.len(),
+                suspicions.len(),
+                orderer.most
+            )));
+        }
+        let heard = orderer.hear(member, &suspicions, message);
+        heard.map_err(|fault| Status::invalid_argument(fault.to_string()))?;
+        Ok(Response::new(CeremonySuspectResponse {}))
+    }
+
+    async fn get_progress(&self, request: Request<GetProgressRequest>) -> Answer<CeremonyProgress> {
+        self.gate.operator(&request)?;
+        let node = self.name.clone();
+        Ok(Response::new(match &self.stage {
+            Stage::Finished { trust, has_share, .. } => CeremonyProgress {
+                node,
+                step: CeremonyStep::Done.into(),
+                trust: trust.clone(),
+                has_share: *has_share,
+                ..CeremonyProgress::default()
+            },
+            Stage::Running { orderer, lost } => {
+                let leader = orderer.consensus.leader().and_then(|leader| leader.member);
+                CeremonyProgress {
+                    node,
+                    lost: lost.borrow().clone().unwrap_or_default(),
+                    leader: leader.map(|leader| leader.name).unwrap_or_default(),
+                    ..progress(&orderer.log)
+                }
+            }
+        }))
+    }
+
+    async fn get_transcript(
+        &self,
+        request: Request<GetTranscriptRequest>,
+    ) -> Answer<Self::GetTranscriptStream> {
+        let caller = self.gate.caller(&request)?;
+        self.transcripts.give(caller).await.map(Response::new)
+    }
+}
+
+fn is_over() -> Status {
+    Status::failed_precondition("the key ceremony is over: this cluster has its key")
+}
+
+fn progress(log: &CeremonyMachine) -> CeremonyProgress {
+    let ceremony = log.ceremony();
+    let (proposal, progress) = (ceremony.proposal(), ceremony.progress());
+    let name = |index: &u16| name(proposal, *index);
+    CeremonyProgress {
+        proposal: proposal.digest().as_bytes().to_vec(),
+        attempt: progress.attempt,
+        step: step(progress.step).into(),
+        missing: u32::try_from(progress.missing).unwrap_or(u32::MAX),
+        awaited: progress
+            .awaited
+            .iter()
+            .map(|awaited| CeremonyAwaited { member: name(&awaited.member), what: awaited.kind.to_string() })
+            .collect(),
+        dead: progress.dead.as_ref().map(ToString::to_string).unwrap_or_default(),
+        misdeeds: progress.misdeeds.iter().map(|misdeed| misdeed_of(proposal, misdeed)).collect(),
+        complaints: progress
+            .complaints
+            .iter()
+            .map(|complaint| CeremonyComplaint {
+                by: name(&complaint.by),
+                dealer: name(&complaint.dealer),
+                opened: complaint.opened,
+            })
+            .collect(),
+        participants: ceremony.participants().iter().map(name).collect(),
+        ..CeremonyProgress::default()
+    }
+}
+
+fn misdeed_of(proposal: &Proposal, misdeed: &Misbehavior) -> CeremonyMisdeed {
+    CeremonyMisdeed {
+        attempt: misdeed.attempt,
+        member: name(proposal, misdeed.member),
+        what: misdeed.offence.to_string(),
+        convicts: misdeed.offence.convicts(),
+    }
+}
+
+fn name(proposal: &Proposal, index: u16) -> String {
+    proposal.member(index).map_or_else(|| format!("member {index}"), |(member, _)| member.name.clone())
+}
+
+const fn step(step: Step) -> CeremonyStep {
+    match step {
+        Step::NotBegun => CeremonyStep::NotBegun,
+        Step::Joining => CeremonyStep::Joining,
+        Step::Dealing => CeremonyStep::Dealing,
+        Step::Reporting => CeremonyStep::Reporting,
+        Step::Signing => CeremonyStep::Signing,
+        Step::Proving => CeremonyStep::Proving,
+        Step::Done => CeremonyStep::Done,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fairpost_proto::key_ceremony::{Kind, MisbehaviorKind};
+    use prost::Message as _;
+
+    use super::*;
+    use crate::testing::World;
+
+    /// What a client takes that does not say how much (tonic).
+    const TAKEN: usize = 4 * 1024 * 1024;
+
+    #[test]
+    fn the_progress_can_be_read_however_much_rogues_have_signed_twice() {
+        let proposal = Proposal::new("ours", World::new().view.constitution().draft()).unwrap();
+        let dealing = || vec![0; Message::MAX_BYTES];
+        // As many as may be compromised among 64.
+        let dealt_twice = |_| {
+            let offence =
+                MisbehaviorKind::Equivocation { kind: Kind::Dealing, first: dealing(), second: dealing() };
+            misdeed_of(&proposal, &Misbehavior { attempt: 1, member: 3, offence })
+        };
+        let misdeeds = (0..21).map(dealt_twice).collect();
+        let progress = CeremonyProgress { misdeeds, ..CeremonyProgress::default() };
+        assert!(progress.encoded_len() < TAKEN, "{}", progress.encoded_len());
+    }
+}

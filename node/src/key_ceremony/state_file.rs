@@ -1,0 +1,165 @@
+//! The file with a member's secret state during one attempt of the key ceremony.
+//!
+//! It is not a database, because a write-ahead log would retain copies of the secrets.
+//!
+//! # Guarantees
+//!
+//! - Updates are atomic: after a crash the file has the old content, the new content, or does not exist.
+//!   [`StateFile::put`] returns after the sync, and [`StateFile::erase`] removes the name first
+//!   (`who_is_stopped_while_it_erases_starts_without_what_it_kept`).
+//! - Replaced or erased content is overwritten before its space is freed. Copy-on-write file systems and SSDs may still
+//!   retain copies, so the directory belongs on an encrypted disk.
+
+use std::path::PathBuf;
+use std::{fs, io};
+
+use fairpost_proto::key_ceremony::MemberSecrets;
+use zeroize::Zeroizing;
+
+use super::Error;
+use crate::keys::secret_file::{destroy, read_secret, sync_names, write_secret};
+use crate::keys::{self, Passphrase, PassphraseError};
+
+/// More than what a member of the largest cluster keeps.
+const MAX_BYTES: u64 = 512 * 1024;
+
+#[derive(Debug)]
+pub struct StateFile(PathBuf);
+
+impl StateFile {
+    pub const fn new(path: PathBuf) -> Self {
+        Self(path)
+    }
+
+    pub fn get(&self) -> Result<Option<MemberSecrets>, Error> {
+        self.get_with(None)
+    }
+
+    /// The same where it may be encrypted with this passphrase.
+    pub fn get_with(&self, passphrase: Option<&Passphrase>) -> Result<Option<MemberSecrets>, Error> {
+        if !self.0.exists() {
+            return Ok(None);
+        }
+        let mut bytes = read_secret(&self.0, MAX_BYTES)?;
+        if let Some(passphrase) = passphrase.filter(|_| Passphrase::is_encrypted(&bytes)) {
+            bytes = passphrase.decrypt(&bytes).map_err(|source| self.unopened(source))?;
+        }
+        MemberSecrets::parse(&bytes).map(Some).map_err(|source| Error::Kept { path: self.0.clone(), source })
+    }
+
+    pub fn is_encrypted(&self) -> bool {
+        read_secret(&self.0, MAX_BYTES).is_ok_and(|bytes| Passphrase::is_encrypted(&bytes))
+    }
+
+    /// Keeps this, synced, in the place of what was there, which stays if that fails.
+    pub fn put(&self, kept: &MemberSecrets) -> Result<(), Error> {
+        self.put_with(kept, None)
+    }
+
+    /// The same, encrypted if there is a passphrase.
+    pub fn put_with(&self, kept: &MemberSecrets, passphrase: Option<&Passphrase>) -> Result<(), Error> {
+        let mut bytes: Zeroizing<Vec<u8>> = kept.to_bytes();
+        if let Some(passphrase) = passphrase {
+            bytes = Zeroizing::new(passphrase.encrypt(&bytes).map_err(|source| self.unopened(source))?);
+        }
+        Ok(write_secret(&self.0, &self.fresh(), &bytes)?)
+    }
+
+    fn unopened(&self, source: PassphraseError) -> keys::Error {
+        keys::Error::Passphrase { path: self.0.clone(), source }
+    }
+
+    pub fn erase(&self) -> Result<(), Error> {
+        let erased =
+            self.set_aside().and_then(|()| destroy(&self.fresh())).and_then(|()| sync_names(&self.0));
+        erased.map_err(|source| Error::Io { path: self.0.clone(), source })
+    }
+
+    /// Gives it the name of what a crash leaves. What is half overwritten could not be read.
+    fn set_aside(&self) -> io::Result<()> {
+        destroy(&self.fresh())?;
+        match fs::rename(&self.0, self.fresh()) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => sync_names(&self.0),
+        }
+    }
+
+    /// Where the next content is written first, and the last one is destroyed; what a crash leaves there goes with the next of either.
+    fn fresh(&self) -> PathBuf {
+        self.0.with_extension("new")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::super::testing::{begin, finish, state};
+    use super::*;
+    use crate::testing::World;
+
+    fn something() -> MemberSecrets {
+        let world = World::new();
+        let mut state = state(&world, "kept");
+        begin(&mut state, &world);
+        finish(&mut state, &world).remove(0)
+    }
+
+    #[test]
+    fn what_is_kept_is_there_again_and_its_owners_alone_until_it_is_erased() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("kept");
+        let file = StateFile::new(path.clone());
+        assert!(file.get().unwrap().is_none());
+        let kept = something();
+        file.put(&kept).unwrap();
+        // Whoever still has the old file open finds nothing in it.
+        let emptied = |mut old: fs::File| {
+            let mut left = Vec::new();
+            std::io::Read::read_to_end(&mut old, &mut left).unwrap();
+            assert!(left.iter().all(|byte| *byte == 0) && !left.is_empty());
+        };
+        let old = fs::File::open(&path).unwrap();
+        file.put(&kept).unwrap();
+        emptied(old);
+        assert_eq!(*file.get().unwrap().unwrap().to_bytes(), *kept.to_bytes());
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        // So it is at the end, with what a crash left of the next content.
+        fs::write(path.with_extension("new"), b"half").unwrap();
+        let old = fs::File::open(&path).unwrap();
+        file.erase().unwrap();
+        emptied(old);
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+        file.erase().unwrap();
+    }
+
+    #[test]
+    fn who_is_stopped_while_it_erases_starts_without_what_it_kept() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = StateFile::new(folder.path().join("kept"));
+        let (kept, count) = (something(), || fs::read_dir(folder.path()).unwrap().count());
+        for _ in 0..2 {
+            file.put(&kept).unwrap();
+            assert_eq!(count(), 1);
+            file.set_aside().unwrap();
+            assert!(file.get().unwrap().is_none());
+        }
+        file.erase().unwrap();
+        assert_eq!(count(), 0);
+    }
+
+    #[test]
+    fn damage_is_an_error_and_stays_as_it_is() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("kept");
+        let file = StateFile::new(path.clone());
+        file.put(&something()).unwrap();
+        let mut bytes = fs::read(&path).unwrap();
+        bytes.truncate(40);
+        fs::write(&path, &bytes).unwrap();
+        assert!(matches!(file.get(), Err(Error::Kept { .. })));
+        assert_eq!(fs::read(&path).unwrap(), bytes);
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
+        assert!(matches!(file.get(), Err(Error::Secret(_))));
+    }
+}

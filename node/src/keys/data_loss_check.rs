@@ -1,0 +1,53 @@
+//! Refuses to start if a key share has been used, but its databases are missing.
+
+use super::{Error, KeySource};
+use crate::config::Config;
+use crate::store::DataDir;
+
+/// That a node whose share has been in use does not begin anew: its data may lie on a disk that is not mounted, and whoever begins
+/// without them has forgotten what it signed, for good.
+///
+/// A folder from which somebody has taken a part is no such case: a ledger that was removed comes back.
+pub fn expect_data(config: &Config, share: &(impl KeySource + ?Sized)) -> Result<(), Error> {
+    let is_bound = share.witness().is_some();
+    if is_bound && !DataDir::is_known(&config.data) {
+        return Err(Error::NoData { data: config.data.clone(), share: config.share.clone() });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::keys::ShareFile;
+    use crate::store::DatabaseKind;
+    use crate::testing::World;
+
+    #[test]
+    fn a_used_share_does_not_begin_anew() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let config: Config = toml::from_str("name = 'n1'\nlisten = '127.0.0.1:1'").unwrap();
+        let file = |name: &str| folder.path().join(name);
+        let config = Config { data: file("data"), share: file("share.toml"), ..config };
+        ShareFile::create(&config.share, &world.view, "n1", &world.shares[0]).unwrap();
+        let mut share = ShareFile::open(&config.share, &world.view, "n1").unwrap();
+        expect_data(&config, &share).expect("the first start");
+
+        share.bind([7; 16]).unwrap();
+        let refused = expect_data(&config, &share).unwrap_err().to_string();
+        assert!(refused.contains("is the disk mounted?") && refused.contains("data"), "{refused}");
+        // An empty file system, and what a node has left that was refused.
+        for name in ["data/lost+found", "data/ceremony"] {
+            fs::create_dir_all(file(name)).unwrap();
+            expect_data(&config, &share).unwrap_err();
+        }
+        for store in DatabaseKind::ALL {
+            let part = config.data.join(store.name());
+            fs::create_dir(&part).unwrap();
+            expect_data(&config, &share).expect("a part of it is there");
+            fs::remove_dir(&part).unwrap();
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Checks for revoked certificates ([`fairpost_proto::revocation`]).
+
+use fairpost_proto::cert_chain::Chain;
+use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence::{Nro, Nrr, Refusal, Withdrawal};
+use fairpost_proto::ids::{Digest, Verdict};
+
+use super::Exchanges;
+
+/// The first certificate that is revoked, of those under which this verdict was asked for. An expiry needs nobody's word but the clock's: so an exchange of
+/// somebody who lost a key comes to its end.
+///
+/// `also` are those that are revoked beside the ones in the ledger.
+pub fn revoked<E: Exchanges + ?Sized>(
+    exchanges: &E,
+    also: &[Digest],
+    verdict: Verdict,
+    nro: &Signed<Nro>,
+    evidence: Option<&[u8]>,
+) -> Result<Option<Digest>, E::Error> {
+    if verdict == Verdict::Expired || (also.is_empty() && !exchanges.has_revocations()) {
+        return Ok(None);
+    }
+    let answers = evidence.and_then(|evidence| signer(verdict, evidence));
+    for chain in [Some(nro.signer().clone()), answers].into_iter().flatten() {
+        for certificate in chain.certificates() {
+            let certificate = Digest::of(certificate);
+            if also.contains(&certificate) || exchanges.is_revoked(&certificate)? {
+                return Ok(Some(certificate));
+            }
+        }
+    }
+    Ok(None)
+}
+
+fn signer(verdict: Verdict, evidence: &[u8]) -> Option<Chain> {
+    match verdict {
+        Verdict::Released => Signed::<Nrr>::parse(evidence).ok().map(|signed| signed.signer().clone()),
+        Verdict::Withdrawn => {
+            Signed::<Withdrawal>::parse(evidence).ok().map(|signed| signed.signer().clone())
+        }
+        Verdict::Refused => Signed::<Refusal>::parse(evidence).ok().map(|signed| signed.signer().clone()),
+        Verdict::Expired => None,
+    }
+}

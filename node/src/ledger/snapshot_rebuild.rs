@@ -1,0 +1,339 @@
+//! Rebuilds the ledger from a snapshot, record by record. The sender may be Byzantine.
+//!
+//! A ledger's history digest does not cover Raft indexes. A Byzantine leader can give two members the same entries at
+//! different indexes, and they could then never confirm a snapshot to each other.
+//!
+//! # Specification
+//!
+//! The target [`State`] comes first. Then each entry's [`Block`] follows, and directly after it its exchanges in leaf
+//! order. An exchange may lack its signed evidence if the retention period is over, by the state's time or by that of a
+//! later entry that the sender already had.
+//!
+//! A receiver that already has a prefix, from any snapshot, reports its [`LedgerPosition`] and resumes there
+//! ([`Rebuild::resume_from`]).
+//!
+//! # Relies on
+//!
+//! Before accepting further records, the caller checks that a quorum has signed the state's log
+//! ([`Rebuild::target_root`]). Before using the result, it checks that an honest member had the state's history. It
+//! also checks that each exchange appears once per round, starting with the first, because this module keeps no state
+//! that grows with the ledger.
+//!
+//! # Guarantees
+//!
+//! The result is exactly that log: every leaf is in its position, in a block whose size and root match the leaves, and
+//! every exchange has its block's leaf and the NRO and evidence that the leaf names ([`Rebuild::finish`];
+//! `a_snapshot_with_any_record_changed_is_refused`). The state's history and last header match the blocks: changing an
+//! entry's verdicts, time or header changes the history (`a_history_tells_what_came_with_which_entry`). There are no
+//! more records than the state declares (`more_than_the_state_says_is_refused_at_once`).
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use fairpost_proto::cbor::{Reader, Writer};
+use fairpost_proto::feature_level::Level;
+use fairpost_proto::ids::{Digest, Span, Timestamp};
+use fairpost_proto::merkle::Frontier;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
+
+use super::{Block, Error, Exchange, State, read_place};
+
+/// A log as it stood after an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogRoot {
+    pub sequence: u64,
+    pub size: u64,
+    pub root: Digest,
+}
+
+impl From<&Block> for LogRoot {
+    fn from(block: &Block) -> Self {
+        Self { sequence: block.sequence, size: block.log_size, root: block.log_root }
+    }
+}
+
+/// Up to where somebody has a ledger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LedgerPosition {
+    /// The last entry that is there,
+    pub sequence: u64,
+    /// its history ([`Block::history`]),
+    pub history: Digest,
+    /// and how many of its exchanges.
+    pub exchanges: u32,
+}
+
+impl LedgerPosition {
+    /// As it is told to whoever sends the rest.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut writer = Writer::new();
+        writer.array(3).uint(self.sequence).bytes(self.history.as_bytes()).uint(u64::from(self.exchanges));
+        writer.finish()
+    }
+
+    /// From what [`Self::to_bytes`] gave.
+    ///
+    /// # Errors
+    ///
+    /// If it is something else.
+    pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
+        let mut reader = Reader::new(bytes);
+        reader.array_of("the receiver's position", 3, "3")?;
+        let (sequence, history) = (reader.uint()?, Digest::new(reader.bytes32("the ledger's history")?));
+        let exchanges = read_place(&mut reader)?;
+        reader.finish()?;
+        Ok(Self { sequence, history, exchanges })
+    }
+}
+
+/// Where a snapshot says that everybody's ledger stood.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClaimedPosition {
+    /// When Raft's log was committed, and applied, up to this position
+    /// ([`AppliedEntry::position`](crate::consensus::state_machine_trait::AppliedPosition::position)),
+    pub position: Bytes,
+    /// this was the last entry,
+    pub sequence: u64,
+    /// and this its history ([`Block::history`]).
+    pub history: Digest,
+}
+
+/// Where the next record goes on.
+pub struct Progress {
+    log: Frontier,
+    /// Sequence, index and time of the last block.
+    last: (u64, u64, Timestamp),
+    /// The last block's head, and its history.
+    led: (Digest, Digest),
+    /// The level to which the cluster was raised by then.
+    raised: Option<Level>,
+    /// The leaves of the last block whose exchanges have not come yet.
+    awaited: VecDeque<Leaf>,
+    place: u32,
+}
+
+impl Progress {
+    /// Behind the entry of this block, after which the ledger stood so.
+    pub fn behind(state: State, last: &Block) -> Self {
+        let place = u32::try_from(last.leaves.len()).unwrap_or(u32::MAX);
+        let (led, last) = ((last.head, last.history), (last.sequence, last.index, last.time));
+        Self { log: state.log, last, led, raised: state.raised, awaited: VecDeque::new(), place }
+    }
+
+    /// Up to where the records have come.
+    pub const fn held(&self) -> LedgerPosition {
+        LedgerPosition { sequence: self.last.0, history: self.led.1, exchanges: self.place }
+    }
+}
+
+/// Records on their way in.
+pub struct Rebuild {
+    state: State,
+    retention: Span,
+    latest: Timestamp,
+    progress: Progress,
+}
+
+/// A block that holds so far.
+pub struct VerifiedBlock {
+    pub block: Block,
+    /// The evidence log's nodes that it completed.
+    pub nodes: Vec<(u8, u64, Digest)>,
+}
+
+fn wrong(problem: String) -> Error {
+    Error::Inconsistent(problem)
+}
+
+impl Rebuild {
+    /// Begins with the state, which comes first. Signed bytes are kept for `retention`, and no entry can be of a time after `latest`.
+    ///
+    /// # Errors
+    ///
+    /// If it is no state.
+    pub fn toward(state: &[u8], retention: Span, latest: Timestamp) -> Result<Self, Error> {
+        let state = State::parse(state)?;
+        let State { log, head, history, .. } = State::empty();
+        let (last, awaited) = ((0, 0, Timestamp::EPOCH), VecDeque::new());
+        let progress = Progress { log, last, led: (head, history), raised: None, awaited, place: 0 };
+        Ok(Self { state, retention, latest, progress })
+    }
+
+    /// Goes on where other records have come to. Whether they belong to this ledger, the end will show.
+    pub fn resume_from(&mut self, progress: Progress) {
+        self.progress = progress;
+    }
+
+    /// How far it has come, for the next one.
+    pub fn into_progress(self) -> Progress {
+        self.progress
+    }
+
+    /// The state that the rest leads to.
+    pub const fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// The log that the rest leads to.
+    pub fn target_root(&self) -> LogRoot {
+        LogRoot { sequence: self.state.sequence, size: self.state.log.size(), root: self.state.log.root() }
+    }
+
+    /// Takes the next block.
+    ///
+    /// # Errors
+    ///
+    /// If it does not follow, or is not what it says.
+    pub fn block(&mut self, bytes: &[u8]) -> Result<VerifiedBlock, Error> {
+        let block = Block::parse(bytes)?;
+        let (sequence, index, time) = self.progress.last;
+        self.complete()?;
+        if block.sequence != sequence.saturating_add(1) {
+            return Err(wrong(format!("block {} follows block {sequence}", block.sequence)));
+        }
+        if block.sequence > self.state.sequence {
+            return Err(wrong(format!(
+                "received block {}, but the snapshot's state says that {} is the last",
+                block.sequence, self.state.sequence
+            )));
+        }
+        if (sequence > 0 && block.index <= index) || block.time < time || block.time > self.state.time {
+            return Err(wrong(format!(
+                "the snapshot's block {} has index {} and time {}: it must follow index {index} and time {time}, and \
+                 not be later than {}",
+                block.sequence, block.index, block.time, self.state.time
+            )));
+        }
+        let mut nodes = Vec::new();
+        for leaf in &block.leaves {
+            if leaf.round == Round::FIRST && leaf.time != block.time {
+                return Err(wrong(format!(
+                    "exchange {} has time {}, but the snapshot's block that contains it has {}",
+                    leaf.exchange, leaf.time, block.time
+                )));
+            }
+            nodes.extend(self.progress.log.push(leaf.hash()));
+        }
+        let (size, root) = (self.progress.log.size(), self.progress.log.root());
+        if (block.log_size, block.log_root) != (size, root) {
+            return Err(wrong(format!(
+                "the snapshot's block {} declares log size {} and Merkle root {}, but its leaves give {size} and \
+                 {root}",
+                block.sequence, block.log_size, block.log_root
+            )));
+        }
+        if block.raised < self.progress.raised {
+            return Err(wrong(format!(
+                "the snapshot's block {} lowers the cluster's feature level",
+                block.sequence
+            )));
+        }
+        let history = block.history_behind(&self.progress.led.1);
+        if block.history != history {
+            return Err(wrong(format!(
+                "the snapshot's block {} declares the history digest {}, but the previous block leads to {history}",
+                block.sequence, block.history
+            )));
+        }
+        self.progress.last = (block.sequence, block.index, block.time);
+        (self.progress.led, self.progress.raised) = ((block.head, history), block.raised);
+        self.progress.awaited = block.leaves.iter().copied().collect();
+        self.progress.place = 0;
+        Ok(VerifiedBlock { block, nodes })
+    }
+
+    /// Takes the next exchange of the last block.
+    ///
+    /// # Errors
+    ///
+    /// If it is not the one that comes next, or is not what its leaf says.
+    pub fn exchange(&mut self, bytes: &[u8]) -> Result<Exchange, Error> {
+        let exchange = Exchange::parse(bytes)?;
+        let id = exchange.leaf.exchange;
+        let (expected, found) =
+            ((self.progress.last.0, self.progress.place), (exchange.sequence, exchange.place));
+        if expected != found {
+            return Err(wrong(format!(
+                "the snapshot's record of exchange {id} declares block and position {found:?}, expected {expected:?}"
+            )));
+        }
+        let leaf = self.progress.awaited.pop_front();
+        if leaf != Some(exchange.leaf) {
+            return Err(wrong(format!(
+                "the snapshot's record of exchange {id} has the Merkle leaf {:?}, but its block has {leaf:?}",
+                exchange.leaf
+            )));
+        }
+        self.progress.place = self.progress.place.saturating_add(1);
+        match exchange.dropped {
+            None => {
+                let evidence = exchange.evidence.as_deref().map(Digest::of);
+                let (expected, found) =
+                    ((exchange.leaf.nro, exchange.leaf.evidence), (Digest::of(&exchange.nro), evidence));
+                if expected != found {
+                    return Err(wrong(format!(
+                        "the snapshot's record of exchange {id} has the evidence digests {found:?}, but its Merkle \
+                         leaf names {expected:?}"
+                    )));
+                }
+            }
+            Some(when) => {
+                let due = exchange.leaf.time.plus(self.retention);
+                let bytes = exchange.nro.len().saturating_add(exchange.evidence.as_ref().map_or(0, Vec::len));
+                if bytes > 0 || when < due || when > self.latest {
+                    return Err(wrong(format!(
+                        "exchange {id} in the snapshot lacks its evidence, deleted at {when}, but deletion is allowed \
+                         only between the end of retention, {due}, and {}",
+                        self.latest
+                    )));
+                }
+            }
+        }
+        Ok(exchange)
+    }
+
+    /// Says that nothing more comes.
+    ///
+    /// # Errors
+    ///
+    /// If something is missing.
+    pub fn finish(self) -> Result<State, Error> {
+        self.complete()?;
+        let found = LogRoot {
+            sequence: self.progress.last.0,
+            size: self.progress.log.size(),
+            root: self.progress.log.root(),
+        };
+        let expected = self.target_root();
+        // Without any entry there is no time either.
+        if expected != found || self.progress.last.2 != self.state.time {
+            return Err(wrong(format!(
+                "the snapshot's state declares the log position {expected:?} at time {}, but its blocks give {found:?} \
+                 at {}",
+                self.state.time, self.progress.last.2
+            )));
+        }
+        let (expected, found) = ((self.state.head, self.state.history), self.progress.led);
+        if expected != found {
+            return Err(wrong(format!(
+                "the snapshot's state declares the header and history digests {expected:?}, but its blocks have \
+                 {found:?}"
+            )));
+        }
+        if self.state.raised != self.progress.raised {
+            return Err(wrong(
+                "the snapshot's state and its last block have different feature levels".into(),
+            ));
+        }
+        Ok(self.state)
+    }
+
+    fn complete(&self) -> Result<(), Error> {
+        match self.progress.awaited.front() {
+            None => Ok(()),
+            Some(leaf) => {
+                Err(wrong(format!("exchange {} is in the evidence log but has no record", leaf.exchange)))
+            }
+        }
+    }
+}

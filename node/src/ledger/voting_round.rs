@@ -1,0 +1,334 @@
+//! Opens a later voting round: a quorum's statements determine the only leaf that may be voted for in it.
+//!
+//! # Specification
+//!
+//! The statements come from `q` distinct members of the view, all for one exchange and for the round after its last one
+//! in the applied log. The leaf is
+//!
+//! 1. that of the highest-round quorum certificate among them, if any, with only the round changed; else
+//! 2. the leaf that `f + 1` of them have [imported](crate::reconfiguration::state_transfer) from an earlier epoch,
+//!    likewise; else
+//! 3. Released, if `f + 1` of them first saw a receipt in time; its time is the (f+1)-th earliest of these; else
+//! 4. Withdrawn, if there is a valid withdrawal; else Refused, if there is a valid refusal; else Expired, if the
+//!    deadline and grace period have passed. Its time is the (f+1)-th earliest of the statements' clocks; else
+//! 5. Expired, if the deadline and grace period have passed by the time of the entry that contains the statements. Its
+//!    time is the end of the grace period.
+//!
+//! Otherwise there is no leaf, and the round is not opened. Of `f + 1` times at least one is honest. Likewise one of
+//! `f + 1` members that saw a receipt really has it, so the collector of the statements must submit it.
+//!
+//! # Relies on
+//!
+//! - Only its arguments: every server computes the same leaf.
+//! - No honest server accepts an entry from the future (`consensus::message_filter`), so no single member can expire an
+//!   exchange early.
+//!
+//! # Guarantees
+//!
+//! - A valid quorum certificate in any statement decides ([`open()`]; `the_highest_certificate_decides`).
+//! - The leader can validate the statements before it proposes them ([`check`];
+//!   `what_holds_whatever_the_ledger_has_is_known_beforehand`).
+//! - The leaf's evidence is present, covers the NRO that it names, and its signatures and certificates are valid at its
+//!   time (`what_the_leaf_names_must_be_handed_in`).
+//! - Statements that determine no leaf yet do so once the deadline and grace period have passed
+//!   (`what_the_clocks_do_not_decide_expires_by_the_time_of_the_entry`).
+
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::cose::{self, Signed};
+use fairpost_proto::evidence::{self, Nro};
+use fairpost_proto::feature_level::Level;
+use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
+use fairpost_proto::log_entry::{Command, Entry, RoundOpening};
+use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::vote::{self, QuorumCertificate};
+use fairpost_proto::voting_round::RoundChangeStatement;
+
+use crate::messages::signer::{SignerError, signed_by};
+
+/// Why a round is not opened.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("NRO: {0}")]
+    Nro(cose::Error),
+    #[error("exchange {0} has no first voting round")]
+    NoFirst(ExchangeId),
+    #[error("exchange {0} is already decided in the same log entry")]
+    SameEntry(ExchangeId),
+    #[error("exchange {0} has reached the maximum number of voting rounds")]
+    NoMore(ExchangeId),
+    #[error("statement {place}: {source}")]
+    Statement { place: usize, source: cose::Error },
+    /// The statements do not stand in ascending order of their signers, so that one may be there twice.
+    #[error("round-change statement {place} is out of order: its signer {found} must come after {before}")]
+    Order { place: usize, before: KeyId, found: KeyId },
+    #[error("statement {place}: {source}")]
+    Signer { place: usize, source: SignerError },
+    #[error(
+        "round-change statement {place} is about exchange {found}, but the sender's signed evidence (NRO) is for \
+         {expected}"
+    )]
+    Exchange { place: usize, expected: ExchangeId, found: ExchangeId },
+    #[error("round-change statement {place} is for voting round {found}, expected {expected}")]
+    Round { place: usize, expected: Round, found: Round },
+    #[error("{found} statements, but {needed} are required")]
+    Count { needed: usize, found: usize },
+    #[error("statement {place}: the quorum certificate: {source}")]
+    Certificate { place: usize, source: vote::Error },
+    #[error("{verdict} at {time}: {source}")]
+    Evidence { verdict: Verdict, time: Timestamp, source: evidence::Error },
+    #[error("the quorum certificate refers to the evidence {expected:?}, but {found:?} was submitted")]
+    ForeignEvidence {
+        /// The digests that the leaf names: of the NRO and of the evidence.
+        expected: (Digest, Option<Digest>),
+        found: (Digest, Option<Digest>),
+    },
+    #[error(
+        "no verdict is possible at {time}: the mail has no timely receipt, withdrawal or refusal, and expires only at \
+         {due}"
+    )]
+    Nothing { time: Timestamp, due: Timestamp },
+}
+
+impl Error {
+    /// Whether a member that answers with such a statement, asked for its own for an exchange and a round, does what no honest
+    /// one does.
+    pub const fn is_lie(&self) -> bool {
+        match self {
+            Self::Signer { source, .. } => !matches!(source, SignerError::Epoch { .. }),
+            Self::Statement { .. }
+            | Self::Certificate { .. }
+            | Self::Exchange { .. }
+            | Self::Round { .. } => true,
+            _ => false,
+        }
+    }
+}
+
+/// The NRO that was handed in, which says what exchange it is about. It is not checked yet.
+pub fn nro(opening: &RoundOpening) -> Result<Signed<Nro>, Error> {
+    Signed::parse(&opening.nro).map_err(Error::Nro)
+}
+
+/// Whether the NRO is one and the statements are a quorum's about its exchange, all for one round: what everybody finds alike who
+/// has the view, whatever the ledger has. A leader orders nothing that fails here.
+pub fn check(view: &View, opening: &RoundOpening) -> Result<(), Error> {
+    let exchange = nro(opening)?.payload().terms.exchange();
+    let first = opening.statements.first().map(|bytes| Signed::<RoundChangeStatement>::parse(bytes));
+    let first = first.transpose().map_err(|source| Error::Statement { place: 0, source })?;
+    let round = first.map_or(Round::FIRST, |first| first.payload().round);
+    statements(view, exchange, round, &opening.statements).map(drop)
+}
+
+/// The one leaf that may be voted for in the round after `last`, which is the last one in the applied log of the exchange
+/// that the NRO is about; `now` is the time of the entry that opens it, and `level` has the rules that count in it.
+pub fn open(
+    level: Level,
+    view: &View,
+    nro: &Signed<Nro>,
+    last: Round,
+    opening: &RoundOpening,
+    now: Timestamp,
+) -> Result<Leaf, Error> {
+    let (exchange, expires) = (nro.payload().terms.exchange(), nro.payload().terms.expires);
+    let round = last.next().ok_or(Error::NoMore(exchange))?;
+    let known = statements(view, exchange, round, &opening.statements)?;
+
+    let leaf = |verdict, time| Leaf {
+        exchange,
+        round,
+        verdict,
+        time,
+        nro: nro.digest(),
+        evidence: opening.evidence(verdict).map(Digest::of),
+    };
+    let check = |leaf: &Leaf| {
+        let evidence = opening.evidence(leaf.verdict);
+        evidence::check_at(level, view, leaf.verdict, &opening.nro, evidence, leaf.time)
+            .map_err(|source| Error::Evidence { verdict: leaf.verdict, time: leaf.time, source })
+    };
+    let time = match choose(&known, expires, view.quorum().f()) {
+        RoundDecision::Certified(certified) => {
+            let handed_in = leaf(certified.verdict, certified.time);
+            let (expected, found) =
+                ((certified.nro, certified.evidence), (handed_in.nro, handed_in.evidence));
+            if expected != found {
+                return Err(Error::ForeignEvidence { expected, found });
+            }
+            check(&handed_in)?;
+            return Ok(handed_in);
+        }
+        RoundDecision::Released(time) => {
+            let released = leaf(Verdict::Released, time);
+            check(&released)?;
+            return Ok(released);
+        }
+        RoundDecision::Unreleased(time) => time,
+    };
+    for verdict in [Verdict::Withdrawn, Verdict::Refused] {
+        let leaf = leaf(verdict, time);
+        if leaf.evidence.is_some() && check(&leaf).is_ok() {
+            return Ok(leaf);
+        }
+    }
+    let due = expires.plus(view.parameters().grace);
+    // Where a certificate ended between two of the clocks they decide nothing, however long one waits.
+    if time.max(now) < due {
+        return Err(Error::Nothing { time, due });
+    }
+    let expired = leaf(Verdict::Expired, time.max(due));
+    check(&expired)?;
+    Ok(expired)
+}
+
+/// What a statement says, without its signatures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StatementContent {
+    /// The leaf of the highest certificate that its author holds.
+    pub certified: Option<Leaf>,
+    /// The same, if that certificate is of an earlier epoch. It counts as its author's word and no more, since the
+    /// keys of past members are not guarded for ever.
+    pub inherited: Option<Leaf>,
+    /// When it first saw a receipt.
+    pub receipt: Option<Timestamp>,
+    pub clock: Timestamp,
+}
+
+impl StatementContent {
+    pub fn of(view: &View, statement: &RoundChangeStatement) -> Self {
+        let RoundChangeStatement { certificate, receipt, clock, .. } = statement;
+        let is_inherited = |certificate: &&QuorumCertificate| {
+            view.level() >= Level::FOURTH && certificate.epoch() < Some(view.epoch())
+        };
+        let inherited = certificate.as_ref().filter(is_inherited).map(|certificate| *certificate.leaf());
+        let certified = certificate.as_ref().filter(|_| inherited.is_none()).map(|it| *it.leaf());
+        Self { certified, inherited, receipt: *receipt, clock: *clock }
+    }
+}
+
+/// What the statements of a quorum decide.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RoundDecision {
+    /// The leaf of the highest certificate, with another round.
+    Certified(Leaf),
+    Released(Timestamp),
+    /// At this time whatever else there is evidence for: no certificate is there, and too few saw a receipt in time.
+    Unreleased(Timestamp),
+}
+
+/// The choice that is in the statements of a quorum, for terms that expire at `expires`.
+pub fn choose(stated: &[StatementContent], expires: Timestamp, f: usize) -> RoundDecision {
+    // Two certificates of one round have one leaf: any two quorums share an honest member.
+    let highest = stated.iter().filter_map(|stated| stated.certified).max_by_key(|leaf| leaf.round);
+    if let Some(certified) = highest {
+        return RoundDecision::Certified(certified);
+    }
+    // If an earlier epoch can have made a token, every honest member has inherited its leaf.
+    let inherited =
+        || stated.iter().filter_map(|it| it.inherited).map(|leaf| Leaf { round: Round::FIRST, ..leaf });
+    if let Some(leaf) = inherited().find(|leaf| inherited().filter(|other| other == leaf).count() > f) {
+        return RoundDecision::Certified(leaf);
+    }
+    let earliest = |times: Vec<Timestamp>| {
+        let mut times = times;
+        times.sort_unstable();
+        times.get(f).copied()
+    };
+    let in_time = stated.iter().filter_map(|stated| stated.receipt).filter(|seen| *seen < expires);
+    if let Some(time) = earliest(in_time.collect()) {
+        return RoundDecision::Released(time);
+    }
+    // A quorum has more than f members.
+    RoundDecision::Unreleased(
+        earliest(stated.iter().map(|stated| stated.clock).collect()).unwrap_or(Timestamp::EPOCH),
+    )
+}
+
+/// The statements, if they are a quorum's for this exchange and round.
+fn statements(
+    view: &View,
+    exchange: ExchangeId,
+    round: Round,
+    statements: &[Vec<u8>],
+) -> Result<Vec<StatementContent>, Error> {
+    let (needed, found) = (view.quorum().q(), statements.len());
+    if needed != found {
+        return Err(Error::Count { needed, found });
+    }
+    let (mut before, mut stated): (Option<KeyId>, Vec<StatementContent>) = (None, Vec::with_capacity(needed));
+    for (place, bytes) in statements.iter().enumerate() {
+        let signed = Signed::<RoundChangeStatement>::parse(bytes)
+            .map_err(|source| Error::Statement { place, source })?;
+        let found = *signed.signer();
+        if let Some(before) = before.replace(found).filter(|before| *before >= found) {
+            return Err(Error::Order { place, before, found });
+        }
+        stated.push(statement(view, exchange, round, place, &signed)?);
+    }
+    Ok(stated)
+}
+
+/// One statement, at its place among the others, if it holds for this exchange and round.
+fn statement(
+    view: &View,
+    exchange: ExchangeId,
+    round: Round,
+    place: usize,
+    signed: &Signed<RoundChangeStatement>,
+) -> Result<StatementContent, Error> {
+    let statement = signed.payload();
+    signed_by(view, signed).map_err(|source| Error::Signer { place, source })?;
+    let (expected, found) = (exchange, statement.exchange);
+    if expected != found {
+        return Err(Error::Exchange { place, expected, found });
+    }
+    let (expected, found) = (round, statement.round);
+    if expected != found {
+        return Err(Error::Round { place, expected, found });
+    }
+    let known = StatementContent::of(view, statement);
+    if let Some(certificate) = statement.certificate.as_ref().filter(|_| known.certified.is_some()) {
+        certificate.check(view).map_err(|source| Error::Certificate { place, source })?;
+    }
+    Ok(known)
+}
+
+/// Whether a statement, by itself, would hold for this exchange and round.
+pub fn holds(
+    view: &View,
+    exchange: ExchangeId,
+    round: Round,
+    signed: &Signed<RoundChangeStatement>,
+) -> Result<(), Error> {
+    statement(view, exchange, round, 0, signed).map(drop)
+}
+
+/// What opened this leaf's round in this entry, with only the evidence that the leaf names. Nobody has read the rest: it may be anything, and so large that
+/// no leader could order it again.
+pub fn opening(view: &View, leaf: &Leaf, entry: &Entry) -> Option<RoundOpening> {
+    let last = leaf.round.get().checked_sub(1).and_then(Round::new)?;
+    let time = entry.head.payload().time;
+    let openings = entry.commands.iter().filter_map(|command| match command {
+        // Others in this entry cost no more than this.
+        Command::Round(opening) if Digest::of(&opening.nro) == leaf.nro => Some(opening),
+        _ => None,
+    });
+    let mut opened = openings.filter(|opening| {
+        let Ok(nro) = self::nro(opening) else { return false };
+        // The cluster may have been raised since.
+        let opened =
+            |level| self::open(level, view, &nro, last, opening, time).is_ok_and(|made| made == *leaf);
+        [Level::NEWEST, Level::FIRST].into_iter().any(opened)
+    });
+    let opened = opened.next()?;
+    let named = |verdict| {
+        let evidence = opened.evidence(verdict).filter(|_| verdict == leaf.verdict);
+        evidence.map(<[u8]>::to_vec)
+    };
+    Some(RoundOpening {
+        nro: opened.nro.clone(),
+        statements: opened.statements.clone(),
+        receipt: named(Verdict::Released),
+        withdrawal: named(Verdict::Withdrawn),
+        refusal: named(Verdict::Refused),
+    })
+}

@@ -1,0 +1,172 @@
+//! The handover at levels 2 and 3, in which each old member claims the exchanges that it may have voted for.
+//!
+//! # Specification
+//!
+//! 1. **Stop.** When the next epoch begins, the server submits no new commands. It first needs to know which exchanges
+//!    it received from the previous epoch.
+//! 2. **Close.** Once it has everything that the leader committed, it writes its [claims](ClaimedExchanges): the
+//!    exchanges that it voted for, those in its ledger, and those that earlier epochs retained. It then votes for no
+//!    others. The next epoch [takes over](crate::reconfiguration::fetch_voted_exchanges) those that a quorum does not
+//!    claim.
+//! 3. **Settle.** It obtains the token of each exchange that it may have voted for.
+//! 4. **Erase** the key share once a quorum has settled. That quorum includes an honest voter of every certificate,
+//!    which has the token.
+//!
+//! Waiting for the leader is not needed for safety. It makes honest members claim the same exchanges; one that only
+//! some of them claim may get no verdict.
+//!
+//! # Guarantees
+//!
+//! No exchange is decided by two epochs, and none loses its token (the model `hand_over`; e2e test
+//! `claims_decide_no_mail_on_both_sides`).
+//!
+//! # Limits
+//!
+//! No later epoch ever decides an exchange that the members of an epoch have claimed. The cost of this handover grows
+//! with the number of exchanges ever decided.
+
+use std::future::pending;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use fairpost_api::v1::NodeStatus;
+use fairpost_proto::ids::ExchangeId;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use tracing::info;
+
+use super::{EpochHandover, Error, Options};
+use crate::ledger::{ClaimedExchanges, HandoverStage, voted_exchanges};
+use crate::reconfiguration::backoff::{self, Backoff, persist};
+use crate::reconfiguration::fetch_voted_exchanges::ClaimFetcher;
+use crate::signing::store::Index;
+use crate::store::IdPage;
+
+impl EpochHandover {
+    /// Fetches the claims of the epoch before, and never ends. Who has closed goes on by those that it had then.
+    pub(super) async fn take_over(&self) {
+        let Options { trust, files, ledger, credentials, begun, .. } = &*self.own;
+        let (own, tenure) = (trust.view(), ledger.tenure());
+        let is_done = tenure.stage().is_final()
+            || tenure.has_closings()
+            || self.has_given_up_before() && tenure.has_taken_over();
+        let begun = begun.as_ref().filter(|begun| !begun.is_after_loss() && !is_done);
+        if let Some((begun, before)) =
+            begun.zip(own.epoch().checked_sub(1).and_then(|before| trust.view_of(before)))
+        {
+            backoff::until(begun.from).await;
+            ClaimFetcher { before, own, files, tenure, credentials }.run().await;
+        }
+        pending().await
+    }
+
+    /// Lets exchanges of earlier epochs be ordered once a quorum can vote for them.
+    pub(super) async fn hear_of_take_over(&self) {
+        let tenure = self.own.ledger.tenure();
+        tenure.taken_over().await;
+        self.quorum_says(|| true, |status| status.has_taken_over).await;
+        tenure.quorum_has_taken_over();
+        info!("this epoch has taken over the previous epoch's undecided exchanges");
+    }
+
+    pub(super) async fn close(&self) {
+        let Options { ledger, witness, sequencer, .. } = &*self.own;
+        if matches!(ledger.tenure().stage(), HandoverStage::Closed(_)) {
+            return;
+        }
+        let ordering = sequencer.pause().await;
+        ledger.tenure().reach(HandoverStage::Stopped);
+        drop(ordering);
+        let pauses = Backoff::new();
+        // Only a server that may sign knows all that it has signed.
+        while !witness.may_sign() {
+            pauses.pause().await;
+        }
+        self.catch_up().await;
+        let _voting = witness.pause_voting().await;
+        ledger.tenure().reach(HandoverStage::Closing);
+        let own = self.clone();
+        let claims =
+            persist("writing the list of exchanges that this server claims", move || own.write_claims())
+                .await;
+        info!(
+            bytes = claims.size(),
+            "epoch closed: the next epoch's members take over all exchanges except those that this server has voted \
+             on, or still may"
+        );
+        ledger.tenure().reach(HandoverStage::Closed(Arc::new(claims)));
+    }
+
+    fn write_claims(&self) -> Result<ClaimedExchanges, Error> {
+        let Options { files, ledger, witness, .. } = &*self.own;
+        let kept = ledger.tenure().claimed_before();
+        let voted = IdPage::chain(|from| witness.exchange_ids(Index::Voted, from));
+        let lists =
+            vec![voted, IdPage::chain(|from| ledger.exchange_ids(from)), kept.exchanges(&IdPage::FIRST)?];
+        Ok(files.put_claims(kept.since, voted_exchanges::merge(lists, 1))?)
+    }
+
+    pub(super) async fn erase(&self) {
+        if !self.own.files.is_settled() {
+            let is_settled = |status: &NodeStatus| status.next_epoch.is_some_and(|next| next.is_settled);
+            let mut heard = pin!(self.quorum_says(|| self.is_settled.load(Ordering::Relaxed), is_settled));
+            tokio::select! {
+                () = &mut heard => {}
+                () = self.settle() => heard.await,
+            }
+        }
+        self.erase_share().await;
+    }
+
+    /// Waits for the tokens of all that this server claims. [`signing::token_replication`] gets those that are missing.
+    async fn settle(&self) {
+        let (claims, own) = (self.own.ledger.tenure().closed().await, self.clone());
+        let mut lacking = persist("looking for tokens", move || own.lacking(claims.exchanges())).await;
+        let pauses = Backoff::new();
+        while !lacking.is_empty() {
+            pauses.pause().await;
+            let own = self.clone();
+            lacking = persist("looking for tokens", move || own.lacking(lacking.into_iter().map(Ok))).await;
+        }
+        self.is_settled.store(true, Ordering::Relaxed);
+    }
+
+    /// Those of these exchanges that have no token here, and that this server has voted for, or still may.
+    fn lacking(
+        &self,
+        exchanges: impl Iterator<Item = io::Result<ExchangeId>>,
+    ) -> Result<Vec<ExchangeId>, Error> {
+        let (Options { ledger, witness, .. }, mut lacking) = (&*self.own, Vec::new());
+        for exchange in exchanges {
+            let exchange = exchange?;
+            let may_vote = || match ledger.exchange(&exchange)? {
+                Some(held) => Ok::<_, Error>(ledger.tenure().votes_for(&held.nro)),
+                // Else it was in a branch that this server has left, and may come again.
+                None => Ok(!ledger.tenure().is_claimed_before(&exchange)),
+            };
+            if witness.token(&exchange)?.is_none()
+                && (witness.voted_round(&exchange)?.is_some() || may_vote()?)
+            {
+                lacking.push(exchange);
+            }
+        }
+        Ok(lacking)
+    }
+
+    /// Waits until a quorum of this epoch has said something that stays true: this server by `own`, the others by their status.
+    async fn quorum_says(&self, own: impl Fn() -> bool, says: impl Fn(&NodeStatus) -> bool) {
+        let (quorum, own, says) = (self.own.trust.view().quorum(), &own, &says);
+        let each = (0..).take(quorum.n()).map(|member: u16| async move {
+            let pauses = Backoff::new();
+            while !if member == self.own.index {
+                own()
+            } else {
+                self.ask(member).await.is_some_and(|status| says(&status))
+            } {
+                pauses.pause().await;
+            }
+        });
+        each.collect::<FuturesUnordered<_>>().take(quorum.q()).count().await;
+    }
+}

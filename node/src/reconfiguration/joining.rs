@@ -1,0 +1,429 @@
+//! A server of the next epoch, before that begins: it obtains its new key share by resharing.
+//!
+//! # Specification
+//!
+//! An operator maintains the resharing's log, and repeatedly sends it to all members ([`JoiningServer::reshare`]). The
+//! operator need not be trusted: a member's messages depend only on the log and its own state
+//! ([`fairpost_proto::key_ceremony::Resharing`]). Once the next view is signed, the server writes the start of its
+//! epoch, its share and the trust file, in this order, and destroys the resharing's state ([`JoiningServer::begin`]).
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use ed25519_dalek::SigningKey;
+use fairpost_api::v1::PendingChange;
+use fairpost_proto::armor;
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::config_change::{self, ApprovedChange};
+use fairpost_proto::ids::{Digest, Timestamp};
+use fairpost_proto::key_ceremony::{
+    Action, MemberSecrets, NewShares, Resharing, ResharingTranscript, TranscriptError,
+};
+use fairpost_proto::threshold_signing::SignatureShare;
+use fairpost_proto::trust::Trust;
+use parking_lot::Mutex;
+use rand::rngs::OsRng;
+use tracing::{info, warn};
+
+use super::epoch_files::{self, ConfirmedView, Files};
+use super::resharing_files;
+use crate::config::{Config, JoinFiles};
+use crate::host::clock;
+use crate::key_ceremony::{self, state_file};
+use crate::keys::secret_file::destroy;
+use crate::keys::{
+    self, KeySource as _, Passphrase, ShareAvailability, ShareFile, public_file, read_passphrase,
+};
+
+/// Why a server can't join.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("{path}: {problem}; expected the approved change file that adds this server")]
+    Change { path: PathBuf, problem: String },
+    #[error("{path}: {problem}; expected the cluster's trust file from before the change")]
+    Trust { path: PathBuf, problem: String },
+    #[error(
+        "the key resharing is for a different change file than this server's: give all servers the same file"
+    )]
+    OtherChange,
+    #[error(transparent)]
+    NotAgreed(#[from] config_change::Error),
+    #[error("{name} is not a member after this reconfiguration")]
+    NotMember { name: String },
+    #[error(transparent)]
+    Transcript(#[from] TranscriptError),
+    #[error(transparent)]
+    Kept(#[from] key_ceremony::Error),
+    #[error(transparent)]
+    Share(#[from] keys::Error),
+    #[error(
+        "this server is not a member yet, and this is not a disaster recovery: the previous members must sign the new \
+         configuration"
+    )]
+    NoLoss,
+    #[error("this server's previous key share is encrypted: unlock it with `fairpostctl share open`")]
+    Locked,
+    #[error("this server has no key share from this resharing")]
+    NotOfThese,
+    #[error("cannot begin the next epoch: {0}")]
+    Begun(String),
+    #[error(transparent)]
+    Files(#[from] epoch_files::Error),
+    #[error("{path}: {source}")]
+    Io { path: PathBuf, source: std::io::Error },
+}
+
+/// What is still to come before a server is a member.
+#[expect(clippy::large_enum_variant, reason = "there is one, at the start")]
+pub enum JoinStage {
+    /// Nothing.
+    Nothing,
+    /// A change of the cluster with this trust, which an operator will bring.
+    Change(Trust),
+    /// The epoch to which this change of it leads.
+    Epoch(Trust, ApprovedChange),
+}
+
+impl JoinStage {
+    /// Whether the server is a member already.
+    pub const fn is_nothing(&self) -> bool {
+        matches!(self, Self::Nothing)
+    }
+}
+
+/// What is still to come before the server with this configuration is a member.
+///
+/// # Errors
+///
+/// If its change was not agreed to, or a file is not there.
+pub fn due(config: &Config) -> Result<JoinStage, Error> {
+    let Some(JoinFiles { change: own, trust: before, .. }) = &config.joins else {
+        return Ok(JoinStage::Nothing);
+    };
+    let fetched = brought(config).with_file_name(FETCHED_TRUST);
+    let before = if !own.exists() && fetched.exists() { &fetched } else { before };
+    let path = [own.clone(), brought(config)].into_iter().find(|path| path.exists());
+    let Some(path) = path else {
+        return if config.trust.exists() {
+            Ok(JoinStage::Nothing)
+        } else {
+            read_trust(before).map(JoinStage::Change)
+        };
+    };
+    let wrong = |problem: String| Error::Change { path: path.clone(), problem };
+    let bytes = std::fs::read(&path).map_err(|error| wrong(error.to_string()))?;
+    let bytes =
+        armor::decode(armor::CHANGE, &armor::text(&bytes)).map_err(|error| wrong(error.to_string()))?;
+    let approved = ApprovedChange::parse(&bytes).map_err(|error| wrong(error.to_string()))?;
+    let own = Files::new(&config.data).own()?.map_or(0, |own| own.trust.view().epoch());
+    if own >= approved.change().epoch() && config.trust.exists() {
+        return Ok(JoinStage::Nothing);
+    }
+    let trust = read_trust(before)?;
+    approved.agreed(&trust).map_err(|error| wrong(error.to_string()))?;
+    Ok(JoinStage::Epoch(trust, approved))
+}
+
+/// The change by which the epoch with this configuration begins, or has begun.
+pub fn change_of(config: &Config) -> Option<Digest> {
+    let mut files = [config.joins.as_ref()?.change.clone(), brought(config)].into_iter();
+    let text = armor::text(&files.find_map(|path| std::fs::read(path).ok())?);
+    Some(ApprovedChange::parse(&armor::decode(armor::CHANGE, &text).ok()?).ok()?.change().digest())
+}
+
+/// Beside such a change: the trust from before it, which may be newer than the one that the member was created with.
+const FETCHED_TRUST: &str = "before.trust";
+
+/// Where a change is kept that an operator has brought.
+fn brought(config: &Config) -> PathBuf {
+    config.data.join("cluster.change")
+}
+
+/// Keeps the change by which the server with this configuration and identity joins.
+///
+/// # Errors
+///
+/// If the operators have not approved it, it is not for this server, or the disk fails.
+pub fn take_change(
+    config: &Config,
+    identity: &SigningKey,
+    trust: &Trust,
+    approved: &ApprovedChange,
+) -> Result<(), Error> {
+    let change = approved.agreed(trust)?;
+    let key = fairpost_proto::cert_chain::key_id(&identity.verifying_key());
+    if !change.next().members().iter().any(|member| member.key_id() == key) {
+        return Err(Error::NotMember { name: config.name.clone() });
+    }
+    let (path, text) = (brought(config), armor::encode(armor::CHANGE, &approved.to_bytes()));
+    // A trust that has the change's epoch already would make a late member wait for the one after.
+    let before = trust.at(change.epoch() - 1).unwrap_or_else(|| trust.clone());
+    let write = || {
+        std::fs::create_dir_all(&config.data)?;
+        let before = armor::encode(armor::TRUST, &before.to_bytes());
+        public_file::write(&path.with_file_name(FETCHED_TRUST), before.as_bytes())?;
+        public_file::write(&path, text.as_bytes())
+    };
+    write().map_err(|source| Error::Io { path: path.clone(), source })
+}
+
+fn read_trust(path: &Path) -> Result<Trust, Error> {
+    let wrong = |problem: String| Error::Trust { path: path.to_owned(), problem };
+    let bytes = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
+    let bytes =
+        armor::decode(armor::TRUST, &armor::text(&bytes)).map_err(|error| wrong(error.to_string()))?;
+    Trust::parse(&bytes).map_err(|error| wrong(error.to_string()))
+}
+
+/// A server that joins. Clones are the same.
+#[derive(Clone)]
+pub struct JoiningServer(Arc<Inner>);
+
+struct Inner {
+    config: Config,
+    trust: Trust,
+    change: ApprovedChange,
+    identity: Arc<SigningKey>,
+    /// Its share in the epoch that ends, and what opens it.
+    share: Option<ShareFile>,
+    passphrase: Mutex<Option<Passphrase>>,
+    file: state_file::StateFile,
+    kept: Mutex<Option<MemberSecrets>>,
+    /// When an operator last worked on the change here.
+    last_step: Mutex<Timestamp>,
+}
+
+/// What a member says next, or why it can't go on.
+pub struct ResharingReply {
+    pub messages: Vec<Vec<u8>>,
+    pub lost: Option<String>,
+}
+
+impl JoiningServer {
+    /// By this configuration, for this change of the cluster.
+    ///
+    /// # Errors
+    ///
+    /// If the share of before, or what was kept, can't be read.
+    pub fn new(
+        config: &Config,
+        trust: Trust,
+        change: ApprovedChange,
+        identity: Arc<SigningKey>,
+    ) -> Result<Self, Error> {
+        let before = config.joins.as_ref().and_then(|joins| joins.share.as_ref());
+        let share = before.map(|path| old_share(path, &trust, &identity));
+        let share = share.transpose()?.flatten();
+        if share.is_none() {
+            warn!("this server has no key share of the previous epoch: it will get a new one by resharing");
+        }
+        std::fs::create_dir_all(&config.data)
+            .map_err(|source| Error::Io { path: config.data.clone(), source })?;
+        let file = resharing_files::of(&config.data, change.change().digest());
+        let kept = Mutex::new(if file.is_encrypted() { None } else { file.get()? });
+        let config = config.clone();
+        let passphrase = config.passphrase.as_deref().map(read_passphrase).transpose()?;
+        let inner = Inner {
+            config,
+            trust,
+            change,
+            identity,
+            share,
+            passphrase: Mutex::default(),
+            file,
+            kept,
+            last_step: Mutex::new(clock::now()),
+        };
+        let joining = Self(Arc::new(inner));
+        if let Some(passphrase) = passphrase {
+            joining.open(passphrase)?;
+        }
+        Ok(joining)
+    }
+
+    /// Opens the share of before, if it is encrypted. The new one, and what is kept of the resharing, are encrypted with the same passphrase.
+    ///
+    /// # Errors
+    ///
+    /// If the passphrase is another one.
+    pub fn open(&self, passphrase: Passphrase) -> Result<(), Error> {
+        if let Some(share) = &self.0.share {
+            share.unlock(Some(&passphrase))?;
+        }
+        let mut kept = self.0.kept.lock();
+        *kept = self.0.file.get_with(Some(&passphrase))?;
+        *self.0.passphrase.lock() = Some(passphrase);
+        Ok(())
+    }
+
+    /// Whether nothing can go on until somebody gives the passphrase.
+    fn is_locked(&self) -> bool {
+        let is_locked = self.0.share.as_ref().is_some_and(|share| share.held() == ShareAvailability::Locked);
+        self.0.passphrase.lock().is_none() && (is_locked || self.0.file.is_encrypted())
+    }
+
+    /// What opens the new share in its file, if anything does.
+    pub fn take_passphrase(&self) -> Option<Passphrase> {
+        self.0.passphrase.lock().take()
+    }
+
+    /// The change as operators are told of it; none once it can't be applied any more.
+    pub fn pending(&self) -> Option<PendingChange> {
+        let change = self.0.change.change();
+        (clock::now().seconds() <= change.until().seconds()).then(|| PendingChange {
+            change: change.digest().as_bytes().to_vec(),
+            last_step_millis: self.0.last_step.lock().millis(),
+        })
+    }
+
+    pub fn change(&self) -> &ApprovedChange {
+        &self.0.change
+    }
+
+    /// Whether this server joins by this change.
+    pub fn is_of(&self, change: &ApprovedChange) -> bool {
+        self.0.change.change().digest() == change.change().digest()
+    }
+
+    /// Has this server join by another change from its next start on, unless its owner has chosen one; whether it does.
+    ///
+    /// # Errors
+    ///
+    /// As [`take_change`].
+    pub fn take_other(&self, trust: &Trust, change: &ApprovedChange) -> Result<bool, Error> {
+        let Inner { config, identity, .. } = &*self.0;
+        let is_chosen = config.joins.as_ref().is_some_and(|joins| joins.change.exists());
+        if !is_chosen {
+            take_change(config, identity, trust, change)?;
+        }
+        Ok(!is_chosen)
+    }
+
+    /// What this member has to add to the log of the resharing. What it must not forget is on disk before.
+    ///
+    /// # Errors
+    ///
+    /// If the log does not hold, or the disk fails.
+    pub fn reshare(&self, transcript: &[u8]) -> Result<ResharingReply, Error> {
+        let transcript = ResharingTranscript::parse(transcript)?;
+        if transcript.change().change().digest() != self.0.change.change().digest() {
+            return Err(Error::OtherChange);
+        }
+        *self.0.last_step.lock() = clock::now();
+        let resharing: Resharing = transcript.replay(&self.0.trust)?;
+        // Without its share this member would say that it has lost it.
+        if self.is_locked() {
+            return Ok(ResharingReply { messages: Vec::new(), lost: Some(Error::Locked.to_string()) });
+        }
+        let (mut kept, share) = (self.0.kept.lock(), self.0.share.as_ref().and_then(|share| share.share()));
+        let turn = resharing.next(&self.0.identity, share.as_deref(), kept.as_ref(), &mut OsRng);
+        let actions = match turn {
+            Ok(actions) => actions,
+            Err(lost) => return Ok(ResharingReply { messages: Vec::new(), lost: Some(lost.to_string()) }),
+        };
+        let mut messages = Vec::new();
+        for action in actions {
+            match action {
+                Action::Keep(new) => {
+                    self.0.file.put_with(&new, self.0.passphrase.lock().as_ref())?;
+                    *kept = Some(new);
+                }
+                Action::Erase => {
+                    self.0.file.erase()?;
+                    *kept = None;
+                }
+                Action::Send(message) => messages.push(message),
+            }
+        }
+        Ok(ResharingReply { messages, lost: None })
+    }
+
+    /// After a loss: this server's part of the token over the next view, which nobody else can give.
+    ///
+    /// # Errors
+    ///
+    /// If the change is after no loss, or this server has none of these new shares.
+    pub fn sign_after_loss(&self, shares: &NewShares) -> Result<(View, SignatureShare), Error> {
+        let (trust, change) = (&self.0.trust, self.0.change.change());
+        if change.loss().is_none() {
+            return Err(Error::NoLoss);
+        }
+        let view = change.view_after_loss(trust, shares.commitment().clone());
+        let view = view.map_err(|error| Error::Begun(error.to_string()))?;
+        let kept = self.0.kept.lock();
+        let share = kept.as_ref().and_then(|kept| kept.sign_after_loss(change, trust, shares));
+        share.map(|share| (view, share)).ok_or(Error::NotOfThese)
+    }
+
+    /// Begins the epoch: from now on this server's files are those of one of its members.
+    ///
+    /// # Errors
+    ///
+    /// If this is not the epoch that the change leads to, or the disk fails.
+    pub fn begin(&self, begun: &ConfirmedView) -> Result<(), Error> {
+        let (config, view) = (&self.0.config, begun.trust.view());
+        let expected = self.0.change.change().epoch();
+        if begun.trust.cluster() != self.0.trust.cluster() || view.epoch() != expected {
+            return Err(Error::Begun(format!(
+                "the new cluster configuration is for epoch {}, but this server is waiting for {expected}",
+                view.epoch()
+            )));
+        }
+        if !self.0.change.change().leads_to(&begun.trust) {
+            return Err(Error::Begun(
+                "the cluster has applied a different reconfiguration than this server's".into(),
+            ));
+        }
+        let mut kept = self.0.kept.lock();
+        let files = Files::new(&config.data);
+        if config.trust.exists() && files.own()?.is_some_and(|own| own.trust.view().epoch() == expected) {
+            // All servers of the epoch before tell it, and the operator's command.
+            return Ok(());
+        }
+        if self.is_locked() {
+            return Err(Error::Locked);
+        }
+        files.put_own(begun)?;
+        let passphrase = self.0.passphrase.lock();
+        // Another change to the same members may have come between this one's shares and its view.
+        let mut share = kept.as_ref().and_then(|kept| kept.new_share(&begun.trust));
+        for file in resharing_files::all(&config.data)? {
+            if share.is_none() {
+                share = file.get_with(passphrase.as_ref())?.and_then(|kept| kept.new_share(&begun.trust));
+            }
+        }
+        match (share, passphrase.as_ref()) {
+            (Some(share), Some(passphrase)) => {
+                ShareFile::create_encrypted(&config.share, view, &config.name, &share, passphrase)?;
+            }
+            (Some(share), None) => ShareFile::create(&config.share, view, &config.name, &share)?,
+            (None, _) => {
+                warn!("the key resharing finished without this server: it has no key share and cannot sign")
+            }
+        }
+        let text = armor::encode(armor::TRUST, &begun.trust.to_bytes());
+        public_file::write(&config.trust, text.as_bytes())
+            .map_err(|source| Error::Io { path: config.trust.clone(), source })?;
+        resharing_files::erase(&config.data)?;
+        *kept = None;
+        self.destroy_copied_share()?;
+        info!(epoch = view.epoch(), from = %begun.from, "reconfiguration complete: starting this server's new epoch");
+        Ok(())
+    }
+
+    /// The share of before goes if it came from a copy: then it lies beside the trust file of before. Else it is the one of the server that still runs.
+    fn destroy_copied_share(&self) -> Result<(), Error> {
+        let Some(JoinFiles { trust, share: Some(share), .. }) = &self.0.config.joins else { return Ok(()) };
+        if trust.parent() != share.parent() {
+            return Ok(());
+        }
+        destroy(share).map_err(|source| Error::Io { path: share.clone(), source })
+    }
+}
+
+/// The share that this member had in the epoch before; none if it was no member then.
+fn old_share(path: &Path, trust: &Trust, identity: &SigningKey) -> Result<Option<ShareFile>, Error> {
+    let key = fairpost_proto::cert_chain::key_id(&identity.verifying_key());
+    let Some((_, member)) = trust.view().member_by_key(key) else { return Ok(None) };
+    Ok(Some(ShareFile::open(path, trust.view(), &member.name)?))
+}

@@ -1,0 +1,33 @@
+//! Reconfiguration: from one epoch to the next, with different members or with fresh key shares for the same ones.
+//!
+//! # Specification
+//!
+//! Each epoch has its own Raft group ([`fairpost_proto::epoch`]), and each member runs one engine for it.
+//!
+//! 1. A continuing member prepares a directory for the next epoch ([`next_epoch`], [`directory_layout`]).
+//! 2. The next epoch's members get their key shares ([`joining`]).
+//! 3. `q` members of this epoch sign the next view and its start time ([`sign_next_view`]). An operator's command
+//!    initiates this; once a member has signed, the members complete it themselves ([`change_driver`]).
+//! 4. The old epoch passes its undecided exchanges to the new one, and erases its key shares ([`handover`]). It uses
+//!    [state transfer](state_transfer), or claims below level 4 ([`fetch_voted_exchanges`]).
+//! 5. Its verdicts are copied to every member's [history](crate::history_replication), and its engine retires.
+//!
+//! # Guarantees
+//!
+//! - A member signs only one next view, and honours the earliest start time that it has signed
+//!   ([`sign_next_view::NextViewSigner::end`]; test `members_change_again_and_again`).
+//! - It never votes on an exchange that belongs to another epoch ([`crate::ledger::epoch_ownership`]).
+
+mod backoff;
+pub mod change_driver;
+pub mod directory_layout;
+pub mod epoch_files;
+pub mod fetch_voted_exchanges;
+pub mod handover;
+pub mod joining;
+pub mod next_epoch;
+pub mod resharing_files;
+pub(crate) mod revocations;
+pub mod sign_next_view;
+pub mod state_transfer;
+pub mod view_signatures;

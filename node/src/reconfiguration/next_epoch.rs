@@ -1,0 +1,422 @@
+//! Prepares the next epoch's directory for a continuing member, so that a reconfiguration needs no action from its
+//! owner.
+//!
+//! # Specification
+//!
+//! 1. An operator requests the member's card for the next epoch ([`NextEpoch::card`]). From level 3 on it has the
+//!    member's original address. Below that it has another port, since version 0.1.0-2 runs one process per epoch.
+//! 2. An approved change with that card creates the epoch's [directory](super::directory_layout)
+//!    ([`NextEpoch::prepare`]).
+//! 3. The host is notified, and starts an engine there ([`SharedEpochState::changed`]).
+//!
+//! # Guarantees
+//!
+//! - Nothing is created for a change that the operators have not approved, or that lacks this card (test
+//!   `an_approved_change_creates_the_next_directory`).
+//! - Once the next epoch has begun, its directory is never replaced ([`Error::Begun`]).
+
+use std::collections::BTreeSet;
+use std::net::{SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fs, io};
+
+use ed25519_dalek::SigningKey;
+use fairpost_api::v1::PendingChange;
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::config_change::{self, ApprovedChange};
+use fairpost_proto::cose::Signed;
+use fairpost_proto::feature_level::Level;
+use fairpost_proto::ids::Digest;
+use fairpost_proto::node_identity_card::{self, NodeCard};
+use fairpost_proto::trust::Trust;
+use fairpost_proto::{armor, cluster_view};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tracing::{info, warn};
+
+use super::directory_layout::{self, CONFIG, EPOCHS};
+use super::epoch_files::{self, Files};
+use super::joining::JoiningServer;
+use crate::config::{Config, JoinFiles};
+use crate::keys::public_file;
+
+/// Below level 3 a port is chosen that differs from the member's in the last digit but one, so that several members
+/// on one machine do not collide.
+const STEP: u16 = 10;
+const CARD: &str = "node.card";
+const CHANGE: &str = "cluster.change";
+const TRUST: &str = "cluster.trust";
+const DERIVED: &str = "# Derived at each start from the member's configuration: edit that one.";
+
+/// Why the next epoch is not prepared.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(
+        "no port from {first} to {last} is free for the next epoch; after `fairpostctl upgrade finish` none is needed"
+    )]
+    NoPort { first: u16, last: u16 },
+    #[error("this server is not listed as a member in the cluster configuration that it runs")]
+    NoMember,
+    #[error(transparent)]
+    Change(#[from] config_change::Error),
+    #[error(transparent)]
+    Files(#[from] epoch_files::Error),
+    #[error("epoch {epoch} has already begun on this server, through a different reconfiguration")]
+    Begun { epoch: u32 },
+    #[error("{path}: {source}")]
+    Io { path: PathBuf, source: io::Error },
+    #[error("{path} is damaged: {problem}")]
+    Damaged { path: PathBuf, problem: String },
+}
+
+/// What a member's epochs have in common.
+pub struct SharedEpochState {
+    /// The member's configuration, which is that of its first epoch.
+    pub config: Config,
+    pub identity: Arc<SigningKey>,
+    /// Notified when a directory of an epoch is created, replaced or cancelled.
+    pub changed: Notify,
+    /// The ports at which this process listens.
+    pub ports: Mutex<BTreeSet<u16>>,
+    /// The epoch that waits for its shares, if there is one.
+    pub joining: Mutex<Option<JoiningServer>>,
+    writing: Mutex<()>,
+}
+
+impl SharedEpochState {
+    pub fn new(config: Config, identity: Arc<SigningKey>) -> Self {
+        let (changed, ports, joining, writing) = Default::default();
+        Self { config, identity, changed, ports, joining, writing }
+    }
+
+    /// The change that is under way here.
+    pub fn pending_change(&self) -> Option<PendingChange> {
+        self.joining.lock().as_ref().and_then(JoiningServer::pending)
+    }
+
+    /// Whether this member has a directory for this epoch, or has none of its own yet.
+    pub fn is_prepared(&self, epoch: u32) -> bool {
+        let mut later = directory_layout::later_epochs(&self.config.data).into_iter();
+        !self.config.trust.exists() || later.any(|(prepared, _)| prepared == epoch)
+    }
+
+    /// This member in the view of its first epoch.
+    fn first_member<'t>(&self, trust: &'t Trust) -> Result<&'t cluster_view::Member, Error> {
+        let epoch = Files::new(&self.config.data).own()?.map_or(0, |own| own.trust.view().epoch());
+        let member =
+            trust.view_of(epoch).and_then(|view| view.member_by_key(key_id(&self.identity.verifying_key())));
+        member.map(|(_, member)| member).ok_or(Error::NoMember)
+    }
+
+    /// Where to listen for this advertised address. Behind a firewall the ports differ, by the same amount.
+    fn listen(&self, trust: &Trust, member: &cluster_view::Member) -> Result<SocketAddr, Error> {
+        let (first, listen) = (port(self.first_member(trust)?)?, self.config.listen);
+        Ok(SocketAddr::new(listen.ip(), listen.port().wrapping_add(port(member)?).wrapping_sub(first)))
+    }
+
+    /// The configuration of the epoch in this directory; `share_before` is the share of the epoch before it. The copy
+    /// in the directory, which commands read, is brought up to date.
+    pub fn config_of(&self, directory: &Path, trust: &Trust, share_before: &Path) -> Result<Config, Error> {
+        let _writing = self.writing.lock();
+        let (_, member) =
+            read_card(directory)?.ok_or_else(|| damaged(&directory.join(CARD), "it is missing"))?;
+        let config = self.derive(trust, &member, share_before)?;
+        let (path, text) = (directory.join(CONFIG), text(directory, &config)?);
+        if fs::read_to_string(&path).is_ok_and(|before| before != text)
+            && let Err(error) = write(directory, CONFIG, &text)
+        {
+            warn!(%error, "failed to update this epoch's configuration file: commands will see an outdated one");
+        }
+        let inside = |path: &Path| directory.join(path);
+        let joins = config.joins.map(|joins| JoinFiles {
+            change: inside(&joins.change),
+            trust: inside(&joins.trust),
+            ..joins
+        });
+        Ok(Config {
+            data: inside(&config.data),
+            share: inside(&config.share),
+            trust: inside(&config.trust),
+            joins,
+            ..config
+        })
+    }
+
+    /// With the epoch's own files relative to its directory.
+    fn derive(
+        &self,
+        trust: &Trust,
+        member: &cluster_view::Member,
+        share_before: &Path,
+    ) -> Result<Config, Error> {
+        let own = &self.config;
+        let absolute = |path: &Path| {
+            std::path::absolute(path).map_err(|source| Error::Io { path: path.to_owned(), source })
+        };
+        Ok(Config {
+            listen: self.listen(trust, member)?,
+            data: "data".into(),
+            share: "share.toml".into(),
+            trust: TRUST.into(),
+            proposal: absolute(&own.proposal)?,
+            identity: absolute(&own.identity)?,
+            tls: absolute(&own.tls)?,
+            passphrase: own.passphrase.as_deref().map(absolute).transpose()?,
+            joins: Some(JoinFiles {
+                change: CHANGE.into(),
+                trust: "before.trust".into(),
+                share: Some(absolute(share_before)?),
+            }),
+            ..own.clone()
+        })
+    }
+}
+
+/// The epoch after that of one engine.
+#[derive(Clone)]
+pub struct NextEpoch {
+    pub succession: Arc<SharedEpochState>,
+    /// The engine's configuration and trust.
+    pub config: Config,
+    pub trust: Arc<Trust>,
+}
+
+impl NextEpoch {
+    fn directory(&self, level: Level) -> PathBuf {
+        let name = Path::new(EPOCHS).join(self.trust.view().epoch().saturating_add(1).to_string());
+        let nested = self.config.data.join(&name);
+        // What a change has left there before the level was raised must not be orphaned.
+        let is_used = nested.join("data").exists() || nested.join(CONFIG).exists();
+        if level < Level::THIRD || is_used { nested } else { self.succession.config.data.join(name) }
+    }
+
+    /// This member's card for the next epoch. It stays the same until a change takes it up.
+    ///
+    /// # Errors
+    ///
+    /// If no port is free, or the disk fails.
+    pub fn card(&self, level: Level) -> Result<Vec<u8>, Error> {
+        let _writing = self.succession.writing.lock();
+        let directory = self.directory(level);
+        if level >= Level::THIRD {
+            return self.card_at(self.succession.first_member(&self.trust)?.address.clone());
+        }
+        if let Some((card, member)) = read_card(&directory)?
+            && (directory.join(CONFIG).exists() || self.is_free(&member))
+        {
+            return Ok(card);
+        }
+        let own = self.member()?;
+        let (host, _) = own.address.rsplit_once(':').ok_or(Error::NoMember)?;
+        let first = port(own)? - port(own)? % 100 + port(own)? % STEP;
+        let mut others = (0..STEP).map(|place| format!("{host}:{}", first + place * STEP));
+        let free = others
+            .find(|address| self.is_free(&cluster_view::Member { address: address.clone(), ..own.clone() }));
+        let card = self.card_at(free.ok_or(Error::NoPort { first, last: first + 9 * STEP })?)?;
+        write(&directory, CARD, &armor::encode(armor::NODE_CARD, &card))?;
+        Ok(card)
+    }
+
+    fn card_at(&self, address: String) -> Result<Vec<u8>, Error> {
+        let own = self.member()?;
+        let card = NodeCard(cluster_view::Member { address, ..own.clone() });
+        Ok(Signed::sign(card, own.key_id(), &self.succession.identity).bytes().to_vec())
+    }
+
+    /// Whether no epoch of this member that still runs has this address, and nobody else listens there.
+    fn is_free(&self, member: &cluster_view::Member) -> bool {
+        let succession = &self.succession;
+        let Ok(listen) = succession.listen(&self.trust, member) else { return false };
+        let has_it = |(_, directory): (u32, PathBuf)| {
+            let card = read_card(&directory).ok().flatten();
+            card.is_some_and(|(_, own)| own == *member) && !Files::new(&directory.join("data")).is_retired()
+        };
+        listen != succession.config.listen
+            && !directory_layout::later_epochs(&succession.config.data).into_iter().any(has_it)
+            && (succession.ports.lock().contains(&listen.port()) || TcpListener::bind(listen).is_ok())
+    }
+
+    fn member(&self) -> Result<&cluster_view::Member, Error> {
+        let key = key_id(&self.succession.identity.verifying_key());
+        self.trust.view().member_by_key(key).map(|(_, member)| member).ok_or(Error::NoMember)
+    }
+
+    /// Creates the directory for this change, if that has this member's card; returns whether it has.
+    ///
+    /// # Errors
+    ///
+    /// If the change is not approved, another one has led to the next epoch here, or the disk fails.
+    pub fn prepare(&self, approved: &ApprovedChange, level: Level) -> Result<bool, Error> {
+        let change = approved.agreed(&self.trust)?;
+        // The proposer may have seen the level before this member has.
+        let level =
+            Level::new(change.next().draft().parameters.feature_level).map_or(level, |next| next.max(level));
+        let _writing = self.succession.writing.lock();
+        let directory = self.directory(level);
+        let first = self.succession.first_member(&self.trust)?.clone();
+        let offered = read_card(&directory)?.map(|(_, member)| member);
+        let mut cards = offered.into_iter().chain((level >= Level::THIRD).then_some(first));
+        let Some(member) = cards.find(|member| change.next().members().contains(member)) else {
+            return Ok(false);
+        };
+        if is_of(&directory, change.digest())? {
+            return Ok(true);
+        }
+        let next = Files::new(&self.config.data).next()?;
+        if directory.join(TRUST).exists() || next.is_some_and(|next| !change.leads_to(&next.trust)) {
+            return Err(Error::Begun { epoch: change.epoch() });
+        }
+        let config = self.succession.derive(&self.trust, &member, &self.config.share)?;
+        write(&directory, CARD, &armor::encode(armor::NODE_CARD, &self.card_at(member.address.clone())?))?;
+        write(&directory, "before.trust", &armor::encode(armor::TRUST, &self.trust.to_bytes()))?;
+        write(&directory, CHANGE, &armor::encode(armor::CHANGE, &approved.to_bytes()))?;
+        // Last: with it the directory counts.
+        write(&directory, CONFIG, &text(&directory, &config)?)?;
+        info!(epoch = change.epoch(), address = member.address, "prepared the directory of the next epoch");
+        self.succession.changed.notify_one();
+        Ok(true)
+    }
+
+    /// Withdraws the directory of this change, unless its epoch has begun. What must not be forgotten stays.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub fn cancel(&self, change: Digest, level: Level) -> Result<(), Error> {
+        let _writing = self.succession.writing.lock();
+        let directory = self.directory(level);
+        if is_of(&directory, change)? && !directory.join(TRUST).exists() {
+            for path in [CONFIG, CHANGE].map(|name| directory.join(name)) {
+                fs::remove_file(&path).map_err(|source| Error::Io { path, source })?;
+            }
+            self.succession.changed.notify_one();
+        }
+        Ok(())
+    }
+}
+
+fn port(member: &cluster_view::Member) -> Result<u16, Error> {
+    member.address.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).ok_or(Error::NoMember)
+}
+
+fn damaged(path: &Path, problem: impl ToString) -> Error {
+    Error::Damaged { path: path.to_owned(), problem: problem.to_string() }
+}
+
+fn text(directory: &Path, config: &Config) -> Result<String, Error> {
+    Ok(format!("{DERIVED}\n{}", config.to_toml().map_err(|error| damaged(&directory.join(CONFIG), error))?))
+}
+
+fn write(directory: &Path, name: &str, text: &str) -> Result<(), Error> {
+    let path = directory.join(name);
+    let written = fs::create_dir_all(directory).and_then(|()| public_file::write(&path, text.as_bytes()));
+    written.map_err(|source| Error::Io { path, source })
+}
+
+fn read(path: &Path, label: &'static str) -> Result<Option<Vec<u8>>, Error> {
+    match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(source) => Err(Error::Io { path: path.to_owned(), source }),
+        Ok(bytes) => {
+            armor::decode(label, &armor::text(&bytes)).map(Some).map_err(|error| damaged(path, error))
+        }
+    }
+}
+
+fn read_card(directory: &Path) -> Result<Option<(Vec<u8>, cluster_view::Member)>, Error> {
+    let path = directory.join(CARD);
+    let Some(card) = read(&path, armor::NODE_CARD)? else { return Ok(None) };
+    let member = node_identity_card::check(&card).map_err(|error| damaged(&path, error))?;
+    Ok(Some((card, member)))
+}
+
+/// Whether the directory is prepared for this change.
+fn is_of(directory: &Path, change: Digest) -> Result<bool, Error> {
+    let known =
+        read(&directory.join(CHANGE), armor::CHANGE)?.and_then(|known| ApprovedChange::parse(&known).ok());
+    Ok(directory.join(CONFIG).exists() && known.is_some_and(|known| known.change().digest() == change))
+}
+
+#[cfg(test)]
+mod tests {
+    use fairpost_proto::config_change::Change;
+    use fairpost_proto::ids::Timestamp;
+
+    use super::*;
+    use crate::testing::World;
+
+    fn successor(world: &World, config: Config) -> NextEpoch {
+        let succession =
+            Arc::new(SharedEpochState::new(config.clone(), Arc::new(world.identities[0].clone())));
+        NextEpoch { succession, config, trust: Arc::new(world.trust()) }
+    }
+
+    fn config(directory: &Path) -> Config {
+        let path = directory.join(CONFIG);
+        fs::write(&path, "name = 'n1'\nlisten = '127.0.0.1:7401'\nmetrics_listen = '127.0.0.1:7501'")
+            .unwrap();
+        Config::load(&path).unwrap()
+    }
+
+    #[test]
+    fn from_level_three_the_address_stays() {
+        let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+        let next = successor(&world, config(directory.path()));
+        let member = |level| node_identity_card::check(&next.card(level).unwrap()).unwrap();
+        assert_ne!(member(Level::SECOND).address, world.view.members()[0].address);
+        assert_eq!(member(Level::THIRD), world.view.members()[0]);
+    }
+
+    #[test]
+    fn an_approved_change_creates_the_next_directory() {
+        let (world, root) = (World::new(), tempfile::tempdir().unwrap());
+        let (next, trust, level) = (successor(&world, config(root.path())), world.trust(), Level::SECOND);
+        let card = next.card(level).unwrap();
+        assert_eq!(next.card(level).unwrap(), card, "it stays");
+        let (member, directory) = (node_identity_card::check(&card).unwrap(), next.directory(level));
+
+        let until = Timestamp::from_seconds(4_000_000_000).unwrap();
+        let change = |takes_it: bool| {
+            let mut draft = trust.view().constitution().draft();
+            if takes_it {
+                draft.members[0] = member.clone();
+            }
+            ApprovedChange::new(Change::new(&trust, draft, until).unwrap())
+        };
+        assert!(
+            matches!(next.prepare(&change(true), level), Err(Error::Change(_))),
+            "nobody has approved it"
+        );
+        let approve = |mut approved: ApprovedChange| {
+            world.identities.iter().for_each(|key| approved.approve(&trust, key).unwrap());
+            approved
+        };
+        assert!(!next.prepare(&approve(change(false)), level).unwrap(), "its owner made another one");
+        assert!(!directory.join(CONFIG).exists());
+        let approved = approve(change(true));
+        assert!(next.prepare(&approved, level).unwrap() && next.prepare(&approved, level).unwrap());
+        let made = Config::load(&directory.join(CONFIG)).unwrap();
+        assert_eq!((made.name.as_str(), made.identity), ("n1", root.path().join("identity.key")));
+        assert_eq!(made.joins.unwrap().share, Some(root.path().join("share.toml")));
+
+        // The owner's edits apply to it too, and relative paths lead to the same files.
+        let mut edited = Config { identity: "n1/identity.key".into(), ..next.config.clone() };
+        edited.limits.batch = 7;
+        let derived =
+            successor(&world, edited).succession.config_of(&directory, &trust, &next.config.share).unwrap();
+        assert_eq!(derived, Config::load(&directory.join(CONFIG)).unwrap());
+        let identity = std::env::current_dir().unwrap().join("n1/identity.key");
+        assert_eq!(
+            (derived.limits.batch, derived.identity, derived.data),
+            (7, identity, directory.join("data"))
+        );
+
+        // Once its epoch has begun, no other change takes its place.
+        fs::write(directory.join(TRUST), "").unwrap();
+        let mut draft = approved.change().next().draft().clone();
+        draft.members[1].address = "127.0.0.1:9".into();
+        let other = approve(ApprovedChange::new(Change::new(&trust, draft, until).unwrap()));
+        assert!(matches!(next.prepare(&other, level), Err(Error::Begun { epoch: 1 })));
+    }
+}

@@ -1,0 +1,47 @@
+//! The secret state of pending resharings: one file per reconfiguration, until an epoch begins.
+//!
+//! Several reconfigurations can be approved, and each can get as far as new key shares. Which one wins is known only
+//! when the next view is signed. Until then all must be kept, and afterwards all must be destroyed: `q` shares from any
+//! of them yield the cluster's key.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::{fs, io};
+
+use fairpost_proto::ids::Digest;
+
+use crate::key_ceremony::{Error, state_file};
+
+const PREFIX: &str = "resharing-";
+
+/// The file of this change in a data folder.
+pub(super) fn of(data: &Path, change: Digest) -> state_file::StateFile {
+    let name = hex::encode(change.as_bytes().get(..8).unwrap_or_default());
+    state_file::StateFile::new(data.join(format!("{PREFIX}{name}")))
+}
+
+/// Those of all changes.
+pub(super) fn all(data: &Path) -> Result<Vec<state_file::StateFile>, Error> {
+    let paths = || {
+        let mut paths = BTreeSet::new();
+        for entry in fs::read_dir(data)? {
+            let entry = entry?;
+            if entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes()) {
+                // What a crash has left has an extension, and goes with its file.
+                paths.insert(entry.path().with_extension(""));
+            }
+        }
+        io::Result::Ok(paths)
+    };
+    let paths = paths().map_err(|source| Error::Io { path: data.to_owned(), source })?;
+    Ok(paths.into_iter().map(state_file::StateFile::new).collect())
+}
+
+/// Destroys them all.
+///
+/// # Errors
+///
+/// If the disk fails.
+pub fn erase(data: &Path) -> Result<(), Error> {
+    all(data)?.iter().try_for_each(state_file::StateFile::erase)
+}

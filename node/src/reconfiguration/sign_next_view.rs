@@ -1,0 +1,277 @@
+//! Ends this server's epoch: it signs the next view and the time at which that begins.
+//!
+//! # Specification
+//!
+//! - The start time is later than everything that the signer has voted for.
+//! - Each member signs only one next view, and then asks the other members to sign it too. From level 4 on it must show
+//!   them the operator's own `epoch-start` for that view, because a Byzantine member could otherwise have each member
+//!   sign a different view.
+//! - If the start time has already passed, the members agree on a later one. Each member observes the earliest start
+//!   that it has signed.
+
+use std::sync::Arc;
+
+use ed25519_dalek::SigningKey;
+use fairpost_api::v1::EndEpochRequest;
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::config_change::{self, ApprovedChange};
+use fairpost_proto::cose::Signed;
+use fairpost_proto::epoch::EpochStart;
+use fairpost_proto::feature_level::Level;
+use fairpost_proto::ids::{Digest, Span, Timestamp};
+use fairpost_proto::key_ceremony::{NewShares, NewSharesError};
+use fairpost_proto::threshold_signing::SignatureShare;
+use fairpost_proto::trust::Trust;
+use parking_lot::Mutex;
+use tracing::warn;
+
+use super::epoch_files::{self, Files, SignedNextView};
+use crate::ledger::EpochEnd;
+use crate::signing;
+use crate::store::Ledger;
+
+/// How much later than all that this server can have voted for the next epoch begins, at least.
+const LEAD: Span = Span::from_seconds(5);
+/// How much later it may begin.
+const LATEST: Span = Span::from_seconds(3600);
+
+/// How much later than necessary a start is proposed, so that the others can sign it in time.
+const MARGIN: Span = Span::from_seconds(20);
+
+/// Why it does not end so.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("{problem}")]
+    Malformed { field: &'static str, problem: String },
+    #[error("this server has not signed a new cluster configuration")]
+    Nothing,
+    #[error(transparent)]
+    Change(#[from] config_change::Error),
+    #[error("no operator has requested this new cluster configuration")]
+    Unrequested,
+    #[error("an operator has cancelled this reconfiguration")]
+    Cancelled,
+    #[error(transparent)]
+    Shares(#[from] NewSharesError),
+    #[error(
+        "the next epoch would begin at {found}, but by this server's clock it must begin between {from} and {until}"
+    )]
+    Start { found: Timestamp, from: Timestamp, until: Timestamp },
+    #[error(transparent)]
+    Files(#[from] epoch_files::Error),
+    #[error(transparent)]
+    Witness(#[from] signing::Error),
+}
+
+/// Whether all that a server has voted for by now, at this time of its clock, was created before this.
+pub fn is_in_time(from: Timestamp, now: Timestamp, skew: Span) -> bool {
+    from >= earliest(now, skew)
+}
+
+/// The start to propose now.
+pub fn next_start(now: Timestamp, skew: Span) -> Timestamp {
+    let from = now.plus(skew).plus(skew).plus(MARGIN);
+    // What is created in a second belongs to one epoch.
+    Timestamp::from_seconds(from.seconds()).unwrap_or(from)
+}
+
+fn earliest(now: Timestamp, skew: Span) -> Timestamp {
+    now.plus(skew).plus(skew).plus(LEAD)
+}
+
+/// Who asks a server to end its epoch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Caller {
+    Operator,
+    Member,
+}
+
+/// What is to come after this epoch.
+struct SigningRequest {
+    change: ApprovedChange,
+    shares: NewShares,
+    log: (u64, Digest),
+    from: Timestamp,
+}
+
+impl SigningRequest {
+    fn read(request: &EndEpochRequest) -> Result<Self, Error> {
+        let wrong = |field, problem: String| Error::Malformed { field, problem };
+        let change = ApprovedChange::parse(&request.change);
+        let change = change.map_err(|error| wrong("change", error.to_string()))?;
+        let shares = NewShares::parse(&request.new_shares);
+        let shares = shares.map_err(|error| wrong("new_shares", error.to_string()))?;
+        let root = Digest::from_slice(&request.log_root);
+        let root = root.ok_or_else(|| wrong("log_root", "a Merkle root must be 32 bytes long".into()))?;
+        let from = Timestamp::from_millis(request.from_millis);
+        let from = from.ok_or_else(|| wrong("from_millis", "it is after the year 9999".into()))?;
+        Ok(Self { change, shares, log: (request.log_size, root), from })
+    }
+}
+
+/// This server's part in it.
+pub struct ViewSignatureShare {
+    pub view: View,
+    pub share: SignatureShare,
+    pub start: Signed<EpochStart>,
+    /// By what it was asked when it gave its word.
+    pub asked: EndEpochRequest,
+    /// Whether it gives its word for the first time.
+    pub is_new: bool,
+}
+
+pub struct NextViewSigner {
+    pub trust: Arc<Trust>,
+    pub identity: Arc<SigningKey>,
+    pub witness: signing::Handle,
+    pub ledger: Ledger,
+    pub files: Files,
+    /// Held while it is written which view comes next.
+    pub writing: Mutex<()>,
+}
+
+impl NextViewSigner {
+    /// Signs the next view, once and for all; gives the same view again if it has signed one before, whatever is asked for.
+    ///
+    /// From then on this server votes for nothing that is created after the next epoch has begun. All that it has voted for by now was created
+    /// earlier: no entry is more than the skew ahead of its clock, and no mail more than that ahead of its entry. A server that was away while the
+    /// others signed looks whether it has voted for anything later.
+    ///
+    /// # Errors
+    ///
+    /// If the change was not agreed to, comes at a wrong time, or the disk fails. Then nothing was signed.
+    pub fn end(
+        &self,
+        request: &EndEpochRequest,
+        caller: Caller,
+        now: Timestamp,
+    ) -> Result<ViewSignatureShare, Error> {
+        let _writing = self.writing.lock();
+        let (successor, is_new) = match self.files.successor(&self.trust)? {
+            Some(signed) => (self.move_start(signed, request, now)?, false),
+            None if request.change.is_empty() => return Err(Error::Nothing),
+            None => (self.choose(request, caller, now)?, true),
+        };
+        let share = match self.files.signature()? {
+            Some(share) => share,
+            None => {
+                let share = self.witness.sign_view(&successor.view)?;
+                self.files.put_signature(&share)?;
+                share
+            }
+        };
+        let start = EpochStart::new(&successor.view, successor.from);
+        let start = Signed::sign(start, key_id(&self.identity.verifying_key()), &self.identity);
+        let asked = EndEpochRequest {
+            from_millis: successor.from.millis(),
+            ..self.files.asked()?.unwrap_or_default()
+        };
+        Ok(ViewSignatureShare { view: successor.view, share, start, asked, is_new })
+    }
+
+    /// The view that this server has signed, with the start that is asked for if it may sign that too.
+    ///
+    /// Otherwise a change would hang if a member that had voted since the first start was needed for the quorum.
+    /// Claims need one border, so this takes level 4.
+    fn move_start(
+        &self,
+        signed: SignedNextView,
+        request: &EndEpochRequest,
+        now: Timestamp,
+    ) -> Result<SignedNextView, Error> {
+        let skew = self.trust.view().parameters().skew;
+        let from = Timestamp::from_millis(request.from_millis).filter(|from| {
+            // Nobody decides new exchanges between the earliest start that was signed and the one that counts.
+            let is_soon = *from <= next_start(now, skew).plus(skew).plus(MARGIN);
+            signed.view.level() >= Level::FOURTH && is_in_time(*from, now, skew) && is_soon
+        });
+        let Some(from) = from else { return Ok(signed) };
+        let moved = SignedNextView { view: signed.view, from };
+        // "Nothing after this time" implies the same of a later one. An earlier one is a new promise.
+        if from < signed.from {
+            if self.ledger.tenure().ends().is_some_and(|end| end.is_agreed) {
+                return Ok(SignedNextView { from: signed.from, ..moved });
+            }
+            self.ledger.tenure().end(EpochEnd { with: from, is_agreed: false });
+            self.files.put_successor(&moved)?;
+        }
+        Ok(moved)
+    }
+
+    /// Has this server never end its epoch by this change. Gives whether that is too late: it has signed the next view.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub fn cancel(&self, change: Digest) -> Result<bool, Error> {
+        let _writing = self.writing.lock();
+        if self.files.successor(&self.trust)?.is_some() {
+            return Ok(true);
+        }
+        self.files.cancel(change)?;
+        warn!(%change, "an operator has cancelled a reconfiguration");
+        Ok(false)
+    }
+
+    fn choose(
+        &self,
+        request: &EndEpochRequest,
+        caller: Caller,
+        now: Timestamp,
+    ) -> Result<SignedNextView, Error> {
+        let asked = SigningRequest::read(request)?;
+        let change = asked.change.agreed(&self.trust)?;
+        if self.files.is_cancelled(change.digest())? {
+            return Err(Error::Cancelled);
+        }
+        change.check_now(&self.trust, self.ledger.level(self.trust.view()), now)?;
+        asked.shares.check(change, &self.trust)?;
+        let (log_size, log_root) = asked.log;
+        let view = change.view(&self.trust, asked.shares.commitment().clone(), log_size, log_root)?;
+        // A change leaves parts of the view open, and members that sign different views never make a quorum.
+        if caller == Caller::Member && view.level() >= Level::FOURTH && !self.is_requested(&view, request) {
+            return Err(Error::Unrequested);
+        }
+        let successor = SignedNextView { view, from: asked.from };
+        self.stop_voting(asked.from, now)?;
+        let written = self.files.put_asked(request).and_then(|()| self.files.put_successor(&successor));
+        if let Err(error) = written {
+            // What fails can have left the file all the same: then this server has given its word, and keeps it.
+            if let Ok(None) = self.files.successor(&self.trust) {
+                self.ledger.tenure().cancel_end();
+            }
+            return Err(error.into());
+        }
+        warn!(epoch = successor.view.epoch(), from = %asked.from, "signing the new cluster configuration: its members \
+            will decide newer exchanges");
+        Ok(successor)
+    }
+
+    /// Whether the request shows that an operator wants this view.
+    fn is_requested(&self, view: &View, request: &EndEpochRequest) -> bool {
+        let operators = &self.trust.view().constitution().operators;
+        Signed::<EpochStart>::parse(&request.operator_start).is_ok_and(|start| {
+            start.payload().view == view.digest() && operators.iter().any(|key| start.verify(key).is_ok())
+        })
+    }
+
+    /// From now on this server votes for nothing that is created later than `from`. It has not done so before either, or there is an error.
+    fn stop_voting(&self, found: Timestamp, now: Timestamp) -> Result<(), Error> {
+        let (tenure, skew) = (self.ledger.tenure(), self.trust.view().parameters().skew);
+        let (from, until) = (earliest(now, skew), now.plus(LATEST));
+        let is_late = !is_in_time(found, now, skew);
+        let has_voted = || Ok::<_, Error>(is_late && self.witness.may_have_voted_since(found, skew)?);
+        let wrong = Error::Start { found, from, until };
+        if found > until || has_voted()? {
+            return Err(wrong);
+        }
+        tenure.end(EpochEnd { with: found, is_agreed: false });
+        // What was voted for just before is in the ledger by now.
+        if has_voted()? {
+            tenure.cancel_end();
+            return Err(wrong);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,297 @@
+//! A member of the old epoch reports its state to the new members.
+
+use std::sync::Arc;
+
+use fairpost_api::v1::{GetClosingResponse, ListExchangeIdsRequest, ListExchangeIdsResponse, LogPrefix};
+use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_proto::log_entry::Command;
+use fairpost_proto::verdict_leaf::Round;
+use parking_lot::Mutex;
+use tokio::task::spawn_blocking;
+use tonic::Status;
+use tracing::warn;
+
+use super::{Error, StateImporter};
+use crate::history_replication;
+use crate::host::background;
+use crate::ledger::{Exchanges as _, PreviousEpochState as _};
+use crate::members::error;
+use crate::reconfiguration::backoff::Backoff;
+use crate::signing;
+use crate::signing::records::{InheritedState, UndecidedState};
+use crate::signing::store::Index;
+use crate::store::{IdPage, Ledger};
+
+/// The most prefixes in a request that are looked at.
+const PREFIXES: usize = 64;
+
+/// A member that has frozen. Clones are the same.
+#[derive(Clone)]
+pub struct StateExporter {
+    ledger: Ledger,
+    witness: signing::Handle,
+    history: history_replication::Handle,
+    /// If its own epoch has begun by closings.
+    inheritance: Option<Arc<StateImporter>>,
+    outside: Arc<Mutex<Option<Arc<Outside>>>>,
+}
+
+/// The exchanges that the witness store knows and the ledger does not.
+struct Outside {
+    /// Of the ledger.
+    edition: u64,
+    /// Tells the cursors into this from those of an earlier start or edition.
+    name: u64,
+    exchanges: Vec<ExchangeId>,
+}
+
+/// Where a page of the list begins. The parts follow each other in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cursor {
+    Outside { place: u64 },
+    Ledger { sequence: u64 },
+    History { from: ExchangeId },
+    Claims { from: ExchangeId },
+}
+
+impl Cursor {
+    fn to_bytes(self, name: u64) -> Vec<u8> {
+        let (part, position): (u8, &[u8]) = match &self {
+            Self::Outside { place } => (0, &place.to_be_bytes()),
+            Self::Ledger { sequence } => (1, &sequence.to_be_bytes()),
+            Self::History { from } => (2, from.as_bytes()),
+            Self::Claims { from } => (3, from.as_bytes()),
+        };
+        [&name.to_be_bytes()[..], &[part], position].concat()
+    }
+
+    fn parse(bytes: &[u8], name: u64) -> Option<Self> {
+        if bytes.is_empty() {
+            return Some(Self::Outside { place: 0 });
+        }
+        let (part, position) = bytes.strip_prefix(&name.to_be_bytes())?.split_first()?;
+        let number = || position.try_into().ok().map(u64::from_be_bytes);
+        Some(match part {
+            0 => Self::Outside { place: number()? },
+            1 => Self::Ledger { sequence: number()? },
+            2 => Self::History { from: ExchangeId::from_slice(position)? },
+            3 => Self::Claims { from: ExchangeId::from_slice(position)? },
+            _ => return None,
+        })
+    }
+}
+
+impl StateExporter {
+    pub fn new(
+        ledger: Ledger,
+        witness: signing::Handle,
+        history: history_replication::Handle,
+        inheritance: Option<Arc<StateImporter>>,
+    ) -> Self {
+        Self { ledger, witness, history, inheritance, outside: Arc::default() }
+    }
+
+    /// This member's closing of an exchange. `has_given_up`: the epoch before its own is not expected to answer.
+    pub async fn closing(
+        &self,
+        exchange: ExchangeId,
+        has_given_up: bool,
+    ) -> Result<GetClosingResponse, Status> {
+        if let Some(inheritance) = self.inheritance.as_ref().filter(|it| !has_given_up && !it.are_complete())
+        {
+            Arc::clone(inheritance).consult(exchange).await;
+        }
+        let own = self.clone();
+        let closing = spawn_blocking(move || own.read_closing(&exchange, has_given_up)).await;
+        closing.map_err(error::internal)?.map_err(error::internal)?.ok_or_else(not_inherited)
+    }
+
+    fn read_closing(
+        &self,
+        exchange: &ExchangeId,
+        has_given_up: bool,
+    ) -> Result<Option<GetClosingResponse>, Error> {
+        let inherited = match &self.inheritance {
+            Some(inheritance) => inheritance
+                .known(exchange)?
+                .or(unknown_until(inheritance, has_given_up).map(InheritedState::nothing)),
+            None => {
+                let kept = self.ledger.tenure().claimed_before();
+                Some(InheritedState {
+                    is_blocked: kept.has(exchange)?,
+                    ..InheritedState::nothing(kept.since)
+                })
+            }
+        };
+        let record = self.history.find(exchange)?;
+        if let Some(record) = record.as_ref().filter(|record| record.certificate.is_some()) {
+            return Ok(Some(GetClosingResponse { record: record.to_bytes(), ..Default::default() }));
+        }
+        let record = record.map(|record| record.to_bytes()).unwrap_or_default();
+        let Some(inherited) = inherited else {
+            return Ok((!record.is_empty()).then(|| GetClosingResponse { record, ..Default::default() }));
+        };
+        let UndecidedState { certificate, receipt, evidence } = self.witness.undecided(exchange)?;
+        Ok(Some(GetClosingResponse {
+            record,
+            certificate: certificate.map(|certificate| certificate.to_bytes()).unwrap_or_default(),
+            evidence: evidence.into_iter().map(|demand| Command::Party(demand).to_bytes()).collect(),
+            receipt_millis: receipt.map(Timestamp::millis),
+            voted_round: self.witness.voted_round(exchange)?.max(inherited.voted).map_or(0, Round::get),
+            is_blocked: inherited.is_blocked,
+            since_millis: inherited.since.millis(),
+        }))
+    }
+
+    /// Keeps what [`Self::list`] needs up to date, for as long as it is polled. Nothing may be inherited any more.
+    pub async fn prepare_list(&self) {
+        let (mut changed, pauses) = (self.ledger.watch(), Backoff::new());
+        loop {
+            let edition = self.ledger.edition();
+            match self.find_outside().await {
+                Ok(exchanges) => {
+                    *self.outside.lock() =
+                        Some(Arc::new(Outside { edition, name: rand::random(), exchanges }));
+                    while self.ledger.edition() == edition && changed.changed().await.is_ok() {}
+                }
+                Err(error) => {
+                    warn!(%error, "failed to list this epoch's exchanges for the next epoch's members")
+                }
+            }
+            pauses.pause().await;
+        }
+    }
+
+    async fn find_outside(&self) -> Result<Vec<ExchangeId>, Error> {
+        let (mut outside, size) = (Vec::new(), self.ledger.state().log.size());
+        for index in Index::ALL {
+            let mut next = Some(IdPage::FIRST);
+            while let Some(from) = next {
+                let (ledger, witness) = (self.ledger.clone(), self.witness.clone());
+                let read = move || {
+                    let (IdPage { ids, next }, mut lacking) =
+                        (witness.exchange_ids(index, &from)?, Vec::new());
+                    for id in ids {
+                        lacking.extend(ledger.standing(&id)?.is_none().then_some(id));
+                    }
+                    Ok::<_, Error>(IdPage { ids: lacking, next })
+                };
+                let page = background::spawn_for(size, read).await??;
+                outside.extend(page.ids);
+                next = page.next;
+            }
+        }
+        outside.sort_unstable();
+        outside.dedup();
+        Ok(outside)
+    }
+
+    /// A page of the exchanges that this member knows beyond the caller's log. It blocks.
+    pub fn list(
+        &self,
+        request: &ListExchangeIdsRequest,
+        has_given_up: bool,
+    ) -> Result<ListExchangeIdsResponse, Status> {
+        let since = match &self.inheritance {
+            Some(inheritance) => inheritance.complete_since().or(unknown_until(inheritance, has_given_up)),
+            None => Some(self.ledger.tenure().claimed_before().since),
+        };
+        let (since, outside) = since.zip(self.outside.lock().clone()).ok_or_else(not_inherited)?;
+        let outdated = || error::bad_field("cursor", "malformed", "it is out of date: start again".into());
+        let cursor = Cursor::parse(&request.cursor, outside.name).ok_or_else(outdated)?;
+        let (ids, next) = self.page(request, cursor, &outside.exchanges).map_err(error::internal)?;
+        if self.ledger.edition() != outside.edition {
+            return Err(Status::aborted("the ledger was replaced: retry"));
+        }
+        Ok(ListExchangeIdsResponse {
+            exchanges: ids.iter().flat_map(ExchangeId::as_bytes).copied().collect(),
+            cursor: next.map(|next| next.to_bytes(outside.name)).unwrap_or_default(),
+            since_millis: since.millis(),
+        })
+    }
+
+    fn page(
+        &self,
+        request: &ListExchangeIdsRequest,
+        cursor: Cursor,
+        outside: &[ExchangeId],
+    ) -> Result<(Vec<ExchangeId>, Option<Cursor>), Error> {
+        Ok(match cursor {
+            Cursor::Outside { place } => {
+                let rest =
+                    usize::try_from(place).ok().and_then(|place| outside.get(place..)).unwrap_or_default();
+                let next = if rest.len() > IdPage::SIZE {
+                    Cursor::Outside { place: place + IdPage::SIZE as u64 }
+                } else {
+                    Cursor::Ledger { sequence: self.shared_until(&request.held)? + 1 }
+                };
+                (rest.iter().take(IdPage::SIZE).copied().collect(), Some(next))
+            }
+            Cursor::Ledger { sequence: first } => {
+                let mut ids = Vec::new();
+                for sequence in first..=self.ledger.last() {
+                    if ids.len() >= IdPage::SIZE || sequence - first >= IdPage::SIZE as u64 {
+                        return Ok((ids, Some(Cursor::Ledger { sequence })));
+                    }
+                    let block =
+                        self.ledger.block_once(sequence)?.ok_or(Error::Invalid("an entry is missing"))?;
+                    ids.extend(block.leaves.iter().map(|leaf| leaf.exchange));
+                }
+                (ids, request.with_earlier_epochs.then_some(Cursor::History { from: IdPage::FIRST }))
+            }
+            Cursor::History { from } => {
+                let page = self.history.store().map(|store| store.exchange_ids(&from)).transpose()?;
+                let IdPage { ids, next } = page.unwrap_or_default();
+                (
+                    ids,
+                    Some(
+                        next.map_or(Cursor::Claims { from: IdPage::FIRST }, |from| Cursor::History { from }),
+                    ),
+                )
+            }
+            Cursor::Claims { from } => {
+                let IdPage { ids, next } =
+                    IdPage::of(self.ledger.tenure().claimed_before().exchanges(&from)?)?;
+                (ids, next.map(|from| Cursor::Claims { from }))
+            }
+        })
+    }
+
+    /// The last entry of the longest of these logs that is a prefix of the ledger's.
+    fn shared_until(&self, held: &[LogPrefix]) -> Result<u64, Error> {
+        for LogPrefix { sequence, log_root } in held.iter().take(PREFIXES) {
+            if self.ledger.block(*sequence)?.is_some_and(|own| own.log_root.as_bytes()[..] == log_root[..]) {
+                return Ok(*sequence);
+            }
+        }
+        Ok(0)
+    }
+}
+
+/// A member that lacks the epoch before its own says so once nobody will tell it any more: that epoch is given up, or
+/// the member has inherited all of it, and has lost its history since.
+fn unknown_until(inheritance: &StateImporter, has_given_up: bool) -> Option<Timestamp> {
+    (has_given_up || inheritance.are_complete()).then_some(inheritance.begins)
+}
+
+fn not_inherited() -> Status {
+    Status::aborted("this server is still indexing the exchanges of its epoch: retry")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cursors_count_only_for_their_own_list() {
+        let from = ExchangeId::new([7; 32]);
+        let ledger = Cursor::Ledger { sequence: 9 };
+        for cursor in
+            [Cursor::Outside { place: 3 }, ledger, Cursor::History { from }, Cursor::Claims { from }]
+        {
+            let bytes = cursor.to_bytes(1);
+            assert_eq!([1, 2].map(|name| Cursor::parse(&bytes, name)), [Some(cursor), None]);
+            assert_eq!(Cursor::parse(&bytes[..bytes.len() - 1], 1), None);
+        }
+    }
+}

@@ -1,0 +1,346 @@
+//! A new member asks the old members about one exchange, and stores the result.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use fairpost_api::limits;
+use fairpost_api::tls::Credentials;
+use fairpost_api::v1::epochs_client::EpochsClient;
+use fairpost_api::v1::{GetClosingRequest, GetClosingResponse};
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence::{self, Nro};
+use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
+use fairpost_proto::log_entry::{Command, PartyCommand};
+use fairpost_proto::threshold_signing::{Message, Token};
+use fairpost_proto::trust::Trust;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::vote::QuorumCertificate;
+use futures::future::BoxFuture;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use hashlink::LruCache;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status};
+use tracing::{debug, info};
+
+use super::Error;
+use super::combine::{MemberSummary, combine};
+use crate::host::clock;
+use crate::host::keyed_lock::KeyedLock;
+use crate::ledger::{Ownership, PreviousEpochState};
+use crate::members::{self, calls::connect};
+use crate::messages::EVIDENCE;
+use crate::signing::records::{InheritedState, Receipt};
+use crate::signing::store::Store;
+use crate::{history_replication, signing};
+
+/// How long an old member may take to answer.
+const ANSWER: Duration = Duration::from_secs(5);
+/// How many exchanges are asked about at a time for parties and votes.
+const AT_ONCE: usize = 64;
+/// How many exchanges that bring nothing are remembered. Others are asked about again.
+const REMEMBERED: usize = 16 * 1024;
+
+/// What this member knows of the exchanges of the epoch before.
+pub struct StateImporter {
+    /// Ends with this member's own view.
+    trust: Arc<Trust>,
+    pub(super) before: View,
+    pub(super) begins: Timestamp,
+    /// By their places in the view before.
+    pub(super) members: Vec<Channel>,
+    /// This member's place there, if it had one.
+    pub(super) own: Option<usize>,
+    pub(super) witness: signing::Handle,
+    pub(super) store: Store,
+    pub(super) history: history_replication::Handle,
+    /// As [`Store::completion`].
+    pub(super) completion: OnceLock<(Timestamp, u64)>,
+    /// With their [`InheritedState::since`].
+    empty: Mutex<LruCache<ExchangeId, Timestamp>>,
+    asking: KeyedLock<ExchangeId>,
+    places: Arc<Semaphore>,
+}
+
+/// The answers of a quorum.
+struct Answers {
+    all: Vec<GetClosingResponse>,
+    /// The place of this member's own among them.
+    own: Option<usize>,
+}
+
+enum Finding {
+    Decided(VerdictRecord),
+    Undecided { inherited: InheritedState, evidence: Vec<PartyCommand>, receipt: Option<Receipt> },
+}
+
+impl StateImporter {
+    /// For the member with this key, whose epoch is the last of `trust` and `begins` then. None in the first epoch.
+    pub fn open(
+        (trust, begins): (&Arc<Trust>, Timestamp),
+        (key, credentials): (KeyId, &Credentials),
+        (witness, store): (signing::Handle, Store),
+        history: history_replication::Handle,
+    ) -> Result<Option<Arc<Self>>, members::Error> {
+        let Some(before) = trust.view().epoch().checked_sub(1).and_then(|before| trust.view_of(before))
+        else {
+            return Ok(None);
+        };
+        Ok(Some(Arc::new(Self {
+            trust: Arc::clone(trust),
+            before: before.clone(),
+            begins,
+            members: before
+                .members()
+                .iter()
+                .map(|member| connect(member, credentials))
+                .collect::<Result<_, _>>()?,
+            own: before.member_by_key(key).map(|(place, _)| place.into()),
+            // What can't be read is completed again.
+            completion: store.completion().ok().flatten().map(OnceLock::from).unwrap_or_default(),
+            witness,
+            store,
+            history,
+            empty: Mutex::new(LruCache::new(REMEMBERED)),
+            asking: KeyedLock::default(),
+            places: Arc::new(Semaphore::new(AT_ONCE)),
+        })))
+    }
+
+    pub(super) fn epoch(&self) -> u32 {
+        self.trust.view().epoch()
+    }
+
+    /// The [`InheritedState::since`] of all exchanges, once everything is inherited. That rests on the history, so it
+    /// does
+    /// not count while this has fewer verdicts than it had then.
+    pub fn complete_since(&self) -> Option<Timestamp> {
+        let (since, verdicts) = *self.completion.get()?;
+        (self.history.verdicts_before(self.epoch())? >= verdicts).then_some(since)
+    }
+
+    /// What an exchange brings that has no token in the history; none if the old members have to be asked.
+    pub(super) fn known(&self, exchange: &ExchangeId) -> Result<Option<InheritedState>, Error> {
+        // In this order: whatever is stored was stored before the completion.
+        let since = self.complete_since().or_else(|| self.empty.lock().get(exchange).copied());
+        Ok(self.store.inherited(exchange)?.or(since.map(InheritedState::nothing)))
+    }
+
+    /// Has the token of this exchange in the history afterwards, or else [knows](Self::known) it.
+    pub(super) async fn inherit(self: &Arc<Self>, exchange: ExchangeId) -> Result<(), Error> {
+        let _asking = self.asking.lock(exchange).await;
+        if self.history.has(&exchange)? || self.known(&exchange)?.is_some() {
+            return Ok(());
+        }
+        let (answers, own) = (self.ask(exchange).await?, Arc::clone(self));
+        let judged = spawn_blocking(move || {
+            let finding = own.judge(exchange, &answers)?;
+            if let Finding::Decided(record) = &finding
+                && let Some(view) = own.trust.view_of(record.epoch)
+            {
+                own.history.put(view, record.clone())?;
+            }
+            Ok::<_, Error>(finding)
+        });
+        let Finding::Undecided { inherited, evidence, receipt } = judged.await?? else { return Ok(()) };
+        let InheritedState { since, is_blocked, voted, certificate } = &inherited;
+        if !is_blocked && voted.is_none() && certificate.is_none() && receipt.is_none() {
+            self.empty.lock().insert(exchange, *since);
+            return Ok(());
+        }
+        let verdict = certificate.as_ref().map(|certificate| certificate.leaf().verdict);
+        info!(%exchange, ?verdict, is_blocked, "importing an undecided exchange from the previous epoch");
+        Ok(self.store.inherit(&exchange, &inherited, &evidence, receipt).await?)
+    }
+
+    /// The first `q` answers, and this member's own if there will be one: only that tells how it has voted.
+    async fn ask(&self, exchange: ExchangeId) -> Result<Answers, Error> {
+        let request =
+            GetClosingRequest { epoch: self.before.epoch(), exchange: exchange.as_bytes().to_vec() };
+        let asked = self.members.iter().map(client).enumerate().map(|(place, mut member)| {
+            let request = request.clone();
+            async move { (place, answered(member.get_closing(request)).await) }
+        });
+        let (mut asked, needed) = (asked.collect::<FuturesUnordered<_>>(), self.before.quorum().q());
+        let (mut answers, mut is_own_due) = (Answers { all: Vec::new(), own: None }, self.own.is_some());
+        while (answers.all.len() < needed || is_own_due)
+            && let Some((place, answer)) = asked.next().await
+        {
+            let is_own = self.own == Some(place);
+            is_own_due &= !is_own;
+            match answer {
+                Ok(answer) => {
+                    answers.own = answers.own.or(is_own.then_some(answers.all.len()));
+                    answers.all.push(answer);
+                }
+                Err(status) if is_own && is_transient(&status) => return Err(status.into()),
+                Err(status) => {
+                    debug!(%exchange, place, %status, "a member of the previous epoch did not report the state of \
+                        an exchange")
+                }
+            }
+        }
+        let found = answers.all.len();
+        if found < needed { Err(Error::TooFew { found, needed }) } else { Ok(answers) }
+    }
+
+    /// What fails to verify counts as not said: its sender could have kept it back as well.
+    fn judge(&self, exchange: ExchangeId, Answers { all, own }: &Answers) -> Result<Finding, Error> {
+        let certificates: Vec<_> = all.iter().map(|answer| self.certificate(exchange, answer)).collect();
+        let evidence = all.iter().flat_map(|answer| answer.evidence.iter().take(EVIDENCE));
+        let evidence: Vec<PartyCommand> = evidence
+            .filter_map(|bytes| {
+                if let Ok(Command::Party(demand)) = Command::parse(bytes) { Some(demand) } else { None }
+            })
+            .collect();
+        let named = |leaf: &Leaf| {
+            let digests =
+                |demand: &PartyCommand| (Digest::of(&demand.nro), demand.evidence.as_deref().map(Digest::of));
+            let found = evidence.iter().find(|demand| digests(demand) == (leaf.nro, leaf.evidence));
+            found.map(|demand| PartyCommand { verdict: leaf.verdict, ..demand.clone() })
+        };
+        let records = self.records_with_token(exchange, all);
+        if let Some(shown) = records.first() {
+            // A Byzantine member may show the token without what makes it a proof.
+            let mut proving =
+                certificates.iter().flatten().filter(|it| it.leaf().verdict == shown.leaf.verdict);
+            let assembled = proving.find_map(|certificate| {
+                let (leaf, demand) = (*certificate.leaf(), named(certificate.leaf())?);
+                let (epoch, certificate) = (certificate.epoch()?, Some(certificate.to_bytes()));
+                let (nro, evidence, token) = (Some(demand.nro), demand.evidence, shown.token);
+                Some(VerdictRecord { epoch, leaf, nro, evidence, dropped: None, certificate, token })
+            });
+            let mut records: Vec<_> = records.into_iter().chain(assembled).collect();
+            records.sort_by_key(|record| (record.certificate.is_none(), record.nro.is_none()));
+            let verifies = |record: &VerdictRecord| {
+                self.earlier_view(record.epoch)
+                    .is_some_and(|view| record.verify_except_token(view, clock::now()).is_ok())
+            };
+            let best = records.into_iter().find(verifies);
+            return best
+                .map(Finding::Decided)
+                .ok_or(Error::Invalid("its token comes without a valid record"));
+        }
+        let summaries = all.iter().zip(&certificates).map(|(answer, certificate)| MemberSummary {
+            certified: certificate.as_ref().and_then(|it| Some((it.epoch()?, it.leaf().round))),
+            receipt: answer.receipt_millis.and_then(Timestamp::from_millis),
+            is_blocked: answer.is_blocked,
+            since: Timestamp::from_millis(answer.since_millis).unwrap_or(Timestamp::MAX),
+        });
+        let summaries: Vec<MemberSummary> = summaries.collect();
+        let combined = combine(&summaries, self.before.quorum().f());
+        let certificate = combined.highest.and_then(|place| certificates.get(place)?.clone());
+        let own_receipt = own.and_then(|own| summaries.get(own)?.receipt);
+        let seen = combined.receipt.into_iter().chain(own_receipt).min();
+        let receipt = seen.and_then(|seen| Some((seen, self.timely_receipt(exchange, seen, &evidence)?)));
+        let certified = certificate.as_ref().and_then(|certificate| named(certificate.leaf()));
+        let voted = own.and_then(|own| Round::new(all.get(own)?.voted_round));
+        let inherited =
+            InheritedState { since: combined.since, is_blocked: combined.is_blocked, voted, certificate };
+        let submitted = certified.into_iter().chain(receipt.map(|(_, demand)| demand.clone()));
+        Ok(Finding::Undecided {
+            evidence: submitted.filter(|_| !inherited.is_blocked).collect(),
+            inherited,
+            receipt: receipt.map(|(seen, demand)| Receipt {
+                seen,
+                signed: demand.evidence.clone().map(|nrr| (demand.nro.clone(), nrr)),
+            }),
+        })
+    }
+
+    fn earlier_view(&self, epoch: u32) -> Option<&View> {
+        self.trust.view_of(epoch).filter(|_| epoch < self.epoch())
+    }
+
+    fn certificate(&self, exchange: ExchangeId, answer: &GetClosingResponse) -> Option<QuorumCertificate> {
+        let certificate = QuorumCertificate::parse(&answer.certificate).ok()?;
+        let view = self.earlier_view(certificate.epoch()?)?;
+        (certificate.leaf().exchange == exchange && certificate.check(view).is_ok()).then_some(certificate)
+    }
+
+    /// The records whose tokens verify, whatever else is in them.
+    fn records_with_token(&self, exchange: ExchangeId, answers: &[GetClosingResponse]) -> Vec<VerdictRecord> {
+        let mut records: Vec<_> =
+            answers.iter().filter_map(|it| VerdictRecord::parse(&it.record).ok()).collect();
+        records.dedup();
+        records.retain(|VerdictRecord { leaf, token, .. }| {
+            let message = Message::Verdict { cluster: self.trust.cluster(), verdict: leaf.verdict, exchange };
+            leaf.exchange == exchange
+                && Token::parse(token)
+                    .is_ok_and(|token| self.trust.public_key().verify(&message, &token).is_ok())
+        });
+        records
+    }
+
+    /// A receipt for this exchange that was valid and in time when it was `seen`.
+    fn timely_receipt<'a>(
+        &self,
+        exchange: ExchangeId,
+        seen: Timestamp,
+        all: &'a [PartyCommand],
+    ) -> Option<&'a PartyCommand> {
+        all.iter().filter(|demand| demand.verdict == Verdict::Released).find(
+            |PartyCommand { verdict, nro, evidence }| {
+                let is_timely = |nro: Signed<Nro>| {
+                    nro.payload().terms.exchange() == exchange && seen < nro.payload().terms.expires
+                };
+                Signed::parse(nro).is_ok_and(is_timely)
+                    && evidence::check(self.trust.view(), *verdict, nro, evidence.as_deref(), seen).is_ok()
+            },
+        )
+    }
+}
+
+impl PreviousEpochState for StateImporter {
+    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> Ownership {
+        // The history is read last: a token gets there before the completion.
+        match (self.known(exchange), self.history.has(exchange)) {
+            (_, Ok(true)) => Ownership::Earlier,
+            (Ok(Some(known)), Ok(false)) if known.is_blocked || created <= known.since => Ownership::Earlier,
+            (Ok(Some(_)), Ok(false)) => Ownership::Inherited,
+            _ => Ownership::Unknown,
+        }
+    }
+
+    fn are_complete(&self) -> bool {
+        self.completion.get().is_some()
+    }
+
+    fn consult(self: Arc<Self>, exchange: ExchangeId) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            if clock::now() <= self.begins {
+                return;
+            }
+            let place = Arc::clone(&self.places).acquire_owned().await;
+            // It goes on if the caller gives up, or a slow host would never learn anything.
+            let inheriting = tokio::spawn(async move {
+                if let Err(error) = self.inherit(exchange).await {
+                    debug!(%exchange, %error, "failed to get the state of an exchange from the previous epoch");
+                }
+                drop(place);
+            });
+            let _ = inheriting.await;
+        })
+    }
+}
+
+pub(super) fn client(member: &Channel) -> EpochsClient<Channel> {
+    EpochsClient::new(member.clone()).max_decoding_message_size(limits::CONSENSUS)
+}
+
+pub(super) async fn answered<T>(
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, Status> {
+    let answer = timeout(ANSWER, call).await.map_err(|_| Status::deadline_exceeded("no answer in time"))?;
+    answer.map(Response::into_inner)
+}
+
+/// Whether the member runs, and will answer later.
+pub(super) fn is_transient(status: &Status) -> bool {
+    matches!(status.code(), Code::Aborted | Code::DeadlineExceeded | Code::ResourceExhausted)
+}

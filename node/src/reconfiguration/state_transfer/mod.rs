@@ -1,0 +1,66 @@
+//! State transfer between epochs, from level 4 on: the new epoch continues the exchanges that the old one had in
+//! flight.
+//!
+//! # Specification
+//!
+//! 1. **Freeze.** When the next epoch begins, an old member syncs a marker, stops voting and giving signature shares,
+//!    and erases its key share ([`super::handover`]).
+//! 2. **Export.** From then on it answers the new members with its *closing* for any exchange: the token, or else the
+//!    highest quorum certificate, the evidence, and when it first saw a receipt (`export`).
+//! 3. **Import.** A new member signs nothing about an older exchange until it has the closings of any `q` old members
+//!    ([`combine`], `import`). If they include a token, it never votes. If they include a certificate, it abstains in
+//!    round 1, and reports that certificate for the next round ([`crate::ledger::voting_round`]).
+//! 4. **Backfill.** In the background it archives the old epoch's log, and imports every exchange that has no token
+//!    there, or that one of `q` old members knows beyond it. It then no longer needs the old members (`backfill`).
+//!
+//! A token requires `q` shares, and an honest member gives one only with the certificate on disk, before it freezes. So
+//! any `q` closings include that certificate, or a higher one for the same leaf, and every honest new member imports
+//! it. Tokens do not name an epoch, so the new key shares produce the same token.
+//!
+//! # Guarantees
+//!
+//! - No exchange gets two verdicts, no token is lost with the erased shares, and a receipt that all honest members saw
+//!   in time counts (the model `closing`; e2e tests in `epochs::closings`).
+//! - Open exchanges wait only for step 1, however many were decided before.
+//!
+//! # Rules for closings
+//!
+//! - Closings are not signed. Each new member requests them itself over TLS, and passes on what it has imported when
+//!   its own epoch ends.
+//! - A receipt counts as seen in time if `f + 1` closings say so.
+//! - A member never votes in the same round of an exchange in two epochs, because verifiers would treat that as
+//!   equivocation.
+
+mod backfill;
+pub mod combine;
+mod export;
+mod import;
+
+pub use export::StateExporter;
+pub use import::StateImporter;
+
+use tonic::Status;
+
+use crate::{history_replication, signing, store};
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("{found} members of the previous epoch have answered, but {needed} are required")]
+    TooFew { found: usize, needed: usize },
+    #[error("{}", .0.message())]
+    Call(#[from] Status),
+    #[error("{0}")]
+    Invalid(&'static str),
+    #[error(transparent)]
+    Store(#[from] store::Error),
+    #[error(transparent)]
+    WitnessStore(#[from] signing::store::Error),
+    #[error(transparent)]
+    Witness(#[from] signing::Error),
+    #[error(transparent)]
+    History(#[from] history_replication::Error),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error(transparent)]
+    Stopped(#[from] tokio::task::JoinError),
+}

@@ -1,0 +1,71 @@
+//! The old members' signatures on the next view, and their combination into the signed view and its start time.
+
+use std::collections::BTreeMap;
+
+use fairpost_api::v1::EndEpochResponse;
+use fairpost_proto::cluster_view::{self, View};
+use fairpost_proto::cose::{self, Signed};
+use fairpost_proto::epoch::{self, EpochStart, write_starts};
+use fairpost_proto::ids::{Digest, Timestamp};
+use fairpost_proto::threshold_signing::{self, SignatureShare, combine};
+use fairpost_proto::trust::{self, Trust};
+
+use super::epoch_files::ConfirmedView;
+
+/// Why that is no word, or nothing comes of them.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    View(#[from] cluster_view::Error),
+    #[error(transparent)]
+    Share(#[from] threshold_signing::Error),
+    #[error(transparent)]
+    Signature(#[from] cose::Error),
+    #[error(transparent)]
+    Trust(#[from] trust::Error),
+    #[error(transparent)]
+    Start(#[from] epoch::Error),
+}
+
+/// What one of them has signed.
+pub struct ViewSignature {
+    member: u16,
+    view: View,
+    share: SignatureShare,
+    start: Signed<EpochStart>,
+}
+
+impl ViewSignature {
+    /// What this member of the view has answered, if its share holds.
+    ///
+    /// # Errors
+    ///
+    /// If it is something else.
+    pub fn read(before: &View, member: u16, said: &EndEpochResponse) -> Result<Self, Error> {
+        let view = View::parse_view(&said.view, before.cluster())?;
+        let share = SignatureShare::parse(&said.share)?;
+        let start = Signed::parse(&said.start)?;
+        before.constitution().commitment.share_key(member).verify(&view.message(), &share)?;
+        Ok(Self { member, view, share, start })
+    }
+}
+
+/// The next epoch, by what a quorum says alike; none as long as too few do.
+///
+/// # Errors
+///
+/// If what they say does not follow.
+pub fn agreed(trust: &Trust, words: &[ViewSignature]) -> Result<Option<ConfirmedView>, Error> {
+    let needed = trust.view().quorum().q();
+    let mut alike: BTreeMap<(Digest, Timestamp), Vec<&ViewSignature>> = BTreeMap::new();
+    for word in words {
+        alike.entry((word.view.digest(), word.start.payload().from)).or_default().push(word);
+    }
+    let Some(words) = alike.into_values().find(|words| words.len() >= needed) else { return Ok(None) };
+    let Some(first) = words.first() else { return Ok(None) };
+    let shares: Vec<(u16, SignatureShare)> = words.iter().map(|word| (word.member, word.share)).collect();
+    let mut trust = trust.clone();
+    trust.extend(first.view.clone(), combine(needed, &shares)?)?;
+    let starts: Vec<_> = words.iter().map(|word| word.start.clone()).collect();
+    Ok(Some(ConfirmedView::new(trust, write_starts(&starts))?))
+}

@@ -1,0 +1,138 @@
+//! Retires a member's oldest epoch: its engine stops, and its databases are deleted.
+//!
+//! # Specification
+//!
+//! From level 3 on this happens automatically, once
+//!
+//! - a later epoch runs on this server;
+//! - the history has a complete copy, and no other member needs its engine
+//!   ([`may_retire`](crate::history_replication::Handle::may_retire));
+//! - the next epoch has the revocations and this member's claims, which it serves from then on.
+//!
+//! A marker is synced before anything is deleted, so after a crash the epoch either runs or its deletion resumes.
+
+use std::io;
+
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::feature_level::Level;
+use tokio::task::spawn_blocking;
+use tracing::info;
+
+use super::Error;
+use super::supervisor::{EpochSlot, State, Supervisor};
+use crate::config::{Config, credential};
+use crate::keys::{KeySource as _, ShareFile};
+use crate::ledger::HandoverStage;
+use crate::reconfiguration::epoch_files::Files;
+use crate::reconfiguration::{directory_layout, resharing_files, revocations};
+use crate::store::DataDir;
+
+impl Supervisor {
+    /// Notes the shares that `node retire` of version 0.1.0-2 has destroyed.
+    pub(super) fn note_destroyed_shares(&self) -> Result<(), Error> {
+        for EpochSlot { epoch, config, .. } in self.slots.values() {
+            if Files::new(&config.data).is_retired()
+                && !credential::is(&config.share)
+                && !config.share.exists()
+            {
+                self.host.history.note_erased(*epoch)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Below level 3 a downgrade must find everything in its place.
+    fn may_delete(&self) -> bool {
+        self.engines().next_back().is_some_and(|newest| newest.serving.member.level() >= Level::THIRD)
+    }
+
+    pub(super) async fn retire_oldest(&mut self) -> Result<(), Error> {
+        let Some(newest) = self.engines().next_back() else { return Ok(()) };
+        let now = newest.serving.contact.ledger.state().time;
+        // An epoch that has ended records nothing that would move its time on.
+        self.engines().for_each(|engine| engine.serving.contact.ledger.advance_retention_time(now));
+        let mut slots = self.slots.iter();
+        let (Some((&key, oldest)), Some((_, next))) = (slots.next(), slots.next()) else { return Ok(()) };
+        let (history, files) = (self.host.history.clone(), Files::new(&oldest.config.data));
+        let epoch = oldest.epoch;
+        if epoch >= newest.epoch() {
+            return Ok(());
+        }
+        if !self.may_delete() {
+            self.stop_retired().await;
+            return Ok(());
+        }
+        if !history.may_retire(epoch)
+            || history.needs_archive(&oldest.config.data)
+            || !has_left_all(oldest, next)?
+        {
+            return Ok(());
+        }
+        DataDir::forbid_downgrade(&self.host.config().data)?;
+        self.stop_engine(key, State::Retired).await;
+        files.put_archived()?;
+        let Some(EpochSlot { config, directory, .. }) = self.slots.get(&key) else { return Ok(()) };
+        let (first, config, directory) = (self.host.config().clone(), config.clone(), directory.clone());
+        let deleting = spawn_blocking(move || {
+            if erase_share(&config, history.trust().view_of(epoch))? {
+                history.note_erased(epoch)?;
+            }
+            let delete = || {
+                directory_layout::delete_databases(&config.data)?;
+                if config.listen != first.listen {
+                    directory_layout::add_former_port(&first.data, config.listen.port())?;
+                }
+                directory.map_or(Ok(()), |directory| {
+                    directory_layout::remove(&directory.join(directory_layout::CONFIG))
+                })?;
+                directory_layout::prune(&first.data, epoch)
+            };
+            delete().map_err(|error: io::Error| Error::File {
+                what: "the data directory",
+                path: config.data.clone(),
+                problem: error.to_string(),
+            })
+        });
+        deleting.await.map_err(|error| Error::Fatal(error.to_string()))??;
+        self.slots.remove(&key);
+        info!(epoch, "retired an ended epoch and deleted its databases");
+        Ok(())
+    }
+
+    /// What version 0.1.0-2 has retired runs only until its ledger is copied.
+    async fn stop_retired(&mut self) {
+        let is_done =
+            |slot: &EpochSlot| slot.engine().is_some() && !Files::new(&slot.config.data).needs_engine();
+        let done: Vec<u32> =
+            self.slots.iter().filter(|(_, slot)| is_done(slot)).map(|(key, _)| *key).collect();
+        for key in done {
+            self.stop_engine(key, State::Retired).await;
+        }
+    }
+}
+
+/// Whether the next epoch has what this member owes it from the one before.
+fn has_left_all(before: &EpochSlot, next: &EpochSlot) -> Result<bool, Error> {
+    let Some((before, next)) = before.engine().zip(next.engine()) else { return Ok(true) };
+    let (old, new) = (&before.serving.contact, &next.serving.contact);
+    let has_claims = !matches!(old.ledger.tenure().stage(), HandoverStage::Closed(_))
+        || old.witness.is_rolled_back()
+        || matches!(new.ledger.tenure().stage(), HandoverStage::Closed(_))
+        || next.serving.member.claims(before.epoch()).is_some()
+        || before.serving.member.ending.files.is_retired();
+    Ok(has_claims && revocations::are_forwarded(&old.ledger, &new.view, &new.ledger)?)
+}
+
+/// Overwrites what is left of the epoch's share. Returns whether none is left: a credential is its owner's to destroy.
+fn erase_share(config: &Config, view: Option<&View>) -> Result<bool, Error> {
+    resharing_files::erase(&config.data)?;
+    if credential::is(&config.share) {
+        return Ok(false);
+    }
+    // An erased file still keeps a member from starting without its data.
+    match view.map(|view| ShareFile::open(&config.share, view, &config.name)) {
+        Some(Ok(share)) => share.erase()?,
+        _ => ShareFile::destroy(&config.share)?,
+    }
+    Ok(true)
+}

@@ -1,0 +1,555 @@
+//! The witness's task: feeds events to the `engine`, syncs its decisions, and then sends the resulting messages.
+//!
+//! This order is enforced only here (`Actor::sync`). One task ([`Actor`]) processes new ledger entries, votes and
+//! acknowledgements, requests missing ones, gives statements, and stores certificate bundles. Callers of the [`Handle`]
+//! use the same engine, but change nothing that must be durable.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ed25519_dalek::SigningKey;
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
+use fairpost_proto::threshold_signing::SignatureShare;
+use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use futures::future::join_all;
+use futures::stream::FuturesUnordered;
+use hashlink::LruCache;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::time::{self, sleep_until, timeout};
+use tracing::{debug, error, info, warn};
+
+use super::engine::{
+    AddVoteResult, ClockReading, Engine, LogEvent, Member, Message, PARTED_TIME, ROUND_TIME, SignedHistory,
+    VOTED_TOGETHER, Write,
+};
+use super::engine_inputs::{DiskInputs, Error, RaftLogAccess};
+use super::fork_signals::ForkSignals;
+use super::handle::Handle;
+use super::inbox::{Inbox, Senders, inbox};
+use super::quorum_certificate::CertificateBundle;
+use super::records::SigningState;
+use super::refusals::{Refusals, SignatureKind};
+use super::store::Store;
+use super::vote_tally::ReceivedVote;
+use super::waiters::CertificateWaiters;
+use super::{metrics, misbehavior};
+use crate::host::log_throttle::{LogThrottle, throttled};
+use crate::host::shutdown::halted;
+use crate::host::ticker;
+use crate::keys::KeySource;
+use crate::members::Members;
+use crate::store::Ledger;
+
+/// How long votes may be missing before they are asked for.
+const MISSING: Duration = Duration::from_millis(200);
+/// How often it is looked for them while nothing happens and none are missing.
+const REST: Duration = Duration::from_secs(1);
+/// How many votes of each member may wait to be counted, and how many who ask for statements.
+const QUEUE: usize = 1024;
+/// How many certificates that are handed over are kept with one sync.
+const BATCH: usize = 64;
+/// How many shares are cached.
+const SIGNED: usize = 2048;
+/// How long after a member did not tell what it holds it is asked again, the first time; each time after that, twice as long.
+const PAUSE: Duration = Duration::from_millis(50);
+/// The longest that it takes until it is asked again.
+const LONGEST: Duration = Duration::from_millis(500);
+
+pub struct Options {
+    pub view: Arc<View>,
+    pub index: u16,
+    pub identity: Arc<SigningKey>,
+    pub share: Box<dyn KeySource + Sync>,
+    pub ledger: Ledger,
+    pub log: Arc<dyn RaftLogAccess>,
+    pub members: Arc<dyn Members>,
+    pub blame: misbehavior::Handle,
+    /// Tells of entries that do not follow what is here.
+    pub signs: ForkSignals,
+    /// Hears to which of the ledger's entries this node must go back, if it must.
+    pub back: watch::Sender<Option<u64>>,
+    pub clock: fn() -> Timestamp,
+    /// How many entries' tallies may be in memory that lack a certificate. Beyond that the oldest are dropped for which nobody
+    /// waits; whoever asks for one again has its votes collected anew.
+    pub incomplete: usize,
+}
+
+pub(super) struct StatementRequest {
+    pub(super) exchange: ExchangeId,
+    pub(super) round: Round,
+    pub(super) answer: oneshot::Sender<Result<Cose<RoundChangeStatement>, Error>>,
+}
+
+/// What was handed over, and who waits until it is kept.
+pub(super) type StoreBundleRequest = (CertificateBundle, oneshot::Sender<()>);
+/// A member, and the newest that it holds of this one.
+type RollbackReply = (u16, Option<Vec<u8>>);
+/// A member, an entry, and whether this server can't have the one that the member has behind it.
+type Parted = (u16, u64, bool);
+
+/// What the task and the handles share: the engine behind its one lock, and whom its messages are for.
+pub(super) struct SharedState {
+    engine: Mutex<Engine<DiskInputs>>,
+    /// The same that the engine reads: for who needs no more than that.
+    pub(super) past: SignedHistory<DiskInputs>,
+    pub(super) share: Box<dyn KeySource + Sync>,
+    /// The latest shares: a client that hedges has several contacts ask for the same one.
+    pub(super) signed: Mutex<LruCache<(ExchangeId, Verdict), SignatureShare>>,
+    pub(super) blame: misbehavior::Handle,
+    pub(super) refusals: Refusals,
+    /// The last entry all of whose leaves are certified.
+    pub(super) certified: watch::Sender<u64>,
+    pub(super) received: Senders<ReceivedVote>,
+    pub(super) acknowledged: Senders<Cose<CertificateAcknowledgement>>,
+    pub(super) asked: mpsc::Sender<StatementRequest>,
+    pub(super) handed: mpsc::Sender<StoreBundleRequest>,
+    pub(super) clock: fn() -> Timestamp,
+    /// The share was opened: the others are to be asked.
+    pub(super) opened: Notify,
+    /// Held from the choice of a ballot until that is on disk.
+    pub(super) voting: tokio::sync::Mutex<()>,
+    /// An entry was taken up that may lack votes, or something is to be written.
+    called: Notify,
+    members: Arc<dyn Members>,
+    back: watch::Sender<Option<u64>>,
+    /// Who sent what does not count, or names another log.
+    reported: LogThrottle<(u16, &'static str)>,
+}
+
+impl SharedState {
+    /// Hands an event to the engine, and sends what that says right away. What it wants written waits for the task.
+    pub(super) fn engine<T>(&self, event: impl FnOnce(&mut Engine<DiskInputs>) -> T) -> T {
+        let (outcome, messages, has_writes) = {
+            let mut engine = self.engine.lock();
+            engine.at(ClockReading { instant: Instant::now(), clock: (self.clock)() });
+            let outcome = event(&mut engine);
+            (outcome, engine.take_messages(), engine.has_writes())
+        };
+        messages.into_iter().for_each(|message| self.deliver(message));
+        if has_writes {
+            self.called.notify_one();
+        }
+        outcome
+    }
+
+    pub(super) const fn store(&self) -> &Store {
+        &self.past.facts.store
+    }
+
+    fn deliver(&self, message: Message) {
+        match message {
+            Message::Cast(votes) => self.members.cast(votes),
+            Message::Acknowledge(acknowledgements) => self.members.acknowledge(acknowledgements),
+            Message::Ask(sequence) => self.members.ask(self.others().collect(), sequence),
+            Message::Note { signer, number, bytes } => self.store().note(signer, number, &bytes),
+            Message::SetBack => self.past.facts.log.mark_rolled_back(),
+            Message::Wake(exchange) => self.past.facts.waiting.wake(&exchange),
+            Message::WakeAll => self.past.facts.waiting.wake_all(),
+            Message::TakenUp => self.called.notify_one(),
+            Message::Certified(sequence) => {
+                self.certified.send_if_modified(|last| {
+                    let further = *last < sequence;
+                    *last = sequence.max(*last);
+                    further
+                });
+            }
+            Message::Contradiction(both) => self.blame.votes(*both),
+            Message::Forged { from, what, bytes } => self.blame.signature(from, what, &bytes),
+            Message::Refused { asked, exchange, round, refusal } => {
+                self.refusals.add(asked, &exchange, round, &refusal, (self.clock)());
+            }
+            Message::Report(report) => self.report(report),
+        }
+    }
+
+    /// Logs what others can bring about: of each of them one line of a kind at a time.
+    fn report(&self, report: LogEvent) {
+        let own = self.past.member.index;
+        match report {
+            LogEvent::EntryRefused { sequence, refusal } => {
+                throttled!(self.reported, (own, "entry") => warn, sequence, %refusal, "refusing to vote on an entry");
+            }
+            LogEvent::LeafRefused { leaf, refusal } => throttled!(
+                self.reported, (own, "leaf") => warn,
+                exchange = %leaf.exchange, round = %leaf.round, verdict = %leaf.verdict, %refusal, "refusing to vote \
+                    on a verdict"
+            ),
+            LogEvent::Fork { from, signer, sequence, ours, theirs } => throttled!(
+                self.reported, (from, "root") => error,
+                sequence, %signer, %ours, %theirs, "fork detected: a member's evidence log has a different Merkle root"
+            ),
+            LogEvent::VoteIgnored { from, signer, sequence, problem } => throttled!(
+                self.reported, (from, "vote") => warn,
+                sequence, from, %signer, problem, "ignoring an invalid vote"
+            ),
+            LogEvent::AcknowledgementIgnored { from, signer, exchange, problem } => throttled!(
+                self.reported, (from, "acknowledgement") => warn,
+                %exchange, from, %signer, problem, "ignoring an invalid acknowledgement"
+            ),
+        }
+    }
+
+    fn others(&self) -> impl Iterator<Item = u16> + use<> {
+        let own = self.past.member.index;
+        (0..self.past.member.view.quorum().n() as u16).filter(move |member| *member != own)
+    }
+
+    /// Whether a line of this kind would be written now.
+    #[cfg(test)]
+    pub(super) fn reports(&self, from: u16, what: &'static str) -> bool {
+        self.reported.due((from, what)).is_some()
+    }
+}
+
+pub struct Actor {
+    pub(super) shared: Arc<SharedState>,
+    received: Inbox<ReceivedVote>,
+    acknowledged: Inbox<Cose<CertificateAcknowledgement>>,
+    asked: mpsc::Receiver<StatementRequest>,
+    handed: mpsc::Receiver<StoreBundleRequest>,
+}
+
+impl Actor {
+    pub fn new(options: Options, store: Store, state: SigningState) -> (Self, Handle) {
+        let Options { view, index, identity, ledger, log, signs, clock, incomplete, .. } = options;
+        let n = view.quorum().n();
+        let (sender, received) = inbox(n, QUEUE);
+        let (acknowledger, acknowledged) = inbox(n, QUEUE);
+        let (asker, asked) = mpsc::channel(QUEUE);
+        let (hands, handed) = mpsc::channel(BATCH);
+        match &state {
+            SigningState::Lost { expected, found } => error!(
+                expected,
+                ?found,
+                "the record of what this key share has signed (witness database) is missing: this server still \
+                 answers, but does not sign"
+            ),
+            SigningState::RolledBack { own, found } => {
+                error!(own, found, "this server's data was rolled back: it still answers, but does not sign");
+            }
+            _ => {}
+        }
+        let disk = DiskInputs { store, ledger, log, signs, waiting: Arc::<CertificateWaiters>::default() };
+        let past = SignedHistory { member: Member { view, index, identity }, facts: disk };
+        let now = ClockReading { instant: Instant::now(), clock: clock() };
+        let shared = Arc::new(SharedState {
+            engine: Mutex::new(Engine::new(past.clone(), state, incomplete, now)),
+            past,
+            share: options.share,
+            signed: Mutex::new(LruCache::new(SIGNED)),
+            blame: options.blame,
+            refusals: Refusals::default(),
+            certified: watch::Sender::new(0),
+            received: sender,
+            acknowledged: acknowledger,
+            asked: asker,
+            handed: hands,
+            clock,
+            opened: Notify::new(),
+            voting: tokio::sync::Mutex::default(),
+            called: Notify::new(),
+            members: options.members,
+            back: options.back,
+            reported: LogThrottle::default(),
+        });
+        metrics::share_usable(shared.engine(|engine| engine.may_sign()));
+        let handle = Handle::new(Arc::clone(&shared));
+        (Self { shared, received, acknowledged, asked, handed }, handle)
+    }
+
+    /// Runs until `stop` says so or the store fails.
+    pub async fn run(mut self, mut stop: watch::Receiver<bool>) -> Result<(), Error> {
+        let mut ledger = self.shared.past.facts.ledger.watch();
+        let resumed = self.shared.engine(|engine| engine.resume())?;
+        self.sync().await?;
+        let mut next = resumed.end;
+        self.shared.engine(|engine| engine.acknowledge(resumed))?;
+        let (mut inquiry, mut parted) = (self.inquire(), FuturesUnordered::new());
+        let mut repair = ticker::next(MISSING);
+        let (mut seen, mut over) = (0, Vec::new());
+        loop {
+            let last = *ledger.borrow_and_update();
+            self.sync().await?;
+            let is_waiting = self.shared.engine(|engine| engine.is_waiting());
+            let grown = std::mem::replace(&mut seen, last) != last;
+            if grown && (last < next || is_waiting) {
+                // What comes again may have its certificate here already.
+                self.shared.past.facts.waiting.wake_all();
+            }
+            // Entries first: a vote on an entry that is not decided here can't be counted.
+            if is_waiting {
+                // They stay to be voted on, and what others have voted is counted.
+                self.count_early(last, []).await?;
+            } else {
+                while next <= last {
+                    next = self.shared.engine(|engine| engine.skip(next, last));
+                    next = self.vote(next, last).await?;
+                }
+            }
+            tokio::select! {
+                () = halted(&mut stop) => break,
+                changed = ledger.changed() => if changed.is_err() { break },
+                Some((member, newest)) = inquiry.next() => {
+                    if self.shared.engine(|engine| engine.hear(member, newest.as_deref()))? {
+                        let touched = self.shared.engine(|engine| engine.add_own_votes())?;
+                        self.certify(touched).await?;
+                    }
+                }
+                all = self.received.turn() => {
+                    let touched = self.count(all)?;
+                    self.certify(touched).await?;
+                }
+                all = self.acknowledged.turn() => {
+                    for member in self.confirm(all).await? {
+                        self.acknowledged.hold(member);
+                    }
+                }
+                Some(ask) = self.asked.recv() => self.answer(ask).await?,
+                _ = self.handed.recv_many(&mut over, BATCH) => self.keep(std::mem::take(&mut over)).await?,
+                () = self.shared.opened.notified() => inquiry = self.inquire(),
+                () = self.shared.called.notified() => {}
+                Some((member, last, is_parted)) = parted.next() => {
+                    self.shared.engine(|engine| engine.on_divergence_reply(member, last, is_parted));
+                }
+                () = sleep_until(repair) => {
+                    self.shared.engine(|engine| {
+                        engine.drop_those_of_earlier_epochs()?;
+                        let lacking = engine.unacknowledged();
+                        engine.acknowledge(lacking)
+                    })?;
+                    self.sync().await?;
+                    let asked = self.shared.engine(|engine| engine.repair());
+                    parted.extend(self.look_for_branch()?);
+                    repair = ticker::next(if asked { MISSING } else { REST });
+                    continue;
+                }
+            }
+            // What has just happened may be followed by less than it should.
+            repair = repair.min(time::Instant::now() + MISSING);
+        }
+        self.sync().await?;
+        Ok(self.shared.store().write_newest().await?)
+    }
+
+    /// Has on disk what the engine wants written, one after the other, and tells it of each: what it signs because of that is sent then, and never before.
+    pub(super) async fn sync(&self) -> Result<(), Error> {
+        while let Some(write) = self.shared.engine(|engine| engine.take_write()) {
+            let write = self.write(write).await?;
+            self.shared.engine(|engine| engine.synced(write))?;
+        }
+        Ok(())
+    }
+
+    async fn write(&self, write: Write) -> Result<Write, Error> {
+        let store = self.shared.store();
+        match &write {
+            Write::Ballots { choices, receipts, .. } => store.choose(choices, receipts).await?,
+            Write::Certificates { tallies, vouched } => {
+                if let Some(sequence) = vouched {
+                    store.set_checkpoint(*sequence);
+                }
+                store.put_certificates(tallies).await?;
+            }
+            Write::Acknowledged { fresh, .. } => store.acknowledge(fresh).await?,
+            Write::Quorums(quorums) => {
+                let quorums = quorums.iter().map(|(last, held)| (last.exchange, last.round, held.clone()));
+                store.put_acknowledgements(&quorums.collect::<Vec<_>>()).await?;
+            }
+            Write::Statement { exchange, round, stated, openings } => {
+                store.state(exchange, *round, stated.clone(), openings).await?;
+            }
+            Write::RolledBack { own, found } => store.roll_back(*own, *found).await?,
+        }
+        Ok(write)
+    }
+
+    /// Votes on the entries from `next` to at most `last`, with one sync; gives the next sequence.
+    pub(super) async fn vote(&mut self, next: u64, last: u64) -> Result<u64, Error> {
+        self.consult(next, last).await?;
+        let voting = self.shared.voting.lock().await;
+        let behind = self.shared.engine(|engine| engine.vote(next, last))?;
+        self.sync().await?;
+        drop(voting);
+        self.count_early(behind - 1, next..behind).await?;
+        // Also where nothing was certified: that is what has to be bounded.
+        self.shared.engine(|engine| engine.forget());
+        Ok(behind)
+    }
+
+    /// Asks the epoch before about its exchanges in the entries that are voted on next. Those of which it tells too
+    /// late take a later round.
+    async fn consult(&self, next: u64, last: u64) -> Result<(), Error> {
+        let disk = &self.shared.past.facts;
+        if disk.ledger.tenure().lacks_closings() {
+            let mut leaves = Vec::new();
+            for sequence in (next..=last).take(VOTED_TOGETHER) {
+                leaves.extend(disk.ledger.block(sequence)?.into_iter().flat_map(|block| block.leaves));
+            }
+            let all = join_all(leaves.iter().map(|leaf| disk.consult(&leaf.exchange)));
+            let _ = time::timeout(ROUND_TIME, all).await;
+        }
+        Ok(())
+    }
+
+    /// Counts votes that came before their entries, and certifies those and `more`.
+    async fn count_early(&mut self, last: u64, more: impl IntoIterator<Item = u64>) -> Result<(), Error> {
+        let early = self.shared.engine(|engine| engine.take_early(last));
+        let mut touched = self.count(early)?;
+        touched.extend(more);
+        self.certify(touched).await
+    }
+
+    /// Counts votes, each with the member that sent it; gives the entries that have new ones.
+    pub(super) fn count(&mut self, received: Vec<(u16, ReceivedVote)>) -> Result<BTreeSet<u64>, Error> {
+        let mut touched = BTreeSet::new();
+        for (from, vote) in received {
+            let sequence = vote.vote.payload().sequence;
+            // One at a time: who asks the engine meanwhile waits for one signature, and not for all.
+            match self.shared.engine(|engine| engine.count(from, vote))? {
+                AddVoteResult::New => drop(touched.insert(sequence)),
+                AddVoteResult::Forged => self.received.hold(from),
+                AddVoteResult::Nothing => {}
+            }
+        }
+        Ok(touched)
+    }
+
+    /// Stores, with one sync, the certificates of these entries' leaves that a quorum has voted for by now.
+    pub(super) async fn certify(&self, sequences: impl IntoIterator<Item = u64>) -> Result<(), Error> {
+        self.shared.engine(|engine| engine.certify(sequences));
+        self.sync().await
+    }
+
+    /// Counts acknowledgements, each with the member that sent it. Gives the members that sent some that no honest one sends.
+    pub(super) async fn confirm(
+        &self,
+        received: Vec<(u16, Cose<CertificateAcknowledgement>)>,
+    ) -> Result<BTreeSet<u16>, Error> {
+        let (mut quorums, mut forgers) = (Vec::new(), BTreeSet::new());
+        for (from, signed) in received {
+            match self.shared.engine(|engine| engine.confirm(from, signed))? {
+                Ok(quorum) => quorums.extend(quorum),
+                Err(_) => drop(forgers.insert(from)),
+            }
+        }
+        self.shared.engine(|engine| engine.keep_quorums(quorums));
+        self.sync().await?;
+        Ok(forgers)
+    }
+
+    /// Answers one who asks for a statement. Only a disk that can't be written is an error here.
+    async fn answer(&self, ask: StatementRequest) -> Result<(), Error> {
+        let StatementRequest { exchange, round, answer } = ask;
+        self.sync().await?;
+        let decided = self.shared.engine(|engine| engine.state_round(&exchange, round));
+        self.sync().await?;
+        let stated = decided.and_then(|()| {
+            let stated = self.shared.engine(|engine| engine.statement(&exchange, round))?;
+            stated.ok_or_else(|| {
+                Error::Closed("failed to store this server's statement for a new voting round".into())
+            })
+        });
+        if let Err(Error::Refused(refusal)) = &stated {
+            debug!(%exchange, %round, %refusal, "refusing to give a statement for a new voting round");
+            self.shared.refusals.add(
+                SignatureKind::Statement,
+                &exchange,
+                round,
+                refusal,
+                (self.shared.clock)(),
+            );
+        }
+        // Whoever asked may have given up.
+        let _ = answer.send(stated);
+        Ok(())
+    }
+
+    /// Has what was handed over on disk, with one sync, and says so to those who wait.
+    async fn keep(&self, waiting: Vec<StoreBundleRequest>) -> Result<(), Error> {
+        let (handed, kept): (Vec<CertificateBundle>, Vec<oneshot::Sender<()>>) = waiting.into_iter().unzip();
+        self.shared.store().take_over(&handed).await?;
+        for kept in kept {
+            // Whoever handed it over may have given up.
+            let _ = kept.send(());
+        }
+        Ok(())
+    }
+
+    /// Asks all others what they hold of this member, each until it answers: also those that are not waited for may know better.
+    fn inquire(&self) -> FuturesUnordered<BoxFuture<'static, RollbackReply>> {
+        let answers = FuturesUnordered::new();
+        if !self.shared.engine(|engine| engine.is_waiting()) {
+            return answers;
+        }
+        for member in self.shared.others() {
+            let members = Arc::clone(&self.shared.members);
+            let asking = async move {
+                let mut pause = PAUSE;
+                loop {
+                    match members.newest(member).await {
+                        Ok(newest) => return (member, newest),
+                        Err(problem) => debug!(
+                            member,
+                            problem, "rollback check: a member did not report this server's latest signature"
+                        ),
+                    }
+                    tokio::time::sleep(pause).await;
+                    pause = (pause * 2).min(LONGEST);
+                }
+            };
+            answers.push(Box::pin(asking) as BoxFuture<'static, RollbackReply>);
+        }
+        answers
+    }
+
+    /// Looks whether this server must leave its branch, and says to which entry it goes back. Gives the answers of members that are asked whether this server
+    /// can't have their next entry.
+    fn look_for_branch(&self) -> Result<Vec<BoxFuture<'static, Parted>>, Error> {
+        if self.shared.back.borrow().is_some() {
+            return Ok(Vec::new());
+        }
+        // Before the engine looks at the entries: the others must not take one that has just come for one that can't come any more.
+        let position = self.shared.past.facts.ledger.position()?;
+        let direction = self.shared.engine(|engine| engine.look_for_branch())?;
+        let last = direction.last;
+        let ask = |member| {
+            let asked =
+                position.clone().map(|position| self.shared.members.parted(member, last + 1, position));
+            Box::pin(async move {
+                let parted = match asked {
+                    Some(answer) => timeout(PARTED_TIME, answer).await.unwrap_or(false),
+                    None => false,
+                };
+                (member, last, parted)
+            }) as BoxFuture<'static, Parted>
+        };
+        if direction.back.is_some() {
+            self.shared.back.send_replace(direction.back);
+        }
+        Ok(direction.ask.into_iter().map(ask).collect())
+    }
+}
+
+/// Logs where the witness stands at its start.
+pub fn announce(handle: &Handle) {
+    match handle.closed_because() {
+        None => info!("the key share is unlocked: this server votes and signs"),
+        Some(reason) if !handle.is_closed() => {
+            info!(
+                reason,
+                "the key share is unlocked: this server will vote and sign once enough members have confirmed that it \
+                 was not rolled back"
+            );
+        }
+        Some(reason) => {
+            warn!(reason, "the key share is unavailable: this server still answers, but does not sign")
+        }
+    }
+}

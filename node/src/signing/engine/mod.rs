@@ -1,0 +1,199 @@
+//! One member's voting protocol, without I/O: votes, quorum certificates, acknowledgements, statements and signature
+//! shares.
+//!
+//! # Specification
+//!
+//! Each event is a method call. Its effects go into two lists, returned by [`Engine::take_write`] and
+//! [`Engine::take_messages`]:
+//!
+//! 1. a [`Write`] must be synced before it is passed to [`Engine::synced`], and only that call produces the signatures
+//!    that depend on it;
+//! 2. a [`Message`] can be sent immediately.
+//!
+//! So no signature can be sent before the decision to sign is durable. The driver ([`super::actor`],
+//! [`super::simulation`]) performs one write at a time, in order.
+//!
+//! # Relies on
+//!
+//! [`EngineInputs`] for the stores, ledger and log, and [`Engine::at`] for the time. The engine uses no lock, clock,
+//! disk or network, which a check in `tools` enforces.
+//!
+//! # Guarantees
+//!
+//! Those of [`super`], which [`super::simulation`] checks on this code.
+
+mod fork_detection;
+mod inputs;
+mod output;
+mod rollback_check;
+mod round_change;
+mod signature_shares;
+mod signed_history;
+mod votes;
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::time::Instant;
+
+use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_proto::verdict_leaf::Round;
+
+use super::metrics;
+use super::records::SigningState;
+use super::refusals::SignatureKind;
+use super::safety_rules::Refusal;
+use super::vote_tally::{ReceivedVote, Tally};
+pub(crate) use fork_detection::PARTED_TIME;
+pub(crate) use inputs::{EngineInputs, SigningDisabled};
+pub(crate) use output::{LogEvent, Message, Write};
+pub(crate) use round_change::ROUND_TIME;
+pub(crate) use signed_history::{Member, SignedHistory};
+pub(crate) use votes::{AddVoteResult, BATCH as VOTED_TOGETHER};
+
+/// A contested exchange behind where it was ordered: the sequence of its entry, and how many before it are contested there. So the newest is
+/// the greatest.
+pub type ContestedPosition = (u64, usize, ExchangeId);
+
+/// What the clocks say.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClockReading {
+    /// The one that only goes forward.
+    pub(crate) instant: Instant,
+    /// The one that others have, too.
+    pub(crate) clock: Timestamp,
+}
+
+/// One member's protocol.
+pub(crate) struct Engine<F> {
+    past: SignedHistory<F>,
+    now: ClockReading,
+    /// Once it is closed for a reason other than a locked share, it is never opened again.
+    state: SigningState,
+    /// The highest number that each other member holds of this one, of those that have told since the start.
+    told: BTreeMap<u16, u64>,
+    /// Of which edition of the ledger the tallies are.
+    edition: u64,
+    /// The tallies in memory, by sequence.
+    tallies: HashMap<u64, Tally>,
+    /// Since when entries that lack something are known here.
+    since: HashMap<u64, Instant>,
+    /// How many tallies may lack a certificate. Beyond that the oldest are dropped for which nobody waits.
+    incomplete: usize,
+    /// The last entry that was in memory once: up to there nothing is new that comes into memory.
+    known: u64,
+    /// Votes on entries that this member has not decided yet, by sequence, each with who sent it.
+    early: BTreeMap<u64, Vec<(u16, ReceivedVote)>>,
+    /// The ledger's last entry when this engine was made.
+    found: u64,
+    /// The last entry that this member had voted on then.
+    voted: u64,
+    /// Since when this member has promised a round of these exchanges, without a token and without that round in the log.
+    promised: BTreeMap<ContestedPosition, Instant>,
+    /// The later rounds that came lately, the last of each exchange, and since when they are known here: also where their tallies are forgotten.
+    later: HashMap<ExchangeId, (Round, Instant)>,
+    /// What the others have signed, as against this ledger.
+    others: fork_detection::ForkDetector,
+    /// The last entry of whose log a quorum has signed the root, whether or not that is on disk.
+    vouched: u64,
+    /// The next entry about which others are asked because no quorum has signed the log after it.
+    unvouched: u64,
+    writes: VecDeque<Write>,
+    messages: Vec<Message>,
+}
+
+impl<F: EngineInputs> Engine<F> {
+    /// The engine of a member that stands so after a start.
+    pub(crate) fn new(
+        past: SignedHistory<F>,
+        state: SigningState,
+        incomplete: usize,
+        now: ClockReading,
+    ) -> Self {
+        let (found, vouched, edition) = (past.facts.last(), past.facts.checkpoint(), past.facts.edition());
+        let quorum = past.member.view.quorum();
+        let mut engine = Self {
+            past,
+            now,
+            state: rollback_check::begin(state, quorum),
+            told: BTreeMap::new(),
+            edition,
+            tallies: HashMap::new(),
+            since: HashMap::new(),
+            incomplete,
+            known: 0,
+            early: BTreeMap::new(),
+            found,
+            voted: 0,
+            promised: BTreeMap::new(),
+            later: HashMap::new(),
+            others: fork_detection::ForkDetector::default(),
+            vouched,
+            unvouched: 0,
+            writes: VecDeque::new(),
+            messages: Vec::new(),
+        };
+        // What else it has lost nobody knows.
+        if matches!(engine.state, SigningState::Lost { .. } | SigningState::RolledBack { .. }) {
+            engine.messages.push(Message::SetBack);
+        }
+        engine
+    }
+
+    /// The next event happens now. Tallies of a ledger that was replaced are gone: where an entry had one leaf, it may have another now.
+    pub(crate) fn at(&mut self, now: ClockReading) {
+        self.now = now;
+        self.refresh();
+    }
+
+    fn refresh(&mut self) {
+        let edition = self.past.facts.edition();
+        if std::mem::replace(&mut self.edition, edition) != edition {
+            self.tallies.clear();
+            self.since.clear();
+            // Each takes up again what it waits for.
+            self.messages.push(Message::WakeAll);
+        }
+    }
+
+    /// What must be on disk next.
+    pub(crate) fn take_write(&mut self) -> Option<Write> {
+        self.writes.pop_front()
+    }
+
+    pub(crate) fn has_writes(&self) -> bool {
+        !self.writes.is_empty()
+    }
+
+    /// What is to be sent and told.
+    pub(crate) fn take_messages(&mut self) -> Vec<Message> {
+        std::mem::take(&mut self.messages)
+    }
+
+    /// This is on disk, synced. What follows from it is written and sent next.
+    pub(crate) fn synced(&mut self, write: Write) -> Result<(), F::Error> {
+        match write {
+            Write::Ballots { edition, blocks, .. } => self.have_voted(edition, blocks),
+            Write::Certificates { tallies, .. } => self.have_certified(tallies),
+            Write::Acknowledged { fresh, leaves } => {
+                metrics::acknowledged(fresh.len());
+                self.send_acknowledgements(leaves)
+            }
+            Write::Quorums(quorums) => {
+                self.have_confirmed(quorums);
+                Ok(())
+            }
+            Write::Statement { exchange, .. } => self.have_stated(&exchange),
+            Write::RolledBack { .. } => Ok(()),
+        }
+    }
+
+    /// Keeps in mind that something was not signed, and why.
+    fn refuse(&mut self, asked: SignatureKind, exchange: &ExchangeId, round: Round, refusal: &Refusal) {
+        let (exchange, refusal) = (*exchange, refusal.clone());
+        self.messages.push(Message::Refused { asked, exchange, round, refusal });
+    }
+
+    /// For how long something has been so since then.
+    fn elapsed(&self, since: Instant) -> std::time::Duration {
+        self.now.instant.saturating_duration_since(since)
+    }
+}

@@ -1,0 +1,128 @@
+//! The rollback check: after a start, this member asks the others for its latest signature before it signs.
+
+use fairpost_proto::ids::KeyId;
+use fairpost_proto::quorum::Quorum;
+use tracing::{error, info, warn};
+
+use super::{Engine, EngineInputs, Message, SigningDisabled, Write};
+use crate::signing::latest_signatures::{self, NumberedSignature};
+use crate::signing::records::SigningState;
+use crate::signing::{metrics, safety_rules};
+
+/// How a member stands before anybody has told anything.
+pub(super) fn begin(state: SigningState, quorum: Quorum) -> SigningState {
+    match state {
+        // Nothing told is nothing newer.
+        SigningState::Open => safety_rules::start(0, &[], quorum),
+        closed => closed,
+    }
+}
+
+impl<F: EngineInputs> Engine<F> {
+    pub(crate) const fn state(&self) -> &SigningState {
+        &self.state
+    }
+
+    pub(crate) fn may_sign(&self) -> bool {
+        self.state == SigningState::Open
+    }
+
+    /// Whether it is not known yet if it may sign.
+    pub(crate) const fn is_waiting(&self) -> bool {
+        matches!(self.state, SigningState::Waits { .. })
+    }
+
+    /// That it signs.
+    pub(crate) fn check_open(&self) -> Result<(), SigningDisabled> {
+        self.state.problem().map_or(Ok(()), |problem| Err(SigningDisabled(problem)))
+    }
+
+    /// The share was opened, if it was locked: now the others are asked as after a start.
+    pub(crate) fn unlocked(&mut self) {
+        if self.state == SigningState::Locked {
+            self.told.clear();
+            self.state = begin(SigningState::Open, self.past.member.view.quorum());
+            metrics::share_usable(self.may_sign());
+            info!(
+                "the key share was unlocked: checking with the other members for a rollback before signing"
+            );
+        }
+    }
+
+    /// The share is to be forgotten.
+    pub(crate) fn lock(&mut self) -> Result<(), SigningDisabled> {
+        if !matches!(self.state, SigningState::Open | SigningState::Waits { .. } | SigningState::Locked) {
+            return self.check_open();
+        }
+        self.state = SigningState::Locked;
+        metrics::share_usable(false);
+        warn!("the key share was locked: this server still answers, but does not sign until it is unlocked");
+        Ok(())
+    }
+
+    /// A member has told what it holds; `true` if this one may sign from now on, and might not before.
+    pub(crate) fn hear(&mut self, member: u16, newest: Option<&[u8]>) -> Result<bool, F::Error> {
+        let number = newest.map_or(0, |bytes| self.number_of(member, bytes));
+        let own = self.past.facts.number()?;
+        self.told.insert(member, number);
+        let told: Vec<u64> = self.told.values().copied().collect();
+        let state = safety_rules::start(own, &told, self.past.member.view.quorum());
+        if let SigningState::RolledBack { own, found } = state {
+            self.close(own, found);
+            return Ok(false);
+        }
+        if !self.is_waiting() {
+            return Ok(false);
+        }
+        self.state = state;
+        if self.may_sign() {
+            metrics::share_usable(true);
+            info!(own, "rollback check passed: this server votes and signs");
+        }
+        Ok(self.may_sign())
+    }
+
+    /// The number of what a member shows; 0 if this one did not sign it.
+    fn number_of(&self, member: u16, bytes: &[u8]) -> u64 {
+        let (view, own) = (&self.past.member.view, self.past.member.key());
+        let checked = NumberedSignature::parse(bytes).map_err(latest_signatures::Error::from);
+        match checked.and_then(|object| object.check(view, own)) {
+            Ok(number) => number,
+            Err(problem) => {
+                warn!(member, %problem, "rollback check: a member presented a signature that this server never made");
+                0
+            }
+        }
+    }
+
+    /// Keeps an object that a member has signed, and that was checked. If it is this member's own, and newer than anything that
+    /// it knows of, it was rolled back.
+    pub(crate) fn note(&mut self, signer: KeyId, number: u64, bytes: &[u8]) -> Result<(), F::Error> {
+        if signer != self.past.member.key() {
+            self.messages.push(Message::Note { signer, number, bytes: bytes.to_vec() });
+            return Ok(());
+        }
+        let own = self.past.facts.number()?;
+        if number > own {
+            self.close(own, number);
+        }
+        Ok(())
+    }
+
+    /// This member was rolled back: it signs nothing from now on, also after a restart.
+    fn close(&mut self, own: u64, found: u64) {
+        if !matches!(self.state, SigningState::Open | SigningState::Waits { .. } | SigningState::Locked) {
+            return;
+        }
+        self.state = SigningState::RolledBack { own, found };
+        self.writes.push_back(Write::RolledBack { own, found });
+        self.messages.push(Message::SetBack);
+        metrics::share_usable(false);
+        error!(
+            own,
+            found,
+            "this server's data was rolled back: a member has a newer signature from it than its own records; it \
+             still answers, but does not sign"
+        );
+    }
+}

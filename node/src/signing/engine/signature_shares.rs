@@ -1,0 +1,114 @@
+//! The only place that decides whether this member gives its signature share.
+
+use std::time::Duration;
+
+use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::ids::{ExchangeId, Verdict};
+use fairpost_proto::misconduct::LeafVote;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::vote::QuorumCertificate;
+use fairpost_proto::voting_round::CertificateAcknowledgement;
+
+use super::{Engine, EngineInputs};
+use crate::ledger::{Block, ExchangeStatus};
+use crate::signing::refusals::SignatureKind;
+use crate::signing::safety_rules::{self, AcknowledgementCount};
+use crate::signing::vote_tally::{ReceivedVote, Tally};
+
+impl<F: EngineInputs> Engine<F> {
+    /// For which verdict this member may give its share of the token for an exchange that stands so.
+    pub(crate) fn release(&mut self, last: &ExchangeStatus) -> Result<Verdict, F::Error> {
+        self.check_open()?;
+        // First the certificate, then the promise: whoever promised after that had the certificate, and stated it.
+        let stored =
+            self.look_up(last, |tally, place| Some((*tally.stored(place)?, tally.confirmed(place))))?;
+        let (leaf, found) = stored.map_or((None, 0), |(leaf, found)| (Some(leaf), found));
+        self.release_on((last.exchange, last.round), leaf.as_ref(), found)
+    }
+
+    /// The same for an exchange however its certificate came here: on the one in the own log, or on one that was handed over for
+    /// a later round, or where there is none.
+    pub(crate) fn release_any(&mut self, exchange: &ExchangeId) -> Result<Verdict, F::Error> {
+        self.check_open()?;
+        // As always, the certificate before the promise.
+        let handed = self.past.facts.received_bundle(exchange)?.map(|certificate| *certificate.leaf());
+        if let Some(last) = self.past.facts.standing(exchange)?
+            && handed.is_none_or(|leaf| leaf.round <= last.round)
+            && self.is_releasable(&last)?
+        {
+            return self.release(&last);
+        }
+        let round = handed.map_or(Round::FIRST, |leaf| leaf.round);
+        let acknowledged = self.past.facts.acknowledgements(exchange, round)?;
+        let same = acknowledged
+            .iter()
+            .filter(|signed| handed.is_some_and(|leaf| leaf.hash() == signed.payload().leaf))
+            .count();
+        self.release_on((*exchange, round), handed.as_ref(), same)
+    }
+
+    /// By the rule, given the leaf whose certificate is stored, which was read before this, and how many have acknowledged it.
+    fn release_on(
+        &mut self,
+        asked: (ExchangeId, Round),
+        certified: Option<&Leaf>,
+        found: usize,
+    ) -> Result<Verdict, F::Error> {
+        let (exchange, round) = asked;
+        let signed = self.past.facts.signed(&exchange, round)?;
+        let acknowledged = AcknowledgementCount { needed: self.past.member.view.quorum().q(), found };
+        safety_rules::may_share(&signed, asked, certified, acknowledged).map_err(|refusal| {
+            self.refuse(SignatureKind::Share, &exchange, round, &refusal);
+            refusal.into()
+        })
+    }
+
+    /// Whether all that a share for this exchange's last round takes is stored here.
+    pub(crate) fn is_releasable(&mut self, last: &ExchangeStatus) -> Result<bool, F::Error> {
+        Ok(self.look_up(last, |tally, place| tally.releasable(place).map(drop))?.is_some())
+    }
+
+    /// How many leaves in memory still lack what a share for them takes.
+    pub(crate) fn uncertified(&self) -> usize {
+        self.tallies.values().map(|tally| tally.pending().count()).sum()
+    }
+
+    /// For how long the leaf has lacked something that has lacked it longest; none if none does.
+    pub(crate) fn longest_uncertified(&self) -> Option<Duration> {
+        let lacks =
+            |sequence: &u64| self.tallies.get(sequence).is_some_and(|tally| tally.pending().next().is_some());
+        self.known_for().filter(|(sequence, _)| lacks(sequence)).map(|(_, known)| known).max()
+    }
+
+    /// Whether an entry's votes and acknowledgements are in memory.
+    pub(crate) fn is_held(&self, sequence: u64) -> bool {
+        self.tallies.contains_key(&sequence)
+    }
+
+    pub(crate) fn held_votes(&self, sequence: u64) -> Option<Vec<ReceivedVote>> {
+        self.tallies.get(&sequence).map(|tally| tally.shown().map(ReceivedVote::from).collect())
+    }
+
+    pub(crate) fn held_acknowledgements(
+        &self,
+        sequence: u64,
+    ) -> Option<Vec<Cose<CertificateAcknowledgement>>> {
+        self.tallies.get(&sequence).map(|tally| tally.all_acknowledgements().cloned().collect())
+    }
+
+    pub(crate) fn held_tally(&self, block: &Block) -> Option<Tally> {
+        self.tallies.get(&block.sequence).filter(|tally| tally.block() == block).cloned()
+    }
+
+    /// The stored certificate of an exchange as it stood then, if its entry is in memory.
+    pub(crate) fn held_certificate(&self, stood: &ExchangeStatus) -> Option<Option<QuorumCertificate>> {
+        let tally = self.tallies.get(&stood.sequence)?;
+        let place = tally.place_of(stood).filter(|place| tally.stored(*place).is_some())?;
+        Some(tally.certificate(&self.past.member.view, place))
+    }
+
+    /// The votes for the leaf by which an exchange stands.
+    pub(crate) fn voted(&mut self, stood: &ExchangeStatus) -> Result<Vec<LeafVote>, F::Error> {
+        Ok(self.look_up(stood, |tally, place| Some(tally.voted(place)))?.unwrap_or_default())
+    }
+}

@@ -1,0 +1,466 @@
+//! Votes: which this member gives, which count, and which leaves they certify.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
+use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::vote::Vote;
+use tracing::info;
+
+use super::{Engine, EngineInputs, LogEvent, Message, ROUND_TIME, Write};
+use crate::ledger::{Block, ExchangeStatus};
+use crate::messages::signer::SignerError;
+use crate::signing::metrics;
+use crate::signing::refusals::SignatureKind;
+use crate::signing::safety_rules::{self, ExchangeObservations, LogHead, Refusal};
+use crate::signing::vote_tally::{CountedVote, LeafSet, Problem, ReceivedVote, Tally};
+
+/// How many entries' tallies are kept in memory once they are complete; older ones are read from the store.
+const KEPT: usize = 256;
+/// How many entries are voted on with one sync, and asked about at a time.
+pub(crate) const BATCH: usize = 64;
+/// How many entries there may be behind the last that a quorum has vouched for, before votes are asked for that nothing else lacks. The log
+/// is kept from there on, and each may have some megabytes.
+const UNVOUCHED: u64 = 16;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AddVoteResult {
+    /// It counts, and is new.
+    New,
+    /// No honest member sends it: its signature does not hold, or it is of another cluster or view.
+    Forged,
+    /// It is known, or counts for nothing.
+    Nothing,
+}
+
+impl<F: EngineInputs> Engine<F> {
+    /// Takes up the entries that were voted on before a start and lack a certificate or acknowledgements. Gives them; the one behind them is the first to
+    /// vote on.
+    pub(crate) fn resume(&mut self) -> Result<Range<u64>, F::Error> {
+        self.voted = self.past.facts.last_chosen()?;
+        self.others = self.others_heard()?;
+        // A ledger that ends before the last that was voted on came about anew, and may have other entries from the last one on that a quorum has vouched
+        // for.
+        let next = match self.voted {
+            last if self.found < last => self.checkpoint().min(last) + 1,
+            last => last + 1,
+        };
+        let first = next.saturating_sub(KEPT as u64).max(1);
+        for sequence in first..next {
+            let edition = self.past.facts.edition();
+            if let Some(block) = self.past.facts.block(sequence)? {
+                self.begin_later(&block);
+                self.load(edition, block)?;
+                self.mark_superseded(sequence)?;
+            }
+        }
+        self.known = next.saturating_sub(1);
+        // Its own vote may be all that it takes.
+        self.certify(first..next);
+        self.resume_promised()?;
+        Ok(first..next)
+    }
+
+    /// Passes over entries that this member does not vote on, because it has them from a snapshot and never saw them, or
+    /// signs nothing at all; gives the next sequence. Their votes are asked for when somebody asks for them.
+    ///
+    /// The last of those from a snapshot is not passed over: the ballot on it is empty, but vouches for the log up to
+    /// there, which this member has rebuilt for itself, and with that for the next one that takes a snapshot.
+    pub(crate) fn skip(&mut self, next: u64, last: u64) -> u64 {
+        let from = if self.may_sign() {
+            self.past.facts.taken().min(last).max(next)
+        } else {
+            last.saturating_sub(KEPT as u64).max(next)
+        };
+        if from > next {
+            self.messages.push(Message::WakeAll);
+            if self.may_sign() {
+                let to = from - 1;
+                info!(from = next, to, "not voting on entries that arrived in a snapshot");
+                metrics::skipped(from - next);
+            }
+        }
+        from
+    }
+
+    /// Chooses what to vote for in the entries from `next` to at most `last`; gives the next sequence.
+    pub(crate) fn vote(&mut self, next: u64, last: u64) -> Result<u64, F::Error> {
+        let end = last.min(next + BATCH as u64 - 1);
+        let (mut blocks, mut choices, mut receipts) = (Vec::new(), Vec::new(), Vec::new());
+        let (edition, mut log) = (self.past.facts.edition(), self.past.facts.log()?);
+        for sequence in next..=end {
+            // A block is written with the state that names it.
+            let Some(block) = self.past.facts.block(sequence)? else { continue };
+            // Whoever has voted for leaves under a sequence does not vote under it again, whatever stands there now.
+            let facts = &self.past.facts;
+            let done = sequence <= self.voted
+                && (facts.chose(sequence)? == Some(true) || facts.chosen(&block)?.is_some());
+            if !done && let Some(leaves) = self.choose(&block, log, &mut receipts)? {
+                log = Some(LogHead::after(&block));
+                choices.push((block.clone(), leaves));
+            }
+            blocks.push(block);
+        }
+        if choices.is_empty() {
+            self.have_voted(edition, blocks)?;
+        } else {
+            self.writes.push_back(Write::Ballots { edition, blocks, choices, receipts });
+        }
+        Ok(end + 1)
+    }
+
+    /// The leaves of a block that this member may vote for, if it may sign the log after it at all; `log` is the longest that it
+    /// has signed. Receipts among the other leaves go to `receipts`: what it does not vote for, it has seen all the same.
+    fn choose(
+        &mut self,
+        block: &Block,
+        log: Option<LogHead>,
+        receipts: &mut Vec<(ExchangeId, Timestamp)>,
+    ) -> Result<Option<LeafSet>, F::Error> {
+        if !self.may_sign() {
+            return Ok(None);
+        }
+        if let Err(refusal) = safety_rules::may_sign_log(log, LogHead::after(block)) {
+            for Leaf { exchange, round, .. } in &block.leaves {
+                self.refuse(SignatureKind::Vote, exchange, *round, &refusal);
+            }
+            let sequence = block.sequence;
+            self.messages.push(Message::Report(LogEvent::EntryRefused { sequence, refusal }));
+            return Ok(None);
+        }
+        let mut leaves = LeafSet::none(block.leaves.len());
+        let entry = self.past.facts.first_seen(block.index);
+        for (place, leaf) in block.leaves.iter().enumerate() {
+            if !self.past.facts.is_of_this_epoch(&leaf.exchange)? {
+                self.refuse(SignatureKind::Vote, &leaf.exchange, leaf.round, &Refusal::OtherEpoch);
+                continue;
+            }
+            let signed = self.past.facts.signed(&leaf.exchange, leaf.round)?;
+            let receipt = self.past.facts.receipt(&leaf.exchange)?.map(|receipt| receipt.seen);
+            let (seen, skew) =
+                (ExchangeObservations { entry, receipt }, self.past.member.view.parameters().skew);
+            let inherited = self.past.facts.inherited(&leaf.exchange)?.map_or(Ok(()), |inherited| {
+                safety_rules::may_vote_on_inherited(
+                    inherited.certificate.is_some(),
+                    inherited.voted,
+                    leaf.round,
+                )
+            });
+            match inherited.and_then(|()| safety_rules::may_vote(&signed, &seen, leaf, skew)) {
+                Ok(()) => leaves.insert(place),
+                Err(refusal) => {
+                    self.refuse(SignatureKind::Vote, &leaf.exchange, leaf.round, &refusal);
+                    self.messages.push(Message::Report(LogEvent::LeafRefused { leaf: *leaf, refusal }));
+                    if let (Verdict::Released, Some(seen)) = (leaf.verdict, entry) {
+                        receipts.push((leaf.exchange, seen));
+                    }
+                }
+            }
+        }
+        Ok(Some(leaves))
+    }
+
+    /// The choices on these entries are on disk: has their tallies in memory, and sends the votes.
+    pub(super) fn have_voted(&mut self, edition: u64, blocks: Vec<Block>) -> Result<(), F::Error> {
+        let (mut own, mut end) = (Vec::new(), self.known);
+        for block in blocks {
+            end = end.max(block.sequence);
+            self.supersede_earlier(&block)?;
+            self.begin_later(&block);
+            let (sequence, leaves) = (block.sequence, block.leaves.clone());
+            own.extend(self.load(edition, block)?);
+            // Of an entry that was here before, nothing more may be to come.
+            if self.tallies.get(&sequence).is_some_and(Tally::is_complete) {
+                self.have_released(sequence, leaves.iter().map(|leaf| leaf.exchange));
+            }
+        }
+        self.known = end;
+        let cast: Vec<ReceivedVote> =
+            own.iter().filter(|counted| !counted.leaves.is_empty()).map(ReceivedVote::from).collect();
+        if !cast.is_empty() {
+            self.messages.push(Message::Cast(cast));
+        }
+        Ok(())
+    }
+
+    /// Votes that came early, on entries up to `last`.
+    pub(crate) fn take_early(&mut self, last: u64) -> Vec<(u16, ReceivedVote)> {
+        let later = self.early.split_off(&last.saturating_add(1));
+        std::mem::replace(&mut self.early, later).into_values().flatten().collect()
+    }
+
+    /// Counts a vote that this member sent.
+    pub(crate) fn count(&mut self, from: u16, received: ReceivedVote) -> Result<AddVoteResult, F::Error> {
+        let (sequence, last) = (received.vote.payload().sequence, self.past.facts.last());
+        if sequence <= last {
+            return self.add(sequence, from, received);
+        }
+        // Bounded: only so many entries ahead, and only so many votes for each from one member, which may have those of all.
+        if sequence <= last + KEPT as u64 {
+            let waiting = self.early.entry(sequence).or_default();
+            let sent = waiting.iter().filter(|(sender, _)| *sender == from).count();
+            if sent < self.past.member.view.quorum().n() {
+                waiting.push((from, received));
+            }
+        }
+        Ok(AddVoteResult::Nothing)
+    }
+
+    fn add(&mut self, sequence: u64, from: u16, received: ReceivedVote) -> Result<AddVoteResult, F::Error> {
+        self.load_tally(sequence)?;
+        let view = Arc::clone(&self.past.member.view);
+        let Some(tally) = self.tallies.get_mut(&sequence) else { return Ok(AddVoteResult::Nothing) };
+        // Leaves that this entry does not have are another's: the vote may be in another log, where this entry decides less, or more.
+        let count = tally.block().leaves.len();
+        let leaves = LeafSet::parse(&received.leaves, count).unwrap_or_else(|| LeafSet::none(count));
+        let (ours, vote) = (tally.block().log_root, received.vote.clone());
+        let (signer, theirs) = (*vote.signer(), vote.payload().log_root);
+        let problem = match tally.add(&view, CountedVote { vote: received.vote, leaves }) {
+            Ok(false) => return Ok(AddVoteResult::Nothing),
+            Ok(true) => {
+                self.note(signer, vote.payload().number, vote.bytes())?;
+                self.compare_logs(&vote, ours != theirs);
+                if ours != theirs {
+                    self.messages.push(Message::Report(LogEvent::Fork {
+                        from,
+                        signer,
+                        sequence,
+                        ours,
+                        theirs,
+                    }));
+                    metrics::forked();
+                    self.compare_roots(&vote);
+                }
+                return Ok(AddVoteResult::New);
+            }
+            Err(problem) => problem,
+        };
+        let said = problem.to_string();
+        self.messages.push(Message::Report(LogEvent::VoteIgnored { from, signer, sequence, problem: said }));
+        match problem {
+            Problem::Equivocation { both } => self.messages.push(Message::Contradiction(both)),
+            Problem::Signer(SignerError::Signature(_)) => {
+                let what = format!("a vote on entry {sequence} with a forged signature of {signer}");
+                self.messages.push(Message::Forged { from, what, bytes: vote.bytes().to_vec() });
+                return Ok(AddVoteResult::Forged);
+            }
+            problem if problem.is_foreign() => return Ok(AddVoteResult::Forged),
+            // The signature holds, and the leaves are not this ledger's: it may be a vote in another log.
+            Problem::Ballot { .. } => {
+                self.note(signer, vote.payload().number, vote.bytes())?;
+                self.compare_logs(&vote, ours != theirs);
+                self.compare_roots(&vote);
+            }
+            _ => {}
+        }
+        Ok(AddVoteResult::Nothing)
+    }
+
+    /// Looks whether the author of this vote, whose signature holds, has signed another root for the same size of the log.
+    fn compare_roots(&mut self, vote: &Cose<Vote>) {
+        let Some((member, _)) = self.past.member.view.member_by_key(*vote.signer()) else { return };
+        let said = vote.payload();
+        let mut held = self.tallies.values().filter_map(|tally| tally.vote_of(member)).map(|held| &held.vote);
+        let other = held.find(|held| {
+            let held = held.payload();
+            held.log_size == said.log_size && held.log_root != said.log_root
+        });
+        if let Some(other) = other.cloned() {
+            self.messages.push(Message::Contradiction(Box::new([other, vote.clone()])));
+        }
+    }
+
+    /// Has the certificates of these entries' leaves stored that a quorum has voted for by now, and what shows that the log is vouched for.
+    pub(crate) fn certify(&mut self, sequences: impl IntoIterator<Item = u64>) {
+        let view = Arc::clone(&self.past.member.view);
+        let touched = sequences.into_iter().filter_map(|sequence| self.tallies.get(&sequence));
+        let touched: Vec<&Tally> = touched.collect();
+        let vouched = self.newly_vouched(&view, &touched);
+        let written = touched.into_iter().filter_map(|tally| {
+            // The votes on an entry without leaves, or that certify none, are needed as well: by whoever takes a snapshot up to there.
+            let vouches = vouched == Some(tally.block().sequence);
+            let certified = tally.unstored(&view).or_else(|| vouches.then(|| tally.certified(&view)))?;
+            Some((tally.clone(), certified))
+        });
+        let tallies: Vec<(Tally, LeafSet)> = written.collect();
+        self.vouched = self.vouched.max(vouched.unwrap_or_default());
+        if !tallies.is_empty() {
+            self.writes.push_back(Write::Certificates { tallies, vouched });
+        }
+    }
+
+    /// The last of these entries after which a quorum has signed the log, if that is news.
+    fn newly_vouched(&self, view: &View, tallies: &[&Tally]) -> Option<u64> {
+        let vouched =
+            tallies.iter().filter(|tally| tally.is_checkpointed(view)).map(|tally| tally.block().sequence);
+        // What came by a snapshot is vouched for anyway, and does not show that this member can go on from there.
+        vouched.max().filter(|sequence| *sequence > self.past.facts.taken() && *sequence > self.vouched)
+    }
+
+    /// These votes are on disk, and with them the certificates of these leaves.
+    pub(super) fn have_certified(&mut self, tallies: Vec<(Tally, LeafSet)>) -> Result<(), F::Error> {
+        let mut later = Vec::new();
+        for (written, certified) in tallies {
+            let sequence = written.block().sequence;
+            let tally = self.tallies.get_mut(&sequence).filter(|tally| tally.block() == written.block());
+            let Some(tally) = tally else { continue };
+            let fresh = tally.keep(written, certified);
+            if fresh.iter().any(|leaf| leaf.round > Round::FIRST) {
+                later.push(sequence);
+            }
+            metrics::certified(fresh.len());
+            self.have_released(sequence, fresh.iter().map(|leaf| leaf.exchange));
+        }
+        self.forget();
+        self.acknowledge(later)
+    }
+
+    /// Something came in that these exchanges lacked, all of this entry.
+    pub(super) fn have_released(&mut self, sequence: u64, exchanges: impl IntoIterator<Item = ExchangeId>) {
+        if self.tallies.get(&sequence).is_some_and(Tally::is_complete) {
+            self.messages.push(Message::Certified(sequence));
+        }
+        self.messages.extend(exchanges.into_iter().map(Message::Wake));
+    }
+
+    /// Asks for votes that have been missing for a while; tells whether there are any.
+    pub(crate) fn repair(&mut self) -> bool {
+        let view = Arc::clone(&self.past.member.view);
+        // Whose votes are all here can't be helped by asking for more: looked at first, and left out.
+        let lacking = self.tallies.values().filter(|tally| {
+            tally.lacks_acknowledgements()
+                || !tally.missing(&view).is_empty() && tally.pending().next().is_some()
+        });
+        let mut asks: Vec<(bool, u64)> =
+            lacking.map(|tally| (self.is_awaited(tally), tally.block().sequence)).collect();
+        // What somebody waits for first, however old; then the newest, so that old ones for which a member is gone do not take
+        // all places.
+        asks.sort_unstable_by_key(|ask| std::cmp::Reverse(*ask));
+        asks.truncate(BATCH);
+        let unvouched = self.next_unvouched(!asks.is_empty(), BATCH as u64);
+        let any = !asks.is_empty() || !unvouched.is_empty();
+        // An entry that decides nothing lacks no votes, and nobody sends any. Those on the last vouch for the log before it as well.
+        let (vouched, last) = (self.checkpoint(), self.past.facts.last());
+        let last = (last.saturating_sub(vouched) >= UNVOUCHED).then_some(last);
+        // Who has voted is asked, too: it may have the votes of those who can't be reached.
+        let all = asks.into_iter().map(|(_, sequence)| sequence).chain(unvouched).chain(last);
+        self.messages.extend(all.map(Message::Ask));
+        any
+    }
+
+    /// Counts the own votes on entries that were taken up before this member might sign; gives their sequences.
+    pub(crate) fn add_own_votes(&mut self) -> Result<Vec<u64>, F::Error> {
+        let sequences: Vec<u64> = self.tallies.keys().copied().collect();
+        for sequence in &sequences {
+            let Some(block) = self.past.facts.block(*sequence)? else { continue };
+            let Some(own) = self.past.own_vote(&block)? else { continue };
+            if let Some(tally) = self.tallies.get_mut(sequence)
+                && *tally.block() == block
+            {
+                tally.add_own(&self.past.member.view, own);
+            }
+        }
+        Ok(sequences)
+    }
+
+    /// Has an entry's tally in memory, with the own vote; gives that. Nothing, if there is another edition of the ledger by now than that of which
+    /// the block is.
+    pub(crate) fn load(&mut self, edition: u64, block: Block) -> Result<Option<CountedVote>, F::Error> {
+        let own = if self.may_sign() { self.past.own_vote(&block)? } else { None };
+        self.refresh();
+        if self.edition != edition {
+            return Ok(None);
+        }
+        let sequence = block.sequence;
+        self.since.entry(sequence).or_insert(self.now.instant);
+        if !self.tallies.contains_key(&sequence) {
+            // Of one that is here, only this engine knows which of its certificates are on disk.
+            let tally = self.past.tally(block, self.may_sign())?;
+            let stored: Vec<Cose<Vote>> = tally.votes().map(|counted| counted.vote.clone()).collect();
+            self.tallies.insert(sequence, tally);
+            for vote in stored {
+                self.note(*vote.signer(), vote.payload().number, vote.bytes())?;
+            }
+        }
+        if let (Some(own), Some(tally)) = (own.clone(), self.tallies.get_mut(&sequence)) {
+            tally.add_own(&self.past.member.view, own);
+        }
+        Ok(own)
+    }
+
+    /// Has an entry's tally in memory, so that its votes are counted and missing ones asked for.
+    pub(crate) fn load_tally(&mut self, sequence: u64) -> Result<(), F::Error> {
+        if self.tallies.contains_key(&sequence) {
+            return Ok(());
+        }
+        let edition = self.past.facts.edition();
+        let Some(block) = self.past.facts.block(sequence)? else { return Ok(()) };
+        // Before: what is taken up is likely to be the oldest, and complete.
+        self.forget();
+        // It has had its time: else a member could have it forgotten again and again, and nobody would ever state.
+        if sequence <= self.known
+            && let Some(before) = self.now.instant.checked_sub(ROUND_TIME)
+        {
+            self.since.entry(sequence).or_insert(before);
+        }
+        self.load(edition, block)?;
+        self.mark_superseded(sequence)?;
+        self.messages.push(Message::TakenUp);
+        Ok(())
+    }
+
+    /// What `look` finds in the tally of a decided exchange's last round, where its leaf stands. Nothing if the ledger does not have it there any more.
+    pub(super) fn look_up<T>(
+        &mut self,
+        exchange: &ExchangeStatus,
+        look: impl Fn(&Tally, usize) -> Option<T>,
+    ) -> Result<Option<T>, F::Error> {
+        self.load_tally(exchange.sequence)?;
+        let tally = self.tallies.get(&exchange.sequence);
+        Ok(tally.and_then(|tally| look(tally, tally.place_of(exchange)?)))
+    }
+
+    /// Whether somebody waits for a certificate of this entry.
+    fn is_awaited(&self, tally: &Tally) -> bool {
+        tally.block().leaves.iter().any(|leaf| self.past.facts.is_awaited(&leaf.exchange))
+    }
+
+    /// Drops tallies from memory, the oldest first: complete ones down to [`KEPT`], and of the others, for which nobody waits, as
+    /// many as are too many.
+    pub(crate) fn forget(&mut self) {
+        let most = self.incomplete;
+        if self.tallies.len() <= (2 * KEPT).min(most) {
+            return;
+        }
+        let (mut complete, mut incomplete): (Vec<u64>, Vec<u64>) = self
+            .tallies
+            .keys()
+            .partition(|sequence| self.tallies.get(sequence).is_some_and(Tally::is_complete));
+        let mut over = Vec::new();
+        if self.tallies.len() > 2 * KEPT {
+            complete.sort_unstable();
+            over.extend(complete.into_iter().take(self.tallies.len() - KEPT));
+        }
+        let beyond = incomplete.len().saturating_sub(most);
+        if beyond > 0 {
+            incomplete.sort_unstable();
+            // Who has just begun to wait takes it up again.
+            incomplete
+                .retain(|sequence| self.tallies.get(sequence).is_some_and(|tally| !self.is_awaited(tally)));
+            over.extend(incomplete.into_iter().take(beyond));
+        }
+        for sequence in over {
+            self.tallies.remove(&sequence);
+            self.since.remove(&sequence);
+        }
+    }
+
+    /// The sequences of the entries whose tallies are in memory, and for how long each has been known here.
+    pub(super) fn known_for(&self) -> impl Iterator<Item = (u64, Duration)> {
+        self.since.iter().map(|(sequence, since)| (*sequence, self.elapsed(*since)))
+    }
+}

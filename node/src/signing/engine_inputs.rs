@@ -1,0 +1,271 @@
+//! Implements [`EngineInputs`] on this server's stores and Raft log.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::feature_level::Level;
+use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp};
+use fairpost_proto::log_entry::{Entry, PartyCommand};
+use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::vote::QuorumCertificate;
+use fairpost_proto::voting_round::CertificateAcknowledgement;
+
+use super::engine::{EngineInputs, SigningDisabled};
+use super::fork_signals::ForkSignals;
+use super::records::{CertificateLocation, ChosenBallot, InheritedState, Receipt, StoredStatement};
+use super::safety_rules::{LogHead, PriorSignatures, Refusal};
+use super::store::{self, Store};
+use super::vote_tally::CountedVote;
+use super::waiters::CertificateWaiters;
+use crate::ledger::{Block, Exchange, ExchangeStatus, Exchanges as _, Ownership, created};
+use crate::store::Ledger;
+
+/// Why there is no share or certificate.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// This server does not sign: its share is closed.
+    #[error("this server does not sign: {0}")]
+    Closed(String),
+    #[error(transparent)]
+    Store(#[from] store::Error),
+    #[error(transparent)]
+    Ledger(#[from] crate::store::Error),
+}
+
+impl From<SigningDisabled> for Error {
+    fn from(SigningDisabled(reason): SigningDisabled) -> Self {
+        Self::Closed(reason)
+    }
+}
+
+/// What there is between the witness and this node's log: when it first saw an entry, and what that says.
+pub trait RaftLogAccess: Send + Sync + 'static {
+    /// The time at which the entry at this index was first in this node's log; none if that is not known.
+    fn first_seen(&self, index: u64) -> Option<Timestamp>;
+
+    /// What was proposed in the entry at this index; none if that is not here any more.
+    fn proposal(&self, index: u64) -> Option<Bytes>;
+
+    /// This node was rolled back or has lost its store, and perhaps its log with it: it may have forgotten votes and entries as well.
+    fn mark_rolled_back(&self);
+}
+
+/// This server's stores and log.
+#[derive(Clone)]
+pub(super) struct DiskInputs {
+    pub(super) store: Store,
+    pub(super) ledger: Ledger,
+    pub(super) log: Arc<dyn RaftLogAccess>,
+    /// Tells of entries that do not follow what is here.
+    pub(super) signs: ForkSignals,
+    /// Who waits for an exchange's certificate.
+    pub(super) waiting: Arc<CertificateWaiters>,
+}
+
+/// How many entries are looked through for an exchange that was created lately. With more there is one, in all likelihood.
+const LOOKED_THROUGH: usize = 10_000;
+
+impl DiskInputs {
+    /// Asks the epoch before about this exchange of the ledger, if that is necessary.
+    pub(super) async fn consult(&self, exchange: &ExchangeId) {
+        let tenure = self.ledger.tenure();
+        // What can't be read gets no vote either.
+        if tenure.lacks_closings()
+            && let Ok(Some(held)) = self.ledger.exchange(exchange)
+        {
+            tenure.consult(&held.nro).await;
+        }
+    }
+
+    /// Whether there may be an exchange, in the ledger or in a branch that this server has left, that was created after this time. None is created more than
+    /// the skew later than its entry's time.
+    pub(super) fn has_any_since(&self, time: Timestamp, skew: Span) -> Result<bool, Error> {
+        let is_later = |nro: &[u8]| created(nro).is_some_and(|created| created > time);
+        for exchange in self.store.all_left()? {
+            if self.store.left(&exchange)?.iter().any(|demand| is_later(&demand.nro)) {
+                return Ok(true);
+            }
+        }
+        let last = self.ledger.last();
+        for sequence in (0..=last).rev().take(LOOKED_THROUGH) {
+            let Some(block) = self.ledger.block(sequence)? else { return Ok(sequence > 0) };
+            if block.time.plus(skew) <= time {
+                return Ok(false);
+            }
+            for leaf in &block.leaves {
+                if self.ledger.exchange(&leaf.exchange)?.is_some_and(|held| is_later(&held.nro)) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(last >= LOOKED_THROUGH as u64)
+    }
+}
+
+impl EngineInputs for DiskInputs {
+    type Error = Error;
+
+    fn is_of_this_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
+        let tenure = self.ledger.tenure();
+        Ok(!tenure.is_bounded()
+            || self.ledger.exchange(exchange)?.is_some_and(|held| tenure.votes_for(&held.nro)))
+    }
+
+    fn is_of_earlier_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
+        let tenure = self.ledger.tenure();
+        let is_earlier = |held: Exchange| tenure.ownership_of(&held.nro) == Some(Ownership::Earlier);
+        Ok(tenure.has_closings() && self.ledger.exchange(exchange)?.is_some_and(is_earlier))
+    }
+
+    fn inherited(&self, exchange: &ExchangeId) -> Result<Option<InheritedState>, Error> {
+        if self.ledger.tenure().has_closings() { Ok(self.store.inherited(exchange)?) } else { Ok(None) }
+    }
+
+    fn number(&self) -> Result<u64, Error> {
+        Ok(self.store.number()?)
+    }
+
+    fn log(&self) -> Result<Option<LogHead>, Error> {
+        Ok(self.store.log()?)
+    }
+
+    fn last_chosen(&self) -> Result<u64, Error> {
+        Ok(self.store.last_chosen()?)
+    }
+
+    fn chose(&self, sequence: u64) -> Result<Option<bool>, Error> {
+        Ok(self.store.chose(sequence)?)
+    }
+
+    fn chosen(&self, block: &Block) -> Result<Option<ChosenBallot>, Error> {
+        Ok(self.store.chosen(block)?)
+    }
+
+    fn signed(&self, exchange: &ExchangeId, round: Round) -> Result<PriorSignatures, Error> {
+        Ok(self.store.signed(exchange, round)?)
+    }
+
+    fn all_promised(&self) -> Result<Vec<ExchangeId>, Error> {
+        Ok(self.store.all_promised()?)
+    }
+
+    fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<StoredStatement>, Error> {
+        Ok(self.store.stated(exchange, round)?)
+    }
+
+    fn acknowledged(&self, exchange: &ExchangeId, round: Round) -> Result<Option<(u64, Digest)>, Error> {
+        Ok(self.store.acknowledged(exchange, round)?)
+    }
+
+    fn votes(&self, block: &Block) -> Result<Vec<CountedVote>, Error> {
+        Ok(self.store.certificate(block)?)
+    }
+
+    fn checkpoint_votes(&self, block: &Block) -> Result<Vec<CountedVote>, Error> {
+        if block.sequence != self.ledger.taken() {
+            return Ok(Vec::new());
+        }
+        let Some(bytes) = self.ledger.checkpoint_votes()? else { return Ok(Vec::new()) };
+        // Another log may have had another block in that place.
+        if self.ledger.block(block.sequence)?.as_ref() != Some(block) {
+            return Ok(Vec::new());
+        }
+        Ok(store::read_votes(&bytes, block)?)
+    }
+
+    fn acknowledgements(
+        &self,
+        exchange: &ExchangeId,
+        round: Round,
+    ) -> Result<Vec<Cose<CertificateAcknowledgement>>, Error> {
+        Ok(self.store.acknowledgements(exchange, round)?)
+    }
+
+    fn held(&self, exchange: &ExchangeId) -> Result<Option<CertificateLocation>, Error> {
+        Ok(self.store.held(exchange)?)
+    }
+
+    fn received_bundle(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificate>, Error> {
+        Ok(self.store.received_bundle(exchange)?)
+    }
+
+    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<Block>, Error> {
+        Ok(self.store.left_block(sequence, entry)?)
+    }
+
+    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<Receipt>, Error> {
+        Ok(self.store.receipt(exchange)?)
+    }
+
+    fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<PartyCommand>, Error> {
+        let mut evidence = self.store.left(exchange)?;
+        evidence.extend(self.store.bundle_evidence(exchange)?);
+        Ok(evidence)
+    }
+
+    fn checkpoint(&self) -> u64 {
+        self.store.checkpoint()
+    }
+
+    fn unsuccessful_truncations(&self) -> Result<u64, Error> {
+        Ok(self.store.unsuccessful_truncations()?)
+    }
+
+    fn heard(&self) -> Result<BTreeMap<KeyId, u64>, Error> {
+        Ok(self.store.heard()?)
+    }
+
+    fn edition(&self) -> u64 {
+        self.ledger.edition()
+    }
+
+    fn last(&self) -> u64 {
+        self.ledger.last()
+    }
+
+    fn taken(&self) -> u64 {
+        self.ledger.taken()
+    }
+
+    fn level(&self, view: &View) -> Level {
+        self.ledger.level(view)
+    }
+
+    fn block(&self, sequence: u64) -> Result<Option<Block>, Error> {
+        Ok(self.ledger.block(sequence)?)
+    }
+
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<ExchangeStatus>, Error> {
+        Ok(self.ledger.standing(exchange)?)
+    }
+
+    fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<Exchange>, Error> {
+        Ok(self.ledger.rounds(exchange)?)
+    }
+
+    fn has_token(&self, exchange: &ExchangeId) -> Result<bool, Error> {
+        let Some(last) = self.ledger.standing(exchange)? else { return Ok(false) };
+        Ok(self.ledger.token(exchange, last.verdict)?.is_some())
+    }
+
+    fn first_seen(&self, index: u64) -> Option<Timestamp> {
+        self.log.first_seen(index)
+    }
+
+    fn entry(&self, index: u64) -> Option<Entry> {
+        self.log.proposal(index).and_then(|bytes| Entry::parse(&bytes).ok())
+    }
+
+    fn beyond(&self) -> u64 {
+        self.signs.beyond()
+    }
+
+    fn is_awaited(&self, exchange: &ExchangeId) -> bool {
+        self.waiting.any(exchange)
+    }
+}

@@ -1,0 +1,579 @@
+//! The witness's interface: reads, and the only way to get a signature share ([`Handle::share`],
+//! [`Handle::share_for`]).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::feature_level::Level;
+use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
+use fairpost_proto::log_entry::PartyCommand;
+use fairpost_proto::misconduct::{Equivocation, LeafVote};
+use fairpost_proto::threshold_signing::{Message, SignatureShare};
+use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::vote::QuorumCertificate;
+use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
+use tokio::sync::{MutexGuard, oneshot, watch};
+use tokio::time::timeout;
+use tracing::debug;
+
+use super::actor::{SharedState, StatementRequest};
+use super::engine::{ContestedPosition, EngineInputs as _, Member};
+use super::engine_inputs::Error;
+use super::misbehavior;
+use super::quorum_certificate::{CertificateBundle, OWN};
+use super::records::{Receipt, SigningState, UndecidedState};
+use super::refusals::RefusalRecord;
+use super::safety_rules::{self, LogHead};
+use super::store::Index;
+use super::vote_tally::{ReceivedVote, Tally};
+use crate::keys::{self, Passphrase};
+use crate::ledger::{Block, Exchange, ExchangeStatus, Exchanges as _};
+use crate::store::{IdPage, Ledger, VerifiedToken};
+
+#[derive(Debug, thiserror::Error)]
+pub enum UnlockError {
+    #[error(transparent)]
+    Share(#[from] keys::Error),
+    #[error("the key share is unlocked, but this server still cannot sign: {0}")]
+    Closed(String),
+}
+
+/// What this server has of an exchange apart from the ledger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ExchangeDetails {
+    /// When it first saw a receipt, if it keeps that.
+    pub receipt: Option<Timestamp>,
+    /// The highest round for which it has made a statement.
+    pub promised: Option<Round>,
+}
+
+#[derive(Clone)]
+pub struct Handle(Arc<SharedState>);
+
+impl Handle {
+    pub(super) const fn new(shared: Arc<SharedState>) -> Self {
+        Self(shared)
+    }
+
+    pub fn may_sign(&self) -> bool {
+        self.0.engine(|engine| engine.may_sign())
+    }
+
+    /// Opens the share, with its passphrase if it is encrypted. It takes about a second.
+    pub fn open_share(&self, passphrase: Option<&Passphrase>) -> Result<(), UnlockError> {
+        match self.signing_state() {
+            SigningState::Locked => {}
+            SigningState::Open | SigningState::Waits { .. } => return Ok(()),
+            // What it is closed for otherwise, no passphrase opens.
+            closed => return Err(UnlockError::Closed(closed.problem().unwrap_or_default())),
+        }
+        self.0.share.unlock(passphrase)?;
+        self.0.engine(|engine| engine.unlocked());
+        self.0.opened.notify_one();
+        Ok(())
+    }
+
+    /// Forgets the share until it is opened again.
+    pub fn close_share(&self) -> Result<(), UnlockError> {
+        self.0.engine(|engine| engine.lock()).map_err(|closed| UnlockError::Closed(closed.0))?;
+        self.0.share.lock();
+        Ok(())
+    }
+
+    /// Destroys the share for good. The server goes on to vote for what it has claimed, and to give the tokens that it has.
+    pub fn erase_share(&self) -> Result<(), keys::Error> {
+        let erased = self.0.share.erase();
+        // No passphrase is owed for what is gone, and other reasons stay.
+        let _ = self.open_share(None);
+        erased
+    }
+
+    pub fn is_share_erased(&self) -> bool {
+        self.0.share.is_erased()
+    }
+
+    /// Whether it is known that this server signs nothing, as long as it runs and nobody opens its share.
+    pub fn is_closed(&self) -> bool {
+        !matches!(self.signing_state(), SigningState::Open | SigningState::Waits { .. })
+    }
+
+    /// Whether this server is known to have forgotten what it signed.
+    pub fn is_rolled_back(&self) -> bool {
+        matches!(self.signing_state(), SigningState::RolledBack { .. })
+    }
+
+    pub fn has_lost_store(&self) -> bool {
+        matches!(self.signing_state(), SigningState::Lost { .. })
+    }
+
+    /// Why it does not, if it does not.
+    pub fn closed_because(&self) -> Option<String> {
+        self.signing_state().problem()
+    }
+
+    pub(super) fn member(&self) -> &Member {
+        &self.0.past.member
+    }
+
+    pub(super) fn ledger(&self) -> &Ledger {
+        &self.0.past.facts.ledger
+    }
+
+    pub(super) fn signing_state(&self) -> SigningState {
+        self.0.engine(|engine| engine.state().clone())
+    }
+}
+
+/// Shares and statements.
+impl Handle {
+    /// This server's share of the token for a decided exchange, by the rules.
+    pub fn share(&self, last: &ExchangeStatus) -> Result<(Verdict, SignatureShare), Error> {
+        let verdict = self.0.engine(|engine| engine.release(last))?;
+        self.sign(last.exchange, verdict)
+    }
+
+    /// This server's share of an exchange's token, by the rules: on the certificate that it has in its own log, or on one that was handed over for
+    /// a later round, or where it has none.
+    pub fn share_for(&self, exchange: &ExchangeId) -> Result<(Verdict, SignatureShare), Error> {
+        let verdict = self.0.engine(|engine| engine.release_any(exchange))?;
+        self.sign(*exchange, verdict)
+    }
+
+    /// Signs what the engine has released. It takes long, and nobody else waits for it.
+    fn sign(&self, exchange: ExchangeId, verdict: Verdict) -> Result<(Verdict, SignatureShare), Error> {
+        // The certificate was read before this, so every closing of this server has it.
+        if self.ledger().tenure().is_frozen() {
+            return Err(safety_rules::Refusal::OtherEpoch.into());
+        }
+        let cluster = self.0.past.member.view.cluster();
+        let share = self.0.share.share().ok_or_else(|| Error::Closed("it has no key share".into()))?;
+        if let Some(signed) = self.0.signed.lock().get(&(exchange, verdict)) {
+            return Ok((verdict, *signed));
+        }
+        let signed = share.sign(&Message::Verdict { cluster, verdict, exchange });
+        self.0.signed.lock().insert((exchange, verdict), signed);
+        Ok((verdict, signed))
+    }
+
+    /// This server's share of the token over the next view. Whoever asks sees to it that there is one.
+    pub fn sign_view(&self, view: &View) -> Result<SignatureShare, Error> {
+        self.0.engine(|engine| engine.check_open()).map_err(|closed| Error::Closed(closed.0))?;
+        let share = self.0.share.share().ok_or_else(|| Error::Closed("it has no key share".into()))?;
+        Ok(share.sign(&view.message()))
+    }
+
+    /// Whether this server may have voted for an exchange that was created after this time.
+    pub fn may_have_voted_since(&self, time: Timestamp, skew: Span) -> Result<bool, Error> {
+        self.0.past.facts.has_any_since(time, skew)
+    }
+
+    /// As long as what this gives is held, all votes of this server are on disk, and it gives no other.
+    pub async fn pause_voting(&self) -> MutexGuard<'_, ()> {
+        self.0.voting.lock().await
+    }
+
+    pub fn exchange_ids(&self, index: Index, from: &ExchangeId) -> Result<IdPage, Error> {
+        Ok(self.0.store().exchange_ids(index, from)?)
+    }
+
+    /// The highest round in which this server has voted on an exchange, in this epoch.
+    pub fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<Round>, Error> {
+        Ok(self.0.store().voted_round(exchange)?)
+    }
+
+    pub fn undecided(&self, exchange: &ExchangeId) -> Result<UndecidedState, Error> {
+        let rounds = self.0.past.facts.rounds(exchange)?;
+        self.0.engine(|engine| engine.undecided(exchange, &rounds))
+    }
+
+    /// Whether this exchange of the ledger is known to be an earlier epoch's for ever.
+    pub(super) fn is_of_earlier_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
+        self.0.past.facts.is_of_earlier_epoch(exchange)
+    }
+
+    /// This server's statement for a round of an exchange, by the rules.
+    pub async fn statement(
+        &self,
+        exchange: &ExchangeId,
+        round: Round,
+    ) -> Result<Cose<RoundChangeStatement>, Error> {
+        self.0.past.facts.consult(exchange).await;
+        let (answer, stated) = oneshot::channel();
+        let ask = StatementRequest { exchange: *exchange, round, answer };
+        let busy =
+            || Error::Closed("too many requests for statements, or the server is shutting down".into());
+        self.0.asked.try_send(ask).map_err(|_| busy())?;
+        stated.await.unwrap_or_else(|_| Err(busy()))
+    }
+
+    /// Why this server did not sign, the newest refusals first.
+    pub fn refusals(&self) -> Vec<RefusalRecord> {
+        self.0.refusals.newest()
+    }
+}
+
+/// What members send.
+impl Handle {
+    /// Hands in what a member sends of itself: it waits until there is room.
+    pub async fn ingest(
+        &self,
+        from: u16,
+        votes: Vec<ReceivedVote>,
+        acknowledgements: Vec<Cose<CertificateAcknowledgement>>,
+    ) {
+        for vote in votes {
+            self.0.received.send(from, vote).await;
+        }
+        for acknowledgement in acknowledgements {
+            self.0.acknowledged.send(from, acknowledgement).await;
+        }
+    }
+
+    /// Hands in votes, which this member sent. They are checked before they count; when too many wait, they are dropped.
+    pub fn receive(&self, from: u16, votes: Vec<ReceivedVote>) {
+        for vote in votes {
+            if !self.0.received.push(from, vote) {
+                debug!(from, "too many votes from this member are queued: dropping one, to be fetched later");
+            }
+        }
+    }
+
+    /// Hands in acknowledgements, which this member sent. They are checked before they count; when too many wait, they are dropped.
+    pub fn receive_acknowledgements(
+        &self,
+        from: u16,
+        acknowledgements: Vec<Cose<CertificateAcknowledgement>>,
+    ) {
+        for acknowledgement in acknowledgements {
+            if !self.0.acknowledged.push(from, acknowledgement) {
+                debug!(
+                    from,
+                    "too many acknowledgements from this member are queued: dropping one, to be fetched later"
+                );
+            }
+        }
+    }
+
+    /// Keeps, synced, what a member hands over, unless it is here already or comes in time.
+    pub async fn take_over(&self, bundle: CertificateBundle) -> Result<(), Error> {
+        let (exchange, round) = (bundle.leaf().exchange, bundle.leaf().round);
+        if self.0.store().received_bundle(&exchange)?.is_some_and(|held| held.leaf().round >= round) {
+            return Ok(());
+        }
+        if let Ok(Ok(own)) = timeout(OWN, self.certified(&exchange)).await
+            && own.round >= round
+        {
+            return Ok(());
+        }
+        let (kept, done) = oneshot::channel();
+        let stops = || Error::Closed("the server is shutting down".into());
+        self.0.handed.send((bundle, kept)).await.map_err(|_| stops())?;
+        done.await.map_err(|_| stops())
+    }
+
+    /// Keeps, synced, a receipt, the NRO that it answers, and when it was seen.
+    pub async fn saw_receipt(
+        &self,
+        exchange: &ExchangeId,
+        seen: Timestamp,
+        nro: Vec<u8>,
+        nrr: Vec<u8>,
+    ) -> Result<(), Error> {
+        Ok(self.0.store().put_receipt(exchange, &Receipt { seen, signed: Some((nro, nrr)) }).await?)
+    }
+
+    /// Keeps a statement, which holds, if it is the newest that its author has signed.
+    pub fn note(&self, author: KeyId, number: u64, statement: &[u8]) -> Result<(), Error> {
+        self.0.engine(|engine| engine.note(author, number, statement))
+    }
+
+    /// Looks whether a member that voted in this certificate voted for another leaf of the same round here. The
+    /// certificate was checked.
+    pub fn compare(&self, certificate: &QuorumCertificate) -> Result<(), Error> {
+        let theirs = certificate.leaf();
+        let rounds = self.0.past.facts.rounds(&theirs.exchange)?;
+        let Some(ours) = rounds.iter().find(|ours| ours.leaf.round == theirs.round) else { return Ok(()) };
+        if ours.leaf == *theirs || certificate.epoch() != Some(self.member().view.epoch()) {
+            return Ok(());
+        }
+        let held = self.0.engine(|engine| engine.voted(&ours.into()))?;
+        for (vote, proof) in certificate.proved_votes() {
+            let other = LeafVote { leaf: *theirs, vote: vote.clone(), proof: proof.clone() };
+            if let Some(held) = held.iter().find(|held| held.vote.signer() == vote.signer()) {
+                self.0.blame.convict(Equivocation::Leaves(Box::new([held.clone(), other])));
+            }
+        }
+        Ok(())
+    }
+
+    pub fn blame(&self) -> &misbehavior::Handle {
+        &self.0.blame
+    }
+}
+
+/// Waiting for certificates, and exchanges that lack something: the engine says what each means.
+impl Handle {
+    /// Waits until the certificate of an exchange is stored here, and in a later round the acknowledgements of a quorum;
+    /// gives how the exchange stands. Takes as long as it takes: the caller sets the deadline.
+    pub async fn certified(&self, id: &ExchangeId) -> Result<ExchangeStatus, Error> {
+        let waiter = self.0.past.facts.waiting.join(*id);
+        loop {
+            let mut woken = std::pin::pin!(waiter.woken());
+            woken.as_mut().enable();
+            if let Some(last) = self.0.past.facts.standing(id)?
+                && self.0.engine(|engine| engine.is_releasable(&last))?
+            {
+                return Ok(last);
+            }
+            woken.await;
+        }
+    }
+
+    pub fn is_certified(&self, id: &ExchangeId) -> Result<bool, Error> {
+        let Some(last) = self.0.past.facts.standing(id)? else { return Ok(false) };
+        self.0.engine(|engine| engine.is_releasable(&last))
+    }
+
+    /// Tells the last entry all of whose leaves are certified here.
+    pub fn watch_certified(&self) -> watch::Receiver<u64> {
+        self.0.certified.subscribe()
+    }
+
+    pub fn uncertified(&self) -> usize {
+        self.0.engine(|engine| engine.uncertified())
+    }
+
+    pub fn longest_uncertified(&self) -> Option<Duration> {
+        self.0.engine(|engine| engine.longest_uncertified())
+    }
+
+    pub fn is_any_contested(&self) -> bool {
+        self.0.engine(|engine| engine.is_any_contested())
+    }
+
+    pub fn contested(
+        &self,
+        waited: Duration,
+        time: impl Fn(Round) -> Duration,
+        before: Option<ContestedPosition>,
+        most: usize,
+        is_due: impl Fn(&ExchangeId) -> bool,
+    ) -> Vec<ContestedPosition> {
+        self.0.engine(|engine| engine.contested(waited, time, before, most, is_due))
+    }
+
+    pub fn round_timed_out(&self, exchange: &ExchangeId, time: impl Fn(Round) -> Duration) -> bool {
+        self.0.engine(|engine| engine.round_timed_out(exchange, time))
+    }
+
+    /// How many exchanges' certificates somebody waits for.
+    #[cfg(test)]
+    pub(crate) fn waiting(&self) -> usize {
+        self.0.past.facts.waiting.len()
+    }
+}
+
+/// What is stored here.
+impl Handle {
+    pub fn now(&self) -> Timestamp {
+        (self.0.clock)()
+    }
+
+    /// By which rules the ledger judges its next entry.
+    pub fn level(&self) -> Level {
+        self.0.past.facts.level(&self.0.past.member.view)
+    }
+
+    /// The object with the highest number that a member has signed, as far as this server has seen it.
+    pub fn newest(&self, member: u16) -> Option<Vec<u8>> {
+        let member = self.0.past.member.view.members().get(usize::from(member))?;
+        self.0.store().newest(&member.key_id())
+    }
+
+    /// Whether the log has grown since a quorum has signed it last, and this server may sign it as it is.
+    pub(crate) fn lacks_votes(&self) -> Result<bool, Error> {
+        let (facts, ledger) = (&self.0.past.facts, &self.0.past.facts.ledger);
+        let (log, vouched) = (ledger.state().log, ledger.block(self.checkpoint())?);
+        let grown = log.size() > vouched.map_or(0, |block| block.log_size);
+        let last = LogHead { size: log.size(), root: log.root() };
+        Ok(grown && safety_rules::may_sign_log(facts.log()?, last).is_ok())
+    }
+
+    /// Whether this server has seen, since its last checkpoint, what honest leaders never cause.
+    pub(crate) fn has_sign_of_fork(&self) -> Result<bool, Error> {
+        self.0.engine(|engine| engine.has_sign_of_fork())
+    }
+
+    pub(crate) fn checkpoint(&self) -> u64 {
+        self.0.engine(|engine| engine.checkpoint())
+    }
+
+    /// The last entry that this server needs nothing of the log for any more: it has voted on it, if it signs at all, and will not go
+    /// back behind it.
+    pub fn done_with(&self) -> Result<u64, Error> {
+        let vouched = self.checkpoint();
+        Ok(if self.is_closed() { vouched } else { self.voted()?.min(vouched) })
+    }
+
+    pub fn voted(&self) -> Result<u64, Error> {
+        self.0.past.facts.last_chosen()
+    }
+
+    /// The token of an exchange, if it is here, and its verdict: that of its last round in the log. One for another verdict, from a
+    /// branch that this server left, decides nothing that others could see here.
+    pub fn token(&self, exchange: &ExchangeId) -> Result<Option<(Verdict, VerifiedToken)>, Error> {
+        let ledger = &self.0.past.facts.ledger;
+        let Some(last) = ledger.standing(exchange)? else { return Ok(None) };
+        Ok(ledger.token(exchange, last.verdict)?.map(|token| (last.verdict, token)))
+    }
+
+    pub fn evidence(&self, exchange: &ExchangeId) -> Result<Vec<PartyCommand>, Error> {
+        self.0.past.evidence(exchange)
+    }
+
+    /// Whether an entry's votes and acknowledgements are in memory. Those of others are read, and the own vote is signed anew.
+    pub fn is_held(&self, sequence: u64) -> bool {
+        self.0.engine(|engine| engine.is_held(sequence))
+    }
+
+    pub fn acknowledgements(&self, sequence: u64) -> Result<Vec<Cose<CertificateAcknowledgement>>, Error> {
+        if let Some(held) = self.0.engine(|engine| engine.held_acknowledgements(sequence)) {
+            return Ok(held);
+        }
+        let Some(block) = self.0.past.facts.block(sequence)? else { return Ok(Vec::new()) };
+        let tally = self.0.past.tally(block, self.may_sign())?;
+        Ok(tally.all_acknowledgements().cloned().collect())
+    }
+
+    pub fn votes(&self, sequence: u64) -> Result<Vec<ReceivedVote>, Error> {
+        if let Some(held) = self.0.engine(|engine| engine.held_votes(sequence)) {
+            return Ok(held);
+        }
+        let past = &self.0.past;
+        let Some(block) = past.facts.block(sequence)? else { return Ok(Vec::new()) };
+        let stored = [past.facts.votes(&block)?, past.facts.checkpoint_votes(&block)?];
+        let mut votes: Vec<ReceivedVote> = stored.iter().flatten().map(ReceivedVote::from).collect();
+        if self.may_sign()
+            && let Some(own) = past.own_vote(&block)?
+            && !votes.iter().any(|vote| vote.vote.bytes() == own.vote.bytes())
+        {
+            votes.push(ReceivedVote::from(&own));
+        }
+        Ok(votes)
+    }
+
+    pub fn tally(&self, block: &Block) -> Result<Tally, Error> {
+        match self.0.engine(|engine| engine.held_tally(block)) {
+            Some(tally) => Ok(tally),
+            None => self.0.past.tally(block.clone(), self.may_sign()),
+        }
+    }
+
+    /// The certificate of a decided exchange, if one is stored here: of its last round, or of an earlier one that says the
+    /// same.
+    pub fn certificate(&self, exchange: &Exchange) -> Result<Option<QuorumCertificate>, Error> {
+        let last = self.certificate_of(exchange)?;
+        if last.is_some() || exchange.leaf.round == Round::FIRST {
+            return Ok(last);
+        }
+        for earlier in self.0.past.facts.rounds(&exchange.leaf.exchange)?.iter().rev() {
+            let (held, last) = (earlier.leaf, exchange.leaf);
+            let same = (held.verdict, held.nro, held.evidence) == (last.verdict, last.nro, last.evidence);
+            if same && let Some(certificate) = self.certificate_of(earlier)? {
+                return Ok(Some(certificate));
+            }
+        }
+        Ok(None)
+    }
+
+    fn certificate_of(&self, exchange: &Exchange) -> Result<Option<QuorumCertificate>, Error> {
+        let stood = ExchangeStatus::from(exchange);
+        match self.0.engine(|engine| engine.held_certificate(&stood)) {
+            Some(certificate) => Ok(certificate),
+            None => self.0.past.certificate(&stood),
+        }
+    }
+
+    /// What to hand to a member that has no certificate for an exchange, which is certified here as it stands; nothing if the evidence was
+    /// dropped.
+    pub fn to_hand_over(&self, certified: &ExchangeStatus) -> Result<Option<CertificateBundle>, Error> {
+        let exchange = self.0.past.facts.ledger.with_evidence(certified)?;
+        if exchange.dropped.is_some() {
+            return Ok(None);
+        }
+        let Some(certificate) = self.certificate(&exchange)? else { return Ok(None) };
+        let Leaf { exchange: id, round, .. } = *certificate.leaf();
+        let acknowledgements = self.0.store().acknowledgements(&id, round)?;
+        let Exchange { nro, evidence, .. } = exchange;
+        Ok(Some(CertificateBundle::held(certificate, nro, evidence, acknowledgements)))
+    }
+
+    /// The exchange as the last certificate that was handed over shows it, with that certificate, if its evidence is here still.
+    pub fn handed_over(&self, exchange: &ExchangeId) -> Result<Option<(Exchange, QuorumCertificate)>, Error> {
+        let Some(certificate) = self.0.store().received_bundle(exchange)? else { return Ok(None) };
+        let leaf = *certificate.leaf();
+        let mut evidence = self.0.store().bundle_evidence(exchange)?.into_iter();
+        let named = evidence.find(|demand| {
+            (Digest::of(&demand.nro), demand.evidence.as_deref().map(Digest::of)) == (leaf.nro, leaf.evidence)
+        });
+        // It stands nowhere in the own log.
+        let (sequence, place, dropped) = (0, 0, None);
+        let shown =
+            |PartyCommand { nro, evidence, .. }| Exchange { leaf, sequence, place, nro, evidence, dropped };
+        Ok(named.map(|demand| (shown(demand), certificate)))
+    }
+
+    /// The verdict on an exchange whose token is here, with its certificate if that is here too.
+    pub fn verdict_record(&self, id: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
+        let (ledger, mut found) = (self.ledger(), Vec::new());
+        if let Some(own) = ledger.exchange(id)? {
+            found.push((self.certificate(&own)?, own));
+        }
+        found.extend(self.handed_over(id)?.map(|(exchange, certificate)| (Some(certificate), exchange)));
+        found.sort_by_key(|(certificate, _)| certificate.is_none());
+        for (certificate, Exchange { leaf, nro, evidence, dropped, .. }) in found {
+            if let Some(token) = ledger.token(id, leaf.verdict)? {
+                return Ok(Some(VerdictRecord {
+                    epoch: self.member().view.epoch(),
+                    leaf: certificate.as_ref().map_or(leaf, |certificate| *certificate.leaf()),
+                    nro: dropped.is_none().then_some(nro),
+                    evidence,
+                    dropped,
+                    certificate: certificate.as_ref().map(QuorumCertificate::to_bytes),
+                    token: token.to_bytes(),
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    pub fn bundled_exchanges(&self) -> Result<Vec<ExchangeId>, Error> {
+        Ok(self.0.store().bundled_exchanges()?)
+    }
+
+    pub fn has_bundle(&self, exchange: &ExchangeId) -> Result<bool, Error> {
+        Ok(self.0.store().received_bundle(exchange)?.is_some())
+    }
+
+    /// What this server has of an exchange apart from the ledger.
+    pub fn inspect(&self, exchange: &ExchangeId) -> Result<ExchangeDetails, Error> {
+        let receipt = self.0.store().receipt(exchange)?.map(|receipt| receipt.seen);
+        let promised = self.0.store().signed(exchange, Round::FIRST)?.promised;
+        Ok(ExchangeDetails { receipt, promised })
+    }
+
+    /// The places of the leaves of `block` of which no certificate is stored here.
+    pub fn uncertified_in(&self, block: &Block) -> Result<Vec<usize>, Error> {
+        let tally = self.tally(block)?;
+        Ok((0..block.leaves.len()).filter(|place| tally.stored(*place).is_none()).collect())
+    }
+
+    /// Whether this server can show what the verdict on an exchange rests on: it has a certificate, or has dropped the evidence, so that it needs none.
+    pub fn can_show(&self, last: &ExchangeStatus) -> Result<bool, Error> {
+        let exchange = self.0.past.facts.ledger.with_evidence(last)?;
+        Ok(exchange.dropped.is_some() || self.certificate(&exchange)?.is_some())
+    }
+}

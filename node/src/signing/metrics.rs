@@ -1,0 +1,193 @@
+//! The witness's metrics.
+
+use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
+
+use super::handle::Handle;
+use super::records::SigningState;
+use super::safety_rules::Refusal;
+
+/// What may be the matter with this node's share: the values of the label `state`.
+const STATES: [&str; 4] = ["working", "waiting", "closed", "used_up"];
+
+impl SigningState {
+    /// A word for the metric's label. Where the share is used up, no restart helps.
+    const fn word(&self) -> &'static str {
+        match self {
+            Self::Open => "working",
+            Self::Waits { .. } => "waiting",
+            Self::Lost { .. } | Self::RolledBack { .. } => "used_up",
+            _ => "closed",
+        }
+    }
+}
+
+impl Handle {
+    /// Has all metrics of these members there from the start.
+    pub fn expect<'a>(&self, members: impl Iterator<Item = &'a str>) {
+        for member in members {
+            for name in [
+                "fairpost_equivocations_total",
+                "fairpost_invalid_shares_total",
+                "fairpost_invalid_votes_total",
+            ] {
+                counter!(name, "member" => member.to_owned()).increment(0);
+            }
+        }
+    }
+
+    /// Brings the gauges up to date; `members` are all, in the view's order.
+    pub fn sample<'a>(&self, members: impl Iterator<Item = (u16, &'a str)>) {
+        let state = self.signing_state().word();
+        for word in STATES {
+            gauge!("fairpost_share_state", "state" => word).set(if word == state { 1.0 } else { 0.0 });
+        }
+        share_usable(self.may_sign());
+        gauge!("fairpost_exchanges_undecided").set(self.uncertified() as f64);
+        gauge!("fairpost_oldest_undecided_seconds")
+            .set(self.longest_uncertified().unwrap_or_default().as_secs_f64());
+        let convicted = self.blame().watch_convicted().borrow().clone();
+        for (index, name) in members {
+            let proven = if convicted.contains(&index) { 1.0 } else { 0.0 };
+            gauge!("fairpost_convicted", "member" => name.to_owned()).set(proven);
+        }
+    }
+}
+
+/// Describes them to the exporter, and has the counters begin.
+pub fn describe() {
+    for name in [
+        "fairpost_certificates_total",
+        "fairpost_statements_total",
+        "fairpost_acknowledgements_total",
+        "fairpost_rounds_opened_total",
+        "fairpost_entries_unseen_total",
+        "fairpost_forks_total",
+    ] {
+        counter!(name).absolute(0);
+    }
+    for reason in Refusal::REASONS {
+        counter!("fairpost_refusals_total", "reason" => reason).absolute(0);
+    }
+    let _ = histogram!("fairpost_token_batch_size");
+    describe_gauge!(
+        "fairpost_share_state",
+        "1 for the current state of this server's key share: working, waiting (for the rollback check after a start), \
+         closed (locked, missing or damaged), used_up."
+    );
+    describe_gauge!(
+        "fairpost_exchanges_undecided",
+        "Committed exchanges in memory that still lack the votes that this server needs before it gives its signature \
+         share."
+    );
+    describe_gauge!(
+        "fairpost_oldest_undecided_seconds",
+        metrics::Unit::Seconds,
+        "Age of the oldest committed exchange that still lacks votes; 0 if there is none."
+    );
+    describe_gauge!(
+        "fairpost_convicted",
+        "1 if the member's own signatures prove misconduct, until an operator clears it."
+    );
+    describe_counter!(
+        "fairpost_certificates_total",
+        "Verdicts whose quorum certificate this server has stored."
+    );
+    describe_counter!(
+        "fairpost_refusals_total",
+        "Votes, statements, acknowledgements and signature shares that this server refused to give, by safety rule."
+    );
+    describe_counter!(
+        "fairpost_statements_total",
+        "Statements (like Paxos promises) that this server has given to open a new voting round after a split vote."
+    );
+    describe_counter!(
+        "fairpost_acknowledgements_total",
+        "Quorum certificates of later voting rounds that this server has acknowledged."
+    );
+    describe_counter!(
+        "fairpost_rounds_opened_total",
+        "New voting rounds that this server has opened after a split vote."
+    );
+    describe_counter!(
+        "fairpost_entries_unseen_total",
+        "Entries that this server did not vote on because it received them in a snapshot."
+    );
+    describe_counter!(
+        "fairpost_equivocations_total",
+        "Distinct equivocations (contradictory signatures), by member."
+    );
+    describe_counter!(
+        "fairpost_forks_total",
+        "Votes whose evidence log has another root than this server's."
+    );
+    describe_counter!(
+        "fairpost_invalid_shares_total",
+        "Signature shares that failed verification, by the member that sent them."
+    );
+    describe_counter!(
+        "fairpost_invalid_votes_total",
+        "Votes and acknowledgements with an invalid signature, by the member that sent them."
+    );
+    describe_gauge!(
+        "fairpost_blamed",
+        "1 if this server blames the member for Byzantine behaviour, until an operator clears it."
+    );
+    describe_histogram!("fairpost_token_batch_size", "Tokens combined and verified in one batch.");
+    describe_gauge!(
+        "fairpost_share_usable",
+        "1 if this server's key share matches the public commitment and may sign; 0 otherwise, including during the \
+         rollback check after a start, and permanently after a rollback."
+    );
+}
+
+pub(super) fn acknowledged(leaves: usize) {
+    counter!("fairpost_acknowledgements_total").increment(leaves as u64);
+}
+
+pub(super) fn stated() {
+    counter!("fairpost_statements_total").increment(1);
+}
+
+pub(super) fn opened() {
+    counter!("fairpost_rounds_opened_total").increment(1);
+}
+
+pub(super) fn certified(leaves: usize) {
+    counter!("fairpost_certificates_total").increment(leaves as u64);
+}
+
+pub(super) fn token_batch(tokens: usize) {
+    histogram!("fairpost_token_batch_size").record(tokens as f64);
+}
+
+pub(super) fn refused(refusal: &Refusal) {
+    counter!("fairpost_refusals_total", "reason" => refusal.reason()).increment(1);
+}
+
+pub(super) fn skipped(entries: u64) {
+    counter!("fairpost_entries_unseen_total").increment(entries);
+}
+
+pub(super) fn equivocated(member: &str) {
+    counter!("fairpost_equivocations_total", "member" => member.to_owned()).increment(1);
+}
+
+pub(super) fn forked() {
+    counter!("fairpost_forks_total").increment(1);
+}
+
+pub(super) fn share_usable(usable: bool) {
+    gauge!("fairpost_share_usable").set(if usable { 1.0 } else { 0.0 });
+}
+
+pub(super) fn blamed(member: &str, blamed: bool) {
+    gauge!("fairpost_blamed", "member" => member.to_owned()).set(if blamed { 1.0 } else { 0.0 });
+}
+
+pub(super) fn invalid_vote(member: &str) {
+    counter!("fairpost_invalid_votes_total", "member" => member.to_owned()).increment(1);
+}
+
+pub(super) fn invalid_share(member: &str) {
+    counter!("fairpost_invalid_shares_total", "member" => member.to_owned()).increment(1);
+}

@@ -1,0 +1,130 @@
+//! The blame record and its encoding.
+
+use fairpost_proto::cbor::{self, Reader, Writer};
+use fairpost_proto::ids::{KeyId, Timestamp};
+
+use crate::ledger::read_time;
+
+/// What a member is blamed for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[repr(u8)]
+pub enum Kind {
+    /// It voted for two leaves of one exchange in one round.
+    Leaves = 1,
+    /// It signed two roots for one size of the evidence log.
+    Roots = 2,
+    /// As leader it stamped two entries for one term and sequence.
+    Entries = 3,
+    /// It signed two ballots for one entry that do not contradict each other.
+    Ballots = 4,
+    /// It sent a share that does not verify under its own key.
+    Share = 5,
+    /// It sent a vote or an acknowledgement whose signature does not hold.
+    Vote = 6,
+    /// Asked for its own statement, it sent one whose signature or certificate does not hold, or one about something else.
+    Statement = 7,
+    /// As leader it ordered the opening of a round whose statements do not hold.
+    Opening = 8,
+}
+
+impl Kind {
+    pub const ALL: [Self; 8] = [
+        Self::Leaves,
+        Self::Roots,
+        Self::Entries,
+        Self::Ballots,
+        Self::Share,
+        Self::Vote,
+        Self::Statement,
+        Self::Opening,
+    ];
+
+    /// Whether its evidence is a proof of misconduct, which convinces everybody who trusts the cluster's genesis. Where it
+    /// is not, only this node knows that the evidence came from the member.
+    pub const fn is_transferable(self) -> bool {
+        matches!(self, Self::Leaves | Self::Roots | Self::Entries)
+    }
+
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Leaves => "leaves",
+            Self::Roots => "roots",
+            Self::Entries => "entries",
+            Self::Ballots => "ballots",
+            Self::Share => "share",
+            Self::Vote => "vote",
+            Self::Statement => "statement",
+            Self::Opening => "opening",
+        }
+    }
+
+    /// As it stands on disk.
+    pub(in crate::signing) const fn code(self) -> u8 {
+        self as u8
+    }
+
+    pub(in crate::signing) fn from_code(code: u8) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.code() == code)
+    }
+}
+
+/// What a member is blamed for, of one kind: the first such deed with its evidence, and how many there were.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    pub member: KeyId,
+    pub kind: Kind,
+    pub first: Timestamp,
+    pub last: Timestamp,
+    pub count: u64,
+    pub subject: String,
+    /// What shows the first: a proof of misconduct, or the bytes that the member sent.
+    pub evidence: Vec<u8>,
+}
+
+const SUBJECT: usize = 512;
+
+impl Record {
+    /// As it is stored, under the member and the kind.
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        let mut writer = Writer::new();
+        writer.array(5).uint(self.first.millis()).uint(self.last.millis()).uint(self.count);
+        writer.text(&self.subject).bytes(&self.evidence).finish()
+    }
+
+    pub(crate) fn parse(member: KeyId, kind: Kind, bytes: &[u8]) -> Result<Self, cbor::Error> {
+        let mut reader = Reader::new(bytes);
+        reader.array_of("a blame record", 5, "5")?;
+        let (first, last) = (read_time(&mut reader)?, read_time(&mut reader)?);
+        let count = reader.uint()?;
+        let subject = reader.text("the reason for the blame", SUBJECT)?.to_owned();
+        let evidence = reader.bytes()?.to_vec();
+        reader.finish()?;
+        Ok(Self { member, kind, first, last, count, subject, evidence })
+    }
+}
+
+/// That a member was cleared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClearedBlame {
+    pub time: Timestamp,
+    /// By which operator's key.
+    pub by: KeyId,
+    pub records: u64,
+}
+
+impl ClearedBlame {
+    pub(crate) fn to_bytes(self) -> Vec<u8> {
+        let mut writer = Writer::new();
+        writer.array(3).uint(self.time.millis()).bytes(self.by.as_bytes()).uint(self.records).finish()
+    }
+
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, cbor::Error> {
+        let mut reader = Reader::new(bytes);
+        reader.array_of("a record of cleared blame", 3, "3")?;
+        let time = read_time(&mut reader)?;
+        let by = KeyId::new(reader.bytes32("the operator's key")?);
+        let records = reader.uint()?;
+        reader.finish()?;
+        Ok(Self { time, by, records })
+    }
+}

@@ -1,0 +1,217 @@
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use fairpost_proto::log_entry::Entry;
+use fairpost_proto::merkle;
+use fairpost_proto::misconduct::LeafVote;
+
+use super::*;
+use crate::ledger::State;
+use crate::signing::round_validation;
+use crate::signing::tests::{Files, Opened, open};
+use crate::store::{Database, MemoryBudget};
+use crate::testing::{World, after};
+
+/// A member's store, and who it blames; dropped, and opened again, it is a node that was started again.
+struct Node {
+    blame: Handle,
+    stop: watch::Sender<bool>,
+    running: tokio::task::JoinHandle<Result<(), store::Error>>,
+    files: Files,
+}
+
+impl Node {
+    async fn open(folder: &Path, world: &World) -> Self {
+        let Opened { store, files, .. } = open(folder, world, 0).await;
+        let options = Options { trust: Arc::new(world.trust()), clock: || after(20) };
+        let (service, blame) = Service::open(options, store).unwrap();
+        let (stop, stopped) = watch::channel(false);
+        Self { blame, stop, running: tokio::spawn(service.run(stopped)), files }
+    }
+
+    /// Stops it in good order; what it has is on disk, and nobody has it open.
+    async fn close(self) {
+        self.stop.send_replace(true);
+        self.running.await.unwrap().unwrap();
+        assert_eq!(self.blame.flush().await, Err(Stopped));
+        drop(self.blame);
+        self.files.close().await;
+    }
+}
+
+fn kinds(blame: &Handle) -> Vec<(KeyId, Kind, u64)> {
+    blame.records().iter().map(|record| (record.member, record.kind, record.count)).collect()
+}
+
+#[tokio::test]
+async fn votes_that_contradict_each_other_convict_and_others_do_not() {
+    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let node = Node::open(folder.path(), &world).await;
+    let (blame, trust) = (&node.blame, world.trust());
+    let other = |vote: &mut Vote| vote.log_root = Digest::of(b"another root");
+    let honest = || world.vote(2, 7, |_| {});
+    assert_eq!((blame.is_blamed(2), blame.names()), (false, vec![]));
+
+    // Of two members, one of them in another's name, or about two sizes: all this may be, and convicts nobody.
+    blame.votes([honest(), world.vote(1, 7, other)]);
+    let forged = Signed::sign(*world.vote(2, 7, other).payload(), world.key(2), &world.identities[3]);
+    blame.votes([honest(), forged]);
+    let elsewhere = world.vote(2, 7, |vote| vote.cluster = fairpost_proto::ids::ClusterId::new([1; 32]));
+    assert!(!blame.convict(Equivocation::Roots(Box::new([honest(), elsewhere]))));
+    assert!(!blame.convict(Equivocation::Roots(Box::new([honest(), world.vote(2, 8, other)]))));
+    assert_eq!(kinds(blame), []);
+
+    for _ in 0..3 {
+        blame.votes([world.vote(2, 7, other), honest()]);
+    }
+    assert_eq!(kinds(blame), [(world.key(2), Kind::Roots, 1)], "one contradiction, however often it is seen");
+    assert_eq!((blame.is_blamed(2), blame.is_blamed(1), blame.names()), (true, false, vec!["n3".to_owned()]));
+    blame.votes([honest(), world.vote(2, 7, |vote| vote.ballot = Digest::of(b"another ballot"))]);
+    blame.votes([world.vote(2, 9, |_| {}), world.vote(2, 9, other)]);
+
+    let leaf = |verdict| world.leaf(1, verdict, after(3));
+    let voted = |verdict| {
+        let ballot = [leaf(verdict).hash()];
+        let vote = world.vote(2, 7, |vote| vote.ballot = merkle::root(&ballot));
+        LeafVote { leaf: leaf(verdict), vote, proof: merkle::inclusion(&ballot, 0).unwrap() }
+    };
+    let both = [Verdict::Released, Verdict::Expired].map(voted);
+    assert!(blame.convict(Equivocation::Leaves(Box::new(both.clone()))));
+    assert!(!blame.convict(Equivocation::Leaves(Box::new(both))));
+    let head = |time| {
+        let (batch, previous) = (Digest::of(b"batch"), Digest::of(b"previous"));
+        let cluster = world.view.cluster();
+        world.sign(
+            2,
+            EntryHeader { cluster, epoch: 0, term: 3, sequence: 4, previous, time: after(time), batch },
+        )
+    };
+    blame.entries([head(1), head(2)]);
+    blame.entries([head(1), head(1)]);
+    let third = world.key(2);
+    let expected = [(Kind::Leaves, 1), (Kind::Roots, 2), (Kind::Entries, 1), (Kind::Ballots, 1)];
+    assert_eq!(kinds(blame), expected.map(|(kind, count)| (third, kind, count)));
+    for record in blame.records() {
+        let proof = Misconduct::parse(&record.evidence);
+        assert_eq!(proof.is_ok(), record.kind.is_transferable(), "{:?}", record.kind);
+        let Ok(proof) = proof else { continue };
+        let conviction = misconduct::verify(&proof, &trust).unwrap();
+        assert!(
+            matches!(&conviction.culprit, Culprit::Member { name, .. } if name == "n3"),
+            "{conviction:?}"
+        );
+        assert_eq!(conviction.subject, record.subject);
+    }
+    node.close().await;
+}
+
+#[tokio::test]
+async fn who_orders_an_opening_that_does_not_hold_is_blamed_and_nobody_else() {
+    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let node = Node::open(folder.path(), &world).await;
+    let statements = |round| [0, 1, 2].map(|member| world.statement(member, (1, round), after(40), |_| {}));
+    let opening = |round| world.opening(1, &statements(round), &[]);
+    let ordered = |leader, commands: &[Command]| world.entry(leader, &State::empty(), after(50), commands);
+    let look = |bytes: &[u8]| round_validation::look(&world.view, &node.blame, bytes);
+    let party = Command::from(world.command(1, Verdict::Released));
+    // They are not the next rounds, and nothing is to be decided: that only the ledger knows.
+    look(&ordered(2, &[Command::Round(opening(2)), party.clone(), Command::Round(opening(9))]));
+    let mut forged = opening(2);
+    *forged.statements[1].last_mut().unwrap() ^= 1;
+    let forged = Command::Round(forged);
+    // In another's name, or damaged.
+    let entry = ordered(2, &[party.clone(), forged.clone()]);
+    let parsed = Entry::parse(&entry).unwrap();
+    let stranger = Signed::sign(*parsed.head.payload(), *parsed.head.signer(), &world.identities[3]);
+    let batch = fairpost_proto::log_entry::write_batch(&parsed.commands);
+    look(&fairpost_proto::log_entry::write(&stranger, &batch));
+    look(&entry[..entry.len() - 1]);
+    assert_eq!(kinds(&node.blame), []);
+    look(&entry);
+    look(&entry);
+    assert_eq!(kinds(&node.blame), [(world.key(2), Kind::Opening, 1)], "however often it is sent");
+    let record = node.blame.records().remove(0);
+    let evidence = fairpost_proto::cbor::Writer::new()
+        .array(2)
+        .bytes(parsed.head.bytes())
+        .bytes(&forged.to_bytes())
+        .finish();
+    assert_eq!(record.evidence, evidence);
+    assert!(node.blame.watch_convicted().borrow().is_empty(), "it proves nothing to others");
+    node.close().await;
+}
+
+#[tokio::test]
+async fn a_flood_of_misdeeds_leaves_one_record_of_a_kind() {
+    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let node = Node::open(folder.path(), &world).await;
+    let flood = 3 * PLACES as u64;
+    for number in 1..=flood {
+        let exchange = ExchangeId::new([number as u8; 32]);
+        node.blame.share(1, &exchange, Verdict::Released, &number.to_be_bytes());
+        node.blame.malformed_share(3, &exchange, &"x".repeat(10_000), &vec![7; 100_000]);
+        node.blame.signature(1, format!("vote {number}"), &number.to_be_bytes());
+        let roots =
+            [b"one", b"two"].map(|root| world.vote(1, number, |vote| vote.log_root = Digest::of(root)));
+        node.blame.votes(roots);
+    }
+    let records = node.blame.records();
+    let found: Vec<_> = records.iter().map(|record| (record.kind, record.count)).collect();
+    let of_second = [(Kind::Roots, flood), (Kind::Share, flood), (Kind::Vote, flood)];
+    assert!(of_second.iter().all(|of| found.contains(of)) && found.len() == 4, "{found:?}");
+    let first = records.iter().find(|record| record.kind == Kind::Vote).unwrap();
+    assert_eq!((first.subject.as_str(), first.evidence.as_slice()), ("vote 1", &1_u64.to_be_bytes()[..]));
+    let malformed = records.iter().find(|record| record.member == world.key(3)).unwrap();
+    assert!(malformed.evidence.len() == MALFORMED && malformed.subject.len() <= SUBJECT, "{malformed:?}");
+    {
+        let state = node.blame.0.state.lock();
+        assert_eq!((state.places.order.len(), state.places.all.len()), (PLACES, PLACES));
+        assert!(state.changed.len() <= 4);
+    }
+    node.close().await;
+}
+
+#[tokio::test]
+async fn what_a_member_is_blamed_for_survives_a_restart_and_a_clearing_too() {
+    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    // A store of before, which has no place for blame.
+    let before: Vec<_> = Store::COLUMNS.iter().copied().filter(|column| column.name() != "blamed").collect();
+    let database =
+        Database::open(&folder.path().join("witness"), &before, &MemoryBudget::new(8 << 20)).unwrap();
+    drop(database);
+
+    let node = Node::open(folder.path(), &world).await;
+    node.blame.share(2, &ExchangeId::new([1; 32]), Verdict::Released, b"bad");
+    node.blame.votes([world.vote(3, 7, |_| {}), world.vote(3, 7, |vote| vote.log_root = Digest::of(b"x"))]);
+    node.blame.flush().await.unwrap();
+    let known = node.blame.records();
+    assert_eq!(known.len(), 2);
+    assert_eq!(*node.blame.watch_convicted().borrow(), BTreeSet::from([3]), "a bad share proves nothing");
+    node.close().await;
+
+    let node = Node::open(folder.path(), &world).await;
+    assert_eq!(node.blame.records(), known);
+    let blamed = [0, 1, 2, 3].map(|member| node.blame.is_blamed(member));
+    assert_eq!(blamed, [false, false, true, true]);
+    node.blame.share(2, &ExchangeId::new([2; 32]), Verdict::Released, b"worse");
+    let operator = KeyId::new([9; 32]);
+    let mut convicted = node.blame.watch_convicted();
+    assert_eq!(*convicted.borrow_and_update(), BTreeSet::from([3]));
+    assert_eq!(node.blame.clear(world.key(3), operator).await, Ok(1));
+    assert_eq!(node.blame.clear(world.key(1), operator).await, Ok(0));
+    assert!(!node.blame.is_blamed(3));
+    assert!(convicted.has_changed().unwrap() && convicted.borrow().is_empty());
+    node.close().await;
+
+    let node = Node::open(folder.path(), &world).await;
+    assert_eq!((node.blame.is_blamed(2), node.blame.is_blamed(3)), (true, false));
+    let kept = &node.blame.records()[0];
+    assert_eq!(
+        (kept.count, kept.evidence.as_slice()),
+        (2, &b"bad"[..]),
+        "the first is kept, and all are counted"
+    );
+    let cleared = ClearedBlame { time: after(20), by: operator, records: 1 };
+    assert_eq!(node.blame.cleared(), [(world.key(3), cleared)]);
+    node.close().await;
+}

@@ -1,0 +1,58 @@
+//! Scans committed entries for invalid round openings, which no honest leader proposes.
+//!
+//! # Specification
+//!
+//! A leader validates an opening before proposing it ([`voting_round::check`]). The check depends only on the opening
+//! and the view, so all honest leaders agree. The signer of an entry with an invalid opening is therefore blamed,
+//! whoever relayed it: leaders also replicate their predecessors' entries. An opening that fails only because of the
+//! ledger's state (its round was opened meanwhile, or there is nothing to decide yet) blames nobody.
+//!
+//! If entries arrive faster than they are scanned, some are skipped.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::log_entry::{self, Command, Entry, RoundOpening};
+use tokio::sync::mpsc;
+
+use super::misbehavior;
+use crate::ledger::voting_round;
+use crate::messages::signer::signed_by;
+
+/// Blames whoever signed an entry with an opening that does not hold, as entries come. For ever.
+pub(super) async fn watch(
+    view: Arc<View>,
+    blame: misbehavior::Handle,
+    entries: Option<mpsc::Receiver<Bytes>>,
+) {
+    if let Some(mut entries) = entries {
+        while let Some(bytes) = entries.recv().await {
+            if !log_entry::opens_rounds(&bytes) {
+                continue;
+            }
+            let (view, blame) = (Arc::clone(&view), blame.clone());
+            // It has signatures to check. If it was cancelled, the node stops.
+            let _ = tokio::task::spawn_blocking(move || look(&view, &blame, &bytes)).await;
+        }
+    }
+    std::future::pending().await
+}
+
+/// Looks at one entry, as it came.
+pub(super) fn look(view: &View, blame: &misbehavior::Handle, bytes: &[u8]) {
+    let Ok(entry) = Entry::parse(bytes) else { return };
+    let openings = entry.commands.iter().filter_map(|command| match command {
+        Command::Round(opening) => Some(opening),
+        _ => None,
+    });
+    let wrong = openings.filter_map(|opening| Some((opening, voting_round::check(view, opening).err()?)));
+    let wrong: Vec<(&RoundOpening, voting_round::Error)> = wrong.collect();
+    // By another view's rules it may hold.
+    if wrong.is_empty() || signed_by(view, &entry.head).is_err() {
+        return;
+    }
+    for (opening, problem) in wrong {
+        blame.opening(&entry.head, &problem, &Command::Round(opening.clone()));
+    }
+}

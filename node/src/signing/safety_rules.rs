@@ -1,0 +1,639 @@
+//! The safety rules for what an honest server signs. Pure: no clock, disk or network.
+
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::evidence;
+use fairpost_proto::feature_level::Level;
+use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
+use fairpost_proto::log_entry::PartyCommand;
+use fairpost_proto::quorum::Quorum;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
+
+use super::records::SigningState;
+use crate::ledger::Block;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error(
+        "this server already voted for verdict record {held} in round {round}, so cannot vote for {asked}"
+    )]
+    AlreadyVoted { round: Round, held: Digest, asked: Digest },
+    #[error(
+        "this server has promised not to sign before voting round {promised}, so cannot sign in round {asked}"
+    )]
+    Promised { promised: Round, asked: Round },
+    #[error("the entry's timestamp is {time}, but it arrived at {seen}: more than {skew} apart")]
+    NotWitnessed { time: Timestamp, seen: Timestamp, skew: Span },
+    #[error("this server does not know the arrival time of the log entry dated {time}")]
+    NeverSeen { time: Timestamp },
+    #[error("the recipient's receipt arrived in time, at {seen}, but the proposed verdict is Expired")]
+    ReceiptSeen { seen: Timestamp },
+    #[error(
+        "this server already signed the evidence log of size {held} with root {held_root}, so cannot sign size {asked} \
+         with root {asked_root}"
+    )]
+    NotLonger { held: u64, held_root: Digest, asked: u64, asked_root: Digest },
+    #[error("no quorum certificate is stored for this exchange")]
+    NotCertified,
+    #[error(
+        "{found} members have acknowledged the quorum certificate of round {round}, but {needed} are required"
+    )]
+    NotAcknowledged { round: Round, needed: usize, found: usize },
+    #[error(
+        "this server already acknowledged verdict record {held} in round {round}, so cannot acknowledge {asked}"
+    )]
+    AlreadyAcknowledged { round: Round, held: Digest, asked: Digest },
+    #[error("this request applies only to voting rounds after the first, not to round {asked}")]
+    FirstRound { asked: Round },
+    #[error(
+        "a round-change statement for voting round {asked} was requested, but the last round in the log is {last}"
+    )]
+    NotNext {
+        /// The exchange's last round in the applied log; none if it has none.
+        last: u32,
+        asked: Round,
+    },
+    #[error("the current voting round has been open for {waited}, and times out only after {patience}")]
+    TooSoon { waited: Span, patience: Span },
+    #[error("the exchange is already decided: this server has its threshold signature")]
+    Decided,
+    #[error("the stored quorum certificate of round {round} belongs to a different log than this ledger's")]
+    Elsewhere { round: Round },
+    #[error(
+        "no verdict is possible yet: the mail has no quorum certificate, timely receipt, withdrawal or refusal, and \
+         has not expired"
+    )]
+    NothingYet,
+    #[error("the exchange was created in another epoch, whose members decide it")]
+    OtherEpoch,
+    #[error("members of an earlier epoch have voted on this exchange: a new voting round is required")]
+    Inherited,
+}
+
+impl Refusal {
+    pub const REASONS: [&str; 17] = [
+        "already_voted",
+        "promised",
+        "not_witnessed",
+        "never_seen",
+        "receipt_seen",
+        "not_longer",
+        "not_certified",
+        "not_acknowledged",
+        "already_acknowledged",
+        "first_round",
+        "not_next",
+        "too_soon",
+        "decided",
+        "elsewhere",
+        "nothing_yet",
+        "other_epoch",
+        "inherited",
+    ];
+
+    /// A word for the metric's label, one of [`REASONS`](Self::REASONS).
+    pub const fn reason(&self) -> &'static str {
+        match self {
+            Self::AlreadyVoted { .. } => "already_voted",
+            Self::Promised { .. } => "promised",
+            Self::NotWitnessed { .. } => "not_witnessed",
+            Self::NeverSeen { .. } => "never_seen",
+            Self::ReceiptSeen { .. } => "receipt_seen",
+            Self::NotLonger { .. } => "not_longer",
+            Self::NotCertified => "not_certified",
+            Self::NotAcknowledged { .. } => "not_acknowledged",
+            Self::AlreadyAcknowledged { .. } => "already_acknowledged",
+            Self::FirstRound { .. } => "first_round",
+            Self::NotNext { .. } => "not_next",
+            Self::TooSoon { .. } => "too_soon",
+            Self::Decided => "decided",
+            Self::Elsewhere { .. } => "elsewhere",
+            Self::NothingYet => "nothing_yet",
+            Self::OtherEpoch => "other_epoch",
+            Self::Inherited => "inherited",
+        }
+    }
+}
+
+/// Whether this server, which remembers to have numbered as far as `own`, may begin to sign. `told` has for each other
+/// member that has answered the highest number that it holds under this server's signature, 0 for none.
+///
+/// As many must have answered, itself included, as there are members that are neither down nor lie: no more can be waited
+/// for.
+pub fn start(own: u64, told: &[u64], quorum: Quorum) -> SigningState {
+    let found = told.iter().copied().max().unwrap_or(0);
+    if found > own {
+        return SigningState::RolledBack { own, found };
+    }
+    let (told, needed) = (told.len() + 1, quorum.n() - quorum.f());
+    if told < needed { SigningState::Waits { told, needed } } else { SigningState::Open }
+}
+
+/// An evidence log, by what a vote says of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogHead {
+    pub size: u64,
+    pub root: Digest,
+}
+
+impl LogHead {
+    pub const fn after(block: &Block) -> Self {
+        Self { size: block.log_size, root: block.log_root }
+    }
+}
+
+/// Whether this server may sign a vote that names the log `asked`, if it has signed no vote on this entry yet; `signed` is
+/// the longest log that it has signed, if any. Two roots of one size would convict it: so in a ledger that came about
+/// anew it waits until the log is longer than any that it has signed. An entry without leaves leaves the log as it was.
+pub fn may_sign_log(signed: Option<LogHead>, asked: LogHead) -> Result<(), Refusal> {
+    match signed {
+        Some(held) if asked != held && asked.size <= held.size => Err(Refusal::NotLonger {
+            held: held.size,
+            held_root: held.root,
+            asked: asked.size,
+            asked_root: asked.root,
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// What this server has signed about one exchange, as its store has it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PriorSignatures {
+    /// The leaf that it voted for in the round in question, by its hash.
+    pub voted: Option<Digest>,
+    /// The leaf whose certificate it acknowledged in that round, by its hash.
+    pub acknowledged: Option<Digest>,
+    /// The highest round that it promised.
+    pub promised: Option<Round>,
+}
+
+impl PriorSignatures {
+    fn not_promised_above(&self, asked: Round) -> Result<(), Refusal> {
+        match self.promised.filter(|promised| *promised > asked) {
+            Some(promised) => Err(Refusal::Promised { promised, asked }),
+            None => Ok(()),
+        }
+    }
+}
+
+/// What this server has seen of an exchange and of the entry that decides it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ExchangeObservations {
+    /// When the entry was first in its log, by its own clock.
+    pub entry: Option<Timestamp>,
+    /// When it first saw a receipt that was in time, by its own clock.
+    pub receipt: Option<Timestamp>,
+}
+
+/// Whether this server may vote for `leaf`, which its own ledger decided. In a later round, what is to be voted for was
+/// computed from statements: whether somebody saw the entry late does not matter there.
+pub fn may_vote(
+    signed: &PriorSignatures,
+    seen: &ExchangeObservations,
+    leaf: &Leaf,
+    skew: Span,
+) -> Result<(), Refusal> {
+    let asked = leaf.round;
+    signed.not_promised_above(asked)?;
+    match signed.voted {
+        Some(held) if held == leaf.hash() => return Ok(()),
+        Some(held) => return Err(Refusal::AlreadyVoted { round: asked, held, asked: leaf.hash() }),
+        None => {}
+    }
+    if asked > Round::FIRST {
+        return Ok(());
+    }
+    let time = leaf.time;
+    let first = seen.entry.ok_or(Refusal::NeverSeen { time })?;
+    if first.distance(time) > skew {
+        return Err(Refusal::NotWitnessed { time, seen: first, skew });
+    }
+    match seen.receipt {
+        Some(seen) if leaf.verdict == Verdict::Expired => Err(Refusal::ReceiptSeen { seen }),
+        _ => Ok(()),
+    }
+}
+
+/// Whether this server may vote in the round `asked` on an exchange of an earlier epoch. An inherited certificate
+/// counts through statements, so it takes a later round. And judges convict a member by two votes in one round even if
+/// they are of two epochs: `voted` is the highest round in which it has voted before.
+pub fn may_vote_on_inherited(is_certified: bool, voted: Option<Round>, asked: Round) -> Result<(), Refusal> {
+    if is_certified && asked == Round::FIRST || voted >= Some(asked) {
+        Err(Refusal::Inherited)
+    } else {
+        Ok(())
+    }
+}
+
+/// Whether this server may acknowledge the certificate of `leaf`, which is in its store: in a later round, if it has
+/// promised no higher one.
+pub fn may_acknowledge(signed: &PriorSignatures, leaf: &Leaf) -> Result<(), Refusal> {
+    let asked = leaf.round;
+    if asked == Round::FIRST {
+        return Err(Refusal::FirstRound { asked });
+    }
+    match signed.acknowledged {
+        Some(held) if held == leaf.hash() => return Ok(()),
+        Some(held) => return Err(Refusal::AlreadyAcknowledged { round: asked, held, asked: leaf.hash() }),
+        None => {}
+    }
+    signed.not_promised_above(asked)
+}
+
+/// How many members have acknowledged the certificate of a leaf, as this server's store has it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AcknowledgementCount {
+    pub needed: usize,
+    /// Distinct members of the view that acknowledged just this leaf, round included.
+    pub found: usize,
+}
+
+/// For which verdict this server may give its share when it is asked about a round of an exchange: that of the leaf whose certificate is in its
+/// store, if it is the leaf of just that round and exchange. Its own vote does not matter.
+///
+/// In round 1 it must not have promised a higher round. In a later one a quorum must have acknowledged the certificate;
+/// then what it has promised does not matter either.
+pub fn may_share(
+    signed: &PriorSignatures,
+    asked: (ExchangeId, Round),
+    certified: Option<&Leaf>,
+    acknowledged: AcknowledgementCount,
+) -> Result<Verdict, Refusal> {
+    let leaf = certified.filter(|leaf| (leaf.exchange, leaf.round) == asked).ok_or(Refusal::NotCertified)?;
+    let (round, AcknowledgementCount { needed, found }) = (leaf.round, acknowledged);
+    if round == Round::FIRST {
+        signed.not_promised_above(round)?;
+    } else if found < needed {
+        return Err(Refusal::NotAcknowledged { round, needed, found });
+    }
+    Ok(leaf.verdict)
+}
+
+/// How an exchange stands here when its next round is asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ContestedExchange {
+    /// Its last round in the applied log; none if it is not there.
+    pub last: Option<Round>,
+    /// How long ago that round was applied here.
+    pub waited: Span,
+    /// Whether its token is here, and that round certified: then others come to that token as well.
+    pub token: bool,
+    pub outlook: DecisionGrounds,
+}
+
+/// What could decide an exchange in another round. Where there is nothing of it, a statement would only use a round up:
+/// the clock in it stays as it is, however often it is sent.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DecisionGrounds {
+    /// A certificate of a quorum is stored here.
+    pub certified: bool,
+    /// A receipt was seen here in time, and there is no withdrawal or refusal that has ceased to hold.
+    pub receipt: bool,
+    /// A withdrawal or refusal is here, and valid now.
+    pub answered: bool,
+    /// Deadline and grace have passed, by this server's clock.
+    pub due: bool,
+}
+
+impl DecisionGrounds {
+    /// By this evidence, at this time, for an exchange that expires at `expires`; and by whether a certificate is stored, and when a receipt
+    /// was first seen.
+    pub fn of(
+        level: Level,
+        view: &View,
+        expires: Timestamp,
+        evidence: &[PartyCommand],
+        (certified, receipt): (bool, Option<Timestamp>),
+        clock: Timestamp,
+    ) -> Self {
+        let answers =
+            evidence.iter().filter(|demand| [Verdict::Withdrawn, Verdict::Refused].contains(&demand.verdict));
+        let mut answers = answers.peekable();
+        let is_any = answers.peek().is_some();
+        let answered = answers.any(|demand| {
+            let (nro, evidence) = (&demand.nro, demand.evidence.as_deref());
+            evidence::check_at(level, view, demand.verdict, nro, evidence, clock).is_ok()
+        });
+        // Between the end of an answer's certificate and the expiry neither holds, and a round of such a time decides nothing before that. So
+        // who has only a receipt, which others may not have seen, waits for the expiry.
+        let lapsed = is_any && !answered;
+        Self {
+            certified,
+            receipt: !lapsed && receipt.is_some_and(|seen| seen < expires),
+            answered,
+            due: clock >= expires.plus(view.parameters().grace),
+        }
+    }
+
+    const fn is_hopeless(self) -> bool {
+        !(self.certified || self.receipt || self.answered || self.due)
+    }
+}
+
+/// As when seen a receipt is stated that this server first saw at `seen`, for terms made at `created`. By a clock that is behind, that
+/// can be further before `created` than the skew, if it came in an entry; and no leaf of such a time would hold.
+pub fn receipt_seen(seen: Timestamp, created: Timestamp, skew: Span) -> Timestamp {
+    let earliest = created.millis().saturating_sub(skew.millis());
+    Timestamp::from_millis(earliest).map_or(seen, |earliest| seen.max(earliest))
+}
+
+/// Whether this server may give a statement for the round `asked`, for which it has given none yet. With it, it promises
+/// that round.
+pub fn may_state(
+    signed: &PriorSignatures,
+    contested: &ContestedExchange,
+    asked: Round,
+    patience: Span,
+) -> Result<(), Refusal> {
+    if asked == Round::FIRST {
+        return Err(Refusal::FirstRound { asked });
+    }
+    if let Some(promised) = signed.promised.filter(|promised| *promised >= asked) {
+        return Err(Refusal::Promised { promised, asked });
+    }
+    if contested.last.and_then(Round::next) != Some(asked) {
+        return Err(Refusal::NotNext { last: contested.last.map_or(0, Round::get), asked });
+    }
+    if contested.token {
+        return Err(Refusal::Decided);
+    }
+    let waited = contested.waited;
+    if waited < patience {
+        return Err(Refusal::TooSoon { waited, patience });
+    }
+    if contested.outlook.is_hopeless() { Err(Refusal::NothingYet) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const SKEW: Span = Span::from_seconds(10);
+    const NONE: AcknowledgementCount = AcknowledgementCount { needed: 3, found: 0 };
+    const ALL: AcknowledgementCount = AcknowledgementCount { needed: 3, found: 3 };
+
+    fn at(seconds: u64) -> Timestamp {
+        Timestamp::from_seconds(seconds).unwrap()
+    }
+
+    fn leaf(verdict: Verdict) -> Leaf {
+        let evidence = (verdict != Verdict::Expired).then(|| Digest::of(b"evidence"));
+        let (exchange, nro) = (ExchangeId::new([1; 32]), Digest::of(b"nro"));
+        Leaf { exchange, round: Round::FIRST, verdict, time: at(1000), nro, evidence }
+    }
+
+    fn seen(entry: u64) -> ExchangeObservations {
+        ExchangeObservations { entry: Some(at(entry)), receipt: None }
+    }
+
+    #[test]
+    fn nobody_begins_to_sign_before_enough_have_told_or_after_one_knows_better() {
+        let four = Quorum::new(4, 1).unwrap();
+        let waits = |told| SigningState::Waits { told, needed: 3 };
+        assert_eq!(start(7, &[], four), waits(1));
+        assert_eq!(start(7, &[7], four), waits(2));
+        assert_eq!(start(7, &[7, 0], four), SigningState::Open);
+        assert_eq!(start(0, &[0, 0], four), SigningState::Open, "nothing was ever signed");
+        assert_eq!(start(7, &[8], four), SigningState::RolledBack { own: 7, found: 8 }, "one is enough");
+        assert_eq!(start(7, &[0, 9, 8], four), SigningState::RolledBack { own: 7, found: 9 });
+        assert_eq!(start(0, &[0, 1], four), SigningState::RolledBack { own: 0, found: 1 });
+        assert_eq!(start(0, &[], Quorum::new(1, 0).unwrap()), SigningState::Open, "alone");
+        let seven = Quorum::new(7, 2).unwrap();
+        assert_eq!(start(0, &[0; 3], seven), SigningState::Waits { told: 4, needed: 5 });
+        assert_eq!(start(0, &[0; 4], seven), SigningState::Open);
+    }
+
+    #[test]
+    fn no_log_is_signed_that_is_not_longer_than_the_longest() {
+        let log = |size, root: &[u8]| LogHead { size, root: Digest::of(root) };
+        let held = log(9, b"this");
+        assert_eq!(may_sign_log(None, held), Ok(()));
+        assert_eq!(may_sign_log(Some(held), held), Ok(()), "an entry without leaves");
+        assert_eq!(may_sign_log(Some(held), log(10, b"other")), Ok(()));
+        for asked in [log(9, b"other"), log(8, b"other"), log(8, b"this")] {
+            let refusal = Refusal::NotLonger {
+                held: 9,
+                held_root: held.root,
+                asked: asked.size,
+                asked_root: asked.root,
+            };
+            assert_eq!(may_sign_log(Some(held), asked), Err(refusal));
+        }
+    }
+
+    #[test]
+    fn nobody_votes_twice() {
+        let (released, withdrawn) = (leaf(Verdict::Released), leaf(Verdict::Withdrawn));
+        let signed = PriorSignatures { voted: Some(released.hash()), ..PriorSignatures::default() };
+        assert_eq!(may_vote(&signed, &seen(1000), &released, SKEW), Ok(()), "the same vote again");
+        assert_eq!(
+            may_vote(&signed, &seen(1000), &withdrawn, SKEW),
+            Err(Refusal::AlreadyVoted {
+                round: Round::FIRST,
+                held: released.hash(),
+                asked: withdrawn.hash()
+            })
+        );
+    }
+
+    #[test]
+    fn no_receipt_was_seen_before_its_terms_were_made() {
+        for (seen, stated) in [(979, 990), (989, 990), (990, 990), (995, 995), (2000, 2000)] {
+            assert_eq!(receipt_seen(at(seen), at(1000), SKEW), at(stated));
+        }
+        assert_eq!(receipt_seen(at(1), at(2), SKEW), at(1));
+    }
+
+    #[test]
+    fn a_share_takes_a_certificate_and_nothing_of_the_own_vote() {
+        let (released, withdrawn) = (leaf(Verdict::Released), leaf(Verdict::Withdrawn));
+        let signed = PriorSignatures { voted: Some(withdrawn.hash()), ..PriorSignatures::default() };
+        let asked = (released.exchange, released.round);
+        assert_eq!(may_share(&signed, asked, None, ALL), Err(Refusal::NotCertified));
+        assert_eq!(share(&signed, &released, NONE), Ok(Verdict::Released));
+    }
+
+    /// Whether a share may be given when it is asked about the very leaf whose certificate is there.
+    fn share(
+        signed: &PriorSignatures,
+        leaf: &Leaf,
+        acknowledged: AcknowledgementCount,
+    ) -> Result<Verdict, Refusal> {
+        may_share(signed, (leaf.exchange, leaf.round), Some(leaf), acknowledged)
+    }
+
+    #[test]
+    fn a_certificate_is_good_for_no_share_of_another_exchange_or_round() {
+        let (signed, other) = (PriorSignatures::default(), ExchangeId::new([2; 32]));
+        for leaf in [leaf(Verdict::Released), later(2)] {
+            assert_eq!(share(&signed, &leaf, ALL), Ok(Verdict::Released));
+            for asked in [(other, leaf.round), (leaf.exchange, round(3))] {
+                assert_eq!(may_share(&signed, asked, Some(&leaf), ALL), Err(Refusal::NotCertified));
+            }
+        }
+    }
+
+    fn round(number: u32) -> Round {
+        Round::new(number).unwrap()
+    }
+
+    fn later(number: u32) -> Leaf {
+        Leaf { round: round(number), ..leaf(Verdict::Released) }
+    }
+
+    #[test]
+    fn in_a_later_round_it_does_not_matter_what_was_seen_when() {
+        let unseen = ExchangeObservations { entry: None, receipt: Some(at(900)) };
+        for verdict in [Verdict::Released, Verdict::Expired] {
+            let leaf = Leaf { round: round(2), ..leaf(verdict) };
+            assert_eq!(may_vote(&PriorSignatures::default(), &unseen, &leaf, SKEW), Ok(()));
+        }
+        let promised = PriorSignatures { promised: Some(round(2)), ..PriorSignatures::default() };
+        assert_eq!(
+            may_vote(&promised, &unseen, &later(2), SKEW),
+            Ok(()),
+            "the round promised, and those above"
+        );
+        assert_eq!(may_vote(&promised, &unseen, &later(3), SKEW), Ok(()));
+        let refusal = Refusal::Promised { promised: round(4), asked: round(3) };
+        let promised = PriorSignatures { promised: Some(round(4)), ..PriorSignatures::default() };
+        assert_eq!(may_vote(&promised, &unseen, &later(3), SKEW), Err(refusal));
+    }
+
+    #[test]
+    fn in_a_later_round_a_share_takes_a_quorum_of_acknowledgements_whatever_was_promised() {
+        for promised in [None, Some(round(2)), Some(round(9))] {
+            let signed = PriorSignatures { promised, ..PriorSignatures::default() };
+            assert_eq!(share(&signed, &later(2), ALL), Ok(Verdict::Released));
+            for found in 0..3 {
+                let refusal = Refusal::NotAcknowledged { round: round(2), needed: 3, found };
+                let acknowledged = AcknowledgementCount { found, ..ALL };
+                assert_eq!(share(&signed, &later(2), acknowledged), Err(refusal));
+            }
+            let asked = (later(2).exchange, round(2));
+            assert_eq!(may_share(&signed, asked, None, ALL), Err(Refusal::NotCertified));
+        }
+    }
+
+    const CONTESTED: ContestedExchange = ContestedExchange {
+        last: Some(Round::FIRST),
+        waited: Span::from_seconds(1),
+        token: false,
+        outlook: DecisionGrounds { certified: false, receipt: true, answered: false, due: false },
+    };
+
+    fn state(signed: &PriorSignatures, contested: &ContestedExchange, asked: u32) -> Result<(), Refusal> {
+        may_state(signed, contested, round(asked), Span::from_seconds(1))
+    }
+
+    #[test]
+    fn a_statement_is_for_the_next_round_above_every_promise() {
+        let fresh = PriorSignatures::default();
+        assert_eq!(state(&fresh, &CONTESTED, 2), Ok(()));
+        assert!(matches!(state(&fresh, &CONTESTED, 1), Err(Refusal::FirstRound { .. })));
+        assert_eq!(state(&fresh, &CONTESTED, 3), Err(Refusal::NotNext { last: 1, asked: round(3) }));
+        let unknown = ContestedExchange { last: None, ..CONTESTED };
+        assert_eq!(state(&fresh, &unknown, 2), Err(Refusal::NotNext { last: 0, asked: round(2) }));
+        let third = ContestedExchange { last: Some(round(2)), ..CONTESTED };
+        for promised in [2, 3, 4] {
+            let signed = PriorSignatures { promised: Some(round(promised)), ..fresh };
+            let refusal = Refusal::Promised { promised: round(promised), asked: round(3) };
+            assert_eq!(state(&signed, &third, 3), if promised < 3 { Ok(()) } else { Err(refusal) });
+        }
+    }
+
+    #[test]
+    fn a_statement_waits_until_it_may_be_of_use() {
+        let fresh = PriorSignatures::default();
+        let token = ContestedExchange { token: true, ..CONTESTED };
+        assert_eq!(state(&fresh, &token, 2), Err(Refusal::Decided));
+        let waited = Span::from_millis(999);
+        let refusal = Refusal::TooSoon { waited, patience: Span::from_seconds(1) };
+        assert_eq!(state(&fresh, &ContestedExchange { waited, ..CONTESTED }, 2), Err(refusal));
+        let outlook = |outlook| ContestedExchange { outlook, ..CONTESTED };
+        let none = DecisionGrounds::default();
+        assert_eq!(state(&fresh, &outlook(none), 2), Err(Refusal::NothingYet));
+        for some in [
+            DecisionGrounds { certified: true, ..none },
+            DecisionGrounds { receipt: true, ..none },
+            DecisionGrounds { answered: true, ..none },
+            DecisionGrounds { due: true, ..none },
+        ] {
+            assert_eq!(state(&fresh, &outlook(some), 2), Ok(()));
+        }
+    }
+
+    /// One member and one exchange: what was signed, in order.
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    enum Done {
+        Voted(u32, Digest),
+        Stated(u32),
+        Acknowledged(u32, Digest),
+        Shared(u32),
+    }
+
+    proptest! {
+        /// Whatever is asked in whatever order, with crashes between what is stored and what is sent: by what it has
+        /// signed, the member keeps every promise.
+        #[test]
+        fn whatever_is_asked_every_promise_is_kept(
+            asks in prop::collection::vec((0_u8..5, 1_u32..5, 0_usize..3), 1..60)
+        ) {
+            let leaf = |number: u32, verdict: usize| {
+                Leaf { round: round(number), ..leaf(Verdict::ALL[verdict]) }
+            };
+            let (mut voted, mut acknowledged) = (HashMap::new(), HashMap::new());
+            let (mut promised, mut done) = (None, Vec::new());
+            for (ask, number, verdict) in asks {
+                let leaf = leaf(number, verdict);
+                let signed = PriorSignatures {
+                    voted: voted.get(&number).copied(),
+                    acknowledged: acknowledged.get(&number).copied(),
+                    promised,
+                };
+                match ask {
+                    0 if may_vote(&signed, &seen(1000), &leaf, SKEW).is_ok() => {
+                        voted.insert(number, leaf.hash());
+                        done.push(Done::Voted(number, leaf.hash()));
+                    }
+                    1 if may_acknowledge(&signed, &leaf).is_ok() => {
+                        acknowledged.insert(number, leaf.hash());
+                        done.push(Done::Acknowledged(number, leaf.hash()));
+                    }
+                    2 if share(&signed, &leaf, NONE).is_ok() => done.push(Done::Shared(number)),
+                    3 => {
+                        let last = Round::new(number);
+                        if state(&signed, &ContestedExchange { last, ..CONTESTED }, number + 1).is_ok() {
+                            promised = Round::new(number + 1);
+                            done.push(Done::Stated(number + 1));
+                        }
+                    }
+                    _ => {}
+                }
+            }
+            for (place, first) in done.iter().enumerate() {
+                for later in &done[place + 1..] {
+                    match (*first, *later) {
+                        (Done::Voted(round, leaf), Done::Voted(again, other))
+                        | (Done::Acknowledged(round, leaf), Done::Acknowledged(again, other)) => {
+                            prop_assert!(round != again || leaf == other);
+                        }
+                        (Done::Stated(round), Done::Voted(lower, _)) => prop_assert!(lower >= round),
+                        // What was acknowledged before the promise may be sent again.
+                        (Done::Stated(round), Done::Acknowledged(lower, leaf)) => prop_assert!(
+                            lower >= round || done[..place].contains(&Done::Acknowledged(lower, leaf))
+                        ),
+                        (Done::Stated(_), Done::Shared(lower)) => prop_assert!(lower > 1),
+                        (Done::Stated(round), Done::Stated(again)) => prop_assert!(again > round),
+                        _ => {}
+                    }
+                }
+            }
+            prop_assert!(done.iter().all(|done| !matches!(done, Done::Shared(2..))), "nobody acknowledged");
+        }
+    }
+}

@@ -1,0 +1,512 @@
+//! A simulated member's inputs: its disk, and the log that it receives.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::feature_level::Level;
+use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
+use fairpost_proto::log_entry::{Command, Entry, PartyCommand};
+use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::vote::QuorumCertificate;
+use fairpost_proto::voting_round::CertificateAcknowledgement;
+
+use crate::ledger::tests::Memory;
+use crate::ledger::{Block, Exchange, ExchangeStatus};
+use crate::messages::ReceivedVote;
+use crate::signing::engine::{EngineInputs, SigningDisabled, Write};
+use crate::signing::records::{CertificateLocation, ChosenBallot, Receipt, StoredStatement, name};
+use crate::signing::safety_rules::{LogHead, PriorSignatures, Refusal};
+use crate::signing::vote_tally::{self, CountedVote, LeafSet};
+use crate::testing::World;
+
+/// A rule that a run goes without, to see whether that is found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mutant {
+    /// A vote is forgotten.
+    Votes,
+    /// Promises are forgotten.
+    Promises,
+    /// A statement hides the highest certificate.
+    Certificates,
+    /// Another statement is given for the same round.
+    Statements,
+    /// A signature is sent before its choice is on disk.
+    Sync,
+    /// The log may be as long as one that was signed before.
+    Log,
+    /// A server that was set back goes on signing.
+    SetBack,
+    /// What was counted for one ledger counts for the next.
+    Edition,
+    /// Nobody looks when an entry came.
+    Skew,
+    /// A receipt that was seen in time counts for nothing.
+    Receipts,
+}
+
+/// How many entries of each log the liar lies about at a time.
+const NEWEST: usize = 8;
+
+/// The two logs that there may be. Each was applied once: members read as far as they have come.
+#[derive(Clone)]
+pub(super) struct Logs(Rc<RefCell<Inner>>);
+
+struct Inner {
+    world: Arc<World>,
+    logs: [Written; 2],
+}
+
+struct Written {
+    ledger: Memory,
+    entries: Vec<Entry>,
+    /// Each exchange as its rounds had it.
+    rounds: HashMap<ExchangeId, Vec<Exchange>>,
+}
+
+impl Logs {
+    pub(super) fn new(world: Arc<World>) -> Self {
+        let log = || Written { ledger: Memory::new(), entries: Vec::new(), rounds: HashMap::new() };
+        Self(Rc::new(RefCell::new(Inner { world, logs: [log(), log()] })))
+    }
+
+    pub(super) fn append(&self, log: usize, time: Timestamp, commands: &[Command]) {
+        let Inner { world, logs } = &mut *self.0.borrow_mut();
+        let Written { ledger, entries, rounds } = &mut logs[log];
+        let time = time.max(ledger.state.time);
+        let entry = world.entry(0, &ledger.state, time, commands);
+        ledger.apply(world, &entry).unwrap();
+        entries.push(Entry::parse(&entry).unwrap());
+        for leaf in &ledger.blocks.last().unwrap().leaves {
+            rounds.entry(leaf.exchange).or_default().push(ledger.exchanges[&leaf.exchange].clone());
+        }
+    }
+
+    /// The last round of an exchange in this log.
+    pub(super) fn last(&self, log: usize, exchange: &ExchangeId) -> Option<Round> {
+        self.0.borrow().logs[log].rounds.get(exchange)?.last().map(|last| last.leaf.round)
+    }
+
+    pub(super) fn exchanges(&self, log: usize) -> Vec<ExchangeId> {
+        let mut all: Vec<ExchangeId> = self.0.borrow().logs[log].rounds.keys().copied().collect();
+        all.sort_unstable();
+        all
+    }
+
+    /// The newest entries of both logs, with all of their leaves.
+    pub(super) fn everything(&self) -> Vec<(Block, LeafSet)> {
+        let inner = self.0.borrow();
+        let blocks = inner.logs.iter().flat_map(|log| log.ledger.blocks.iter().rev().take(NEWEST));
+        let all = |block: &Block| LeafSet::of(block.leaves.len(), 0..block.leaves.len());
+        blocks.map(|block| (block.clone(), all(block))).collect()
+    }
+
+    /// Whose vote this is, and the leaves that it is for.
+    pub(super) fn read_vote(&self, received: &ReceivedVote) -> (usize, Vec<Leaf>) {
+        let (inner, vote) = (self.0.borrow(), received.vote.payload());
+        let (author, _) = inner.world.view.member_by_key(*received.vote.signer()).unwrap();
+        let blocks = inner.logs.iter().filter_map(|log| log.ledger.blocks.get(vote.sequence as usize - 1));
+        let leaves = blocks.filter_map(|block| {
+            let leaves = LeafSet::parse(&received.leaves, block.leaves.len())?;
+            let is_meant = block.log_root == vote.log_root && vote_tally::root(block, &leaves) == vote.ballot;
+            is_meant.then(|| chosen(block, &leaves).copied().collect())
+        });
+        (usize::from(author), leaves.into_iter().next().unwrap_or_default())
+    }
+
+    pub(super) fn later_leaves(&self) -> Vec<Leaf> {
+        let leaves = self.everything().into_iter().flat_map(|(block, _)| block.leaves);
+        leaves.filter(|leaf| leaf.round > Round::FIRST).collect()
+    }
+}
+
+fn chosen<'b>(block: &'b Block, leaves: &LeafSet) -> impl Iterator<Item = &'b Leaf> {
+    (0..).zip(&block.leaves).filter(|(place, _)| leaves.contains(*place)).map(|(_, leaf)| leaf)
+}
+
+/// What a member has on disk: it survives a crash.
+#[derive(Clone, Default)]
+pub(super) struct Disk {
+    number: u64,
+    log: Option<LogHead>,
+    voted: HashMap<(ExchangeId, Round), Digest>,
+    /// By sequence: number, leaves, ballot and log.
+    ballots: BTreeMap<u64, (u64, LeafSet, Digest, Digest)>,
+    votes: HashMap<(u64, Digest), Vec<CountedVote>>,
+    held: BTreeMap<(ExchangeId, Round), CertificateLocation>,
+    blocks: HashMap<(u64, Digest), Block>,
+    promised: BTreeMap<ExchangeId, Round>,
+    stated: HashMap<(ExchangeId, Round), StoredStatement>,
+    acknowledged: HashMap<(ExchangeId, Round), (u64, Digest)>,
+    quorums: HashMap<(ExchangeId, Round), Vec<Cose<CertificateAcknowledgement>>>,
+    receipts: HashMap<ExchangeId, Receipt>,
+    newest: HashMap<KeyId, (u64, Vec<u8>)>,
+    vouched: u64,
+    tokens: BTreeSet<(ExchangeId, Verdict)>,
+    /// When each entry of each log was first seen.
+    seen: HashMap<(usize, u64), Timestamp>,
+    rolled_back: Option<(u64, u64)>,
+}
+
+impl Disk {
+    /// Writes as the witness store does.
+    pub(super) fn write(&mut self, write: &Write) {
+        match write {
+            Write::Ballots { choices, receipts, .. } => {
+                for (exchange, seen) in receipts {
+                    let receipt = Receipt { seen: *seen, signed: None };
+                    self.receipts.entry(*exchange).or_insert(receipt);
+                }
+                for (block, leaves) in choices {
+                    self.number += 1;
+                    let ballot = vote_tally::root(block, leaves);
+                    self.ballots
+                        .insert(block.sequence, (self.number, leaves.clone(), ballot, block.log_root));
+                    let signed = LogHead::after(block);
+                    self.log = self.log.filter(|log| log.size > signed.size).or(Some(signed));
+                    for leaf in chosen(block, leaves) {
+                        self.voted.insert((leaf.exchange, leaf.round), leaf.hash());
+                    }
+                }
+            }
+            Write::Certificates { tallies, vouched } => {
+                for (tally, certified) in tallies {
+                    let block = tally.block();
+                    let (sequence, entry) = (block.sequence, name(block));
+                    for (place, leaf) in tally.fresh(certified) {
+                        let held =
+                            CertificateLocation { round: leaf.round, sequence, entry, place: place as u32 };
+                        self.held.insert((leaf.exchange, leaf.round), held);
+                    }
+                    self.votes.insert((sequence, entry), tally.shown().cloned().collect());
+                    self.blocks.insert((sequence, entry), block.clone());
+                }
+                self.vouched = self.vouched.max(vouched.unwrap_or_default());
+            }
+            Write::Acknowledged { fresh, .. } => {
+                for leaf in fresh {
+                    self.number += 1;
+                    self.acknowledged.insert((leaf.exchange, leaf.round), (self.number, leaf.hash()));
+                }
+            }
+            Write::Quorums(quorums) => {
+                for (last, held) in quorums {
+                    self.quorums.insert((last.exchange, last.round), held.clone());
+                }
+            }
+            Write::Statement { exchange, round, stated, .. } => {
+                self.number += 1;
+                self.promised.insert(*exchange, *round);
+                self.stated
+                    .insert((*exchange, *round), StoredStatement { number: self.number, ..stated.clone() });
+            }
+            Write::RolledBack { own, found } => self.rolled_back = Some((*own, *found)),
+        }
+    }
+
+    pub(super) fn note(&mut self, signer: KeyId, number: u64, bytes: Vec<u8>) {
+        if self.newest.get(&signer).is_none_or(|(held, _)| *held < number) {
+            self.newest.insert(signer, (number, bytes));
+        }
+    }
+
+    pub(super) fn newest(&self, member: &KeyId) -> Option<Vec<u8>> {
+        self.newest.get(member).map(|(_, bytes)| bytes.clone())
+    }
+
+    pub(super) const fn number(&self) -> u64 {
+        self.number
+    }
+
+    pub(super) fn newest_number(&self, member: &KeyId) -> u64 {
+        self.newest.get(member).map_or(0, |(number, _)| *number)
+    }
+
+    pub(super) fn see_receipt(&mut self, exchange: &ExchangeId, receipt: Receipt) {
+        self.receipts.entry(*exchange).or_insert(receipt);
+    }
+
+    /// Forgets what was stated for an exchange; gives what was promised.
+    pub(super) fn forget_statement(&mut self, exchange: &ExchangeId, round: Round) -> Option<Round> {
+        self.stated.remove(&(*exchange, round))?;
+        self.promised.remove(exchange)
+    }
+
+    /// That these choices keep to what this member has seen.
+    pub(super) fn check_sight(&self, log: usize, write: &Write, skew: Span) {
+        let Write::Ballots { choices, .. } = write else { return };
+        for (block, leaves) in choices {
+            for leaf in chosen(block, leaves).filter(|leaf| leaf.round == Round::FIRST) {
+                if self.voted.get(&(leaf.exchange, leaf.round)) == Some(&leaf.hash()) {
+                    continue;
+                }
+                let seen = self.seen[&(log, block.sequence)];
+                assert!(seen.distance(leaf.time) <= skew, "a vote for what was seen late");
+                let receipt = self.receipts.contains_key(&leaf.exchange);
+                assert!(!receipt || leaf.verdict != Verdict::Expired, "a vote against a receipt in hand");
+            }
+        }
+    }
+
+    pub(super) const fn rolled_back(&self) -> Option<(u64, u64)> {
+        self.rolled_back
+    }
+
+    pub(super) fn keep_token(&mut self, exchange: &ExchangeId, verdict: Verdict) {
+        self.tokens.insert((*exchange, verdict));
+    }
+}
+
+/// Where a member stands: its disk, and how far it has come in which log.
+#[derive(Clone)]
+pub(super) struct Place(Rc<RefCell<Local>>);
+
+struct Local {
+    logs: Logs,
+    disk: Disk,
+    log: usize,
+    applied: u64,
+    edition: u64,
+    mutant: Option<Mutant>,
+}
+
+impl Place {
+    pub(super) fn new(logs: &Logs, log: usize, mutant: Option<Mutant>) -> Self {
+        let (logs, disk) = (logs.clone(), Disk::default());
+        Self(Rc::new(RefCell::new(Local { logs, disk, log, applied: 0, edition: 0, mutant })))
+    }
+
+    pub(super) fn disk<T>(&self, act: impl FnOnce(&mut Disk) -> T) -> T {
+        act(&mut self.0.borrow_mut().disk)
+    }
+
+    /// Applies so many more entries, which it sees at this time.
+    pub(super) fn apply(&self, most: usize, now: Timestamp) {
+        let local = &mut *self.0.borrow_mut();
+        let count = local.logs.0.borrow().logs[local.log].ledger.blocks.len() as u64;
+        let next = local.applied.saturating_add(most as u64).min(count);
+        for sequence in local.applied + 1..=next {
+            local.disk.seen.entry((local.log, sequence)).or_insert(now);
+        }
+        local.applied = next;
+    }
+
+    pub(super) fn log(&self) -> usize {
+        self.0.borrow().log
+    }
+
+    /// Loses the ledger, and follows the other log from now on.
+    pub(super) fn change_log(&self) {
+        let local = &mut *self.0.borrow_mut();
+        (local.log, local.applied) = (1 - local.log, 0);
+        if local.mutant != Some(Mutant::Edition) {
+            local.edition += 1;
+        }
+    }
+
+    pub(super) fn mutant(&self) -> Option<Mutant> {
+        self.0.borrow().mutant
+    }
+
+    fn is(&self, mutant: Mutant) -> bool {
+        self.mutant() == Some(mutant)
+    }
+
+    /// What stands in the log as far as this member has come.
+    fn read<T>(&self, read: impl FnOnce(&Written, u64) -> T) -> T {
+        let local = self.0.borrow();
+        read(&local.logs.0.borrow().logs[local.log], local.applied)
+    }
+}
+
+/// Why something is not told.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Problem {
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error(transparent)]
+    Closed(#[from] SigningDisabled),
+}
+
+impl EngineInputs for Place {
+    type Error = Problem;
+
+    fn number(&self) -> Result<u64, Problem> {
+        Ok(self.disk(|disk| disk.number))
+    }
+
+    fn log(&self) -> Result<Option<LogHead>, Problem> {
+        Ok(self.disk(|disk| disk.log).filter(|_| !self.is(Mutant::Log)))
+    }
+
+    fn level(&self, view: &View) -> Level {
+        view.level()
+    }
+
+    fn last_chosen(&self) -> Result<u64, Problem> {
+        Ok(self.disk(|disk| disk.ballots.keys().last().copied().unwrap_or_default()))
+    }
+
+    fn chose(&self, sequence: u64) -> Result<Option<bool>, Problem> {
+        let chose = self.disk(|disk| disk.ballots.get(&sequence).map(|(_, leaves, ..)| !leaves.is_empty()));
+        Ok(chose.filter(|_| !self.is(Mutant::Votes)))
+    }
+
+    fn chosen(&self, block: &Block) -> Result<Option<ChosenBallot>, Problem> {
+        let held = self.disk(|disk| disk.ballots.get(&block.sequence).cloned());
+        Ok(held.and_then(|(number, leaves, ballot, log)| {
+            (leaves.as_bytes().len() == block.leaves.len().div_ceil(8)).then_some(())?;
+            ChosenBallot::of(block, number, leaves, ballot, Some(log))
+        }))
+    }
+
+    fn signed(&self, exchange: &ExchangeId, round: Round) -> Result<PriorSignatures, Problem> {
+        let key = (*exchange, round);
+        let signed = self.disk(|disk| PriorSignatures {
+            voted: disk.voted.get(&key).copied(),
+            acknowledged: disk.acknowledged.get(&key).map(|(_, leaf)| *leaf),
+            promised: disk.promised.get(exchange).copied(),
+        });
+        Ok(PriorSignatures {
+            voted: signed.voted.filter(|_| !self.is(Mutant::Votes)),
+            acknowledged: signed.acknowledged,
+            promised: signed.promised.filter(|_| !self.is(Mutant::Promises)),
+        })
+    }
+
+    fn all_promised(&self) -> Result<Vec<ExchangeId>, Problem> {
+        Ok(self.disk(|disk| disk.promised.keys().copied().collect()))
+    }
+
+    fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<StoredStatement>, Problem> {
+        Ok(self.disk(|disk| disk.stated.get(&(*exchange, round)).cloned()))
+    }
+
+    fn acknowledged(&self, exchange: &ExchangeId, round: Round) -> Result<Option<(u64, Digest)>, Problem> {
+        Ok(self.disk(|disk| disk.acknowledged.get(&(*exchange, round)).copied()))
+    }
+
+    fn votes(&self, block: &Block) -> Result<Vec<CountedVote>, Problem> {
+        Ok(self.disk(|disk| disk.votes.get(&(block.sequence, name(block))).cloned().unwrap_or_default()))
+    }
+
+    fn checkpoint_votes(&self, _: &Block) -> Result<Vec<CountedVote>, Problem> {
+        Ok(Vec::new())
+    }
+
+    fn acknowledgements(
+        &self,
+        exchange: &ExchangeId,
+        round: Round,
+    ) -> Result<Vec<Cose<CertificateAcknowledgement>>, Problem> {
+        Ok(self.disk(|disk| disk.quorums.get(&(*exchange, round)).cloned().unwrap_or_default()))
+    }
+
+    fn held(&self, exchange: &ExchangeId) -> Result<Option<CertificateLocation>, Problem> {
+        let of = |disk: &mut Disk| {
+            let all = disk.held.range((*exchange, Round::FIRST)..);
+            all.take_while(|((held, _), _)| held == exchange).last().map(|(_, held)| *held)
+        };
+        Ok(self.disk(of).filter(|_| !self.is(Mutant::Certificates)))
+    }
+
+    fn received_bundle(&self, _: &ExchangeId) -> Result<Option<QuorumCertificate>, Problem> {
+        Ok(None)
+    }
+
+    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<Block>, Problem> {
+        Ok(self.disk(|disk| disk.blocks.get(&(sequence, *entry)).cloned()))
+    }
+
+    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<Receipt>, Problem> {
+        let receipt = self.disk(|disk| disk.receipts.get(exchange).cloned());
+        Ok(receipt.filter(|_| !self.is(Mutant::Receipts)))
+    }
+
+    fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<PartyCommand>, Problem> {
+        // What it had in the other log it has kept.
+        let local = self.0.borrow();
+        let (logs, seen) = (local.logs.0.borrow(), &local.disk.seen);
+        let rounds = logs.logs.iter().enumerate().flat_map(|(log, written)| {
+            let rounds = written.rounds.get(exchange).into_iter().flatten();
+            rounds.filter(move |held| seen.contains_key(&(log, held.sequence)))
+        });
+        let demand = |held: &Exchange| PartyCommand {
+            verdict: held.leaf.verdict,
+            nro: held.nro.clone(),
+            evidence: held.evidence.clone(),
+        };
+        Ok(rounds.map(demand).collect())
+    }
+
+    fn checkpoint(&self) -> u64 {
+        self.disk(|disk| disk.vouched)
+    }
+
+    fn unsuccessful_truncations(&self) -> Result<u64, Problem> {
+        Ok(0)
+    }
+
+    fn heard(&self) -> Result<BTreeMap<KeyId, u64>, Problem> {
+        Ok(BTreeMap::new())
+    }
+
+    fn edition(&self) -> u64 {
+        self.0.borrow().edition
+    }
+
+    fn last(&self) -> u64 {
+        self.0.borrow().applied
+    }
+
+    fn taken(&self) -> u64 {
+        0
+    }
+
+    fn block(&self, sequence: u64) -> Result<Option<Block>, Problem> {
+        let place = sequence.checked_sub(1).map(|place| place as usize);
+        Ok(self.read(|log, applied| {
+            let block = log.ledger.blocks.get(place?)?;
+            (block.sequence <= applied).then(|| block.clone())
+        }))
+    }
+
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<ExchangeStatus>, Problem> {
+        Ok(self.rounds(exchange)?.last().map(ExchangeStatus::from))
+    }
+
+    fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<Exchange>, Problem> {
+        Ok(self.read(|log, applied| {
+            let rounds = log.rounds.get(exchange).into_iter().flatten();
+            rounds.take_while(|held| held.sequence <= applied).cloned().collect()
+        }))
+    }
+
+    fn has_token(&self, exchange: &ExchangeId) -> Result<bool, Problem> {
+        let standing = self.standing(exchange)?;
+        Ok(standing.is_some_and(|last| self.disk(|disk| disk.tokens.contains(&(*exchange, last.verdict)))))
+    }
+
+    fn first_seen(&self, index: u64) -> Option<Timestamp> {
+        let local = self.0.borrow();
+        if local.mutant == Some(Mutant::Skew) {
+            return Some(local.logs.0.borrow().logs[local.log].ledger.blocks[index as usize - 1].time);
+        }
+        local.disk.seen.get(&(local.log, index)).copied()
+    }
+
+    fn entry(&self, index: u64) -> Option<Entry> {
+        self.read(|log, _| log.entries.get(index.checked_sub(1)? as usize).cloned())
+    }
+
+    fn beyond(&self) -> u64 {
+        0
+    }
+
+    fn is_awaited(&self, _: &ExchangeId) -> bool {
+        false
+    }
+}

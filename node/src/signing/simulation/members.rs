@@ -1,0 +1,469 @@
+//! A simulated member around its engine, and the messages in flight between members.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
+use fairpost_proto::log_entry::PartyCommand;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
+
+use super::MEMBERS;
+use super::disk::{Disk, Logs, Mutant, Place};
+use crate::messages::ReceivedVote;
+use crate::signing::engine::{
+    AddVoteResult, ClockReading, Engine, EngineInputs as _, Member, Message, SignedHistory, Write,
+};
+use crate::signing::records::{Receipt, SigningState};
+use crate::testing::{World, after};
+
+/// How many tallies may be incomplete.
+pub(super) const INCOMPLETE: usize = 16;
+
+/// Something on its way.
+#[derive(Clone)]
+pub(super) struct Parcel {
+    pub(super) to: usize,
+    from: usize,
+    content: Content,
+}
+
+#[derive(Clone)]
+enum Content {
+    Vote(ReceivedVote),
+    Acknowledgement(Cose<CertificateAcknowledgement>),
+}
+
+impl Parcel {
+    pub(super) const fn vote(vote: ReceivedVote) -> Self {
+        Self { to: 0, from: 0, content: Content::Vote(vote) }
+    }
+
+    pub(super) const fn acknowledgement(acknowledgement: Cose<CertificateAcknowledgement>) -> Self {
+        Self { to: 0, from: 0, content: Content::Acknowledgement(acknowledgement) }
+    }
+}
+
+/// What is on its way, and all votes that ever were.
+pub(super) struct Post {
+    logs: Logs,
+    parcels: Vec<Parcel>,
+    known: HashSet<Digest>,
+    /// By author: the vote, and its leaves.
+    votes: Vec<(usize, ReceivedVote, Vec<Leaf>)>,
+    /// By author: all statements that somebody was given.
+    statements: Vec<(usize, Cose<RoundChangeStatement>)>,
+    /// The highest number of a vote of each that has come to somebody, who may not have looked at it yet.
+    arrived: HashMap<KeyId, u64>,
+}
+
+impl Post {
+    pub(super) fn new(logs: &Logs) -> Self {
+        let (parcels, known, votes, statements, arrived) = Default::default();
+        Self { logs: logs.clone(), parcels, known, votes, statements, arrived }
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        self.parcels.len()
+    }
+
+    pub(super) fn take(&mut self, place: usize) -> Parcel {
+        self.parcels.swap_remove(place)
+    }
+
+    pub(super) fn copy(&self, place: usize) -> Parcel {
+        self.parcels[place].clone()
+    }
+
+    /// A vote was given, whether or not it will ever be sent.
+    fn record(&mut self, received: &ReceivedVote) {
+        if self.known.insert(Digest::of(received.vote.bytes())) {
+            let (author, leaves) = self.logs.read_vote(received);
+            self.votes.push((author, received.clone(), leaves));
+        }
+    }
+
+    pub(super) fn send(&mut self, from: usize, to: usize, parcel: &Parcel) {
+        if let Content::Vote(received) = &parcel.content {
+            self.record(received);
+        }
+        self.parcels.push(Parcel { from, to, ..parcel.clone() });
+    }
+
+    pub(super) fn send_all(&mut self, from: usize, parcel: &Parcel) {
+        for to in (0..MEMBERS).filter(|to| *to != from) {
+            self.send(from, to, parcel);
+        }
+    }
+
+    pub(super) fn record_statement(&mut self, author: usize, statement: &Cose<RoundChangeStatement>) {
+        self.statements.push((author, statement.clone()));
+    }
+
+    /// What a member has signed after the newest that others know of is lost, also for this record.
+    pub(super) fn forget(&mut self, member: usize, known: u64) {
+        self.parcels.retain(|parcel| parcel.from != member);
+        self.votes.retain(|(author, vote, _)| *author != member || vote.vote.payload().number <= known);
+        self.statements.retain(|(author, said)| *author != member || said.payload().number <= known);
+    }
+
+    /// Who voted for which leaf of an exchange.
+    pub(super) fn votes_for(&self, exchange: &ExchangeId) -> impl Iterator<Item = (usize, Leaf)> {
+        self.votes.iter().flat_map(|(author, _, leaves)| {
+            leaves.iter().filter(|leaf| leaf.exchange == *exchange).map(|leaf| (*author, *leaf))
+        })
+    }
+
+    /// That no honest member has signed two logs of one size, or voted twice in a round, or stated two things for it.
+    pub(super) fn check_signatures(&self, is_honest: impl Fn(usize) -> bool) {
+        let (mut roots, mut leaves, mut numbers) = (HashMap::new(), HashMap::new(), HashMap::new());
+        for (author, received, voted) in self.votes.iter().filter(|(author, ..)| is_honest(*author)) {
+            let vote = received.vote.payload();
+            let sequence = numbers.entry((author, vote.number)).or_insert(vote.sequence);
+            assert_eq!(*sequence, vote.sequence, "an honest member used a number twice");
+            let root = roots.entry((author, vote.log_size)).or_insert(vote.log_root);
+            assert_eq!(*root, vote.log_root, "an honest member signed two logs of one size");
+            for leaf in voted {
+                let held = leaves.entry((author, leaf.exchange, leaf.round)).or_insert(leaf.hash());
+                assert_eq!(*held, leaf.hash(), "an honest member voted twice");
+            }
+        }
+        let mut stated = HashMap::new();
+        for (author, statement) in self.statements.iter().filter(|(author, _)| is_honest(*author)) {
+            let said = statement.payload();
+            let held = stated.entry((author, said.exchange, said.round)).or_insert(statement.bytes());
+            assert_eq!(*held, statement.bytes(), "an honest member stated two things for one round");
+        }
+    }
+}
+
+pub(super) struct Honest {
+    world: Arc<World>,
+    index: usize,
+    place: Place,
+    past: SignedHistory<Place>,
+    engine: Engine<Place>,
+    start: Instant,
+    /// How far its clock is from the others', in milliseconds.
+    pub(super) offset: i64,
+    /// The next entry to vote on.
+    next: u64,
+    /// After how many further steps it crashes.
+    crash: Option<u32>,
+    /// Its disk as it was a while ago.
+    before: Disk,
+    asked: Vec<u64>,
+}
+
+impl Honest {
+    pub(super) fn new(
+        world: &Arc<World>,
+        logs: &Logs,
+        index: usize,
+        log: usize,
+        offset: i64,
+        start: Instant,
+        mutant: Option<Mutant>,
+    ) -> Self {
+        let place = Place::new(logs, log, mutant);
+        let member = Member {
+            view: Arc::new(world.view.clone()),
+            index: index as u16,
+            identity: Arc::new(world.identities[index].clone()),
+        };
+        let past = SignedHistory { member, facts: place.clone() };
+        let now = ClockReading { instant: start, clock: after(0) };
+        let mut engine = Engine::new(past.clone(), SigningState::Open, INCOMPLETE, now);
+        for other in (0..MEMBERS as u16).filter(|other| usize::from(*other) != index) {
+            engine.hear(other, None).unwrap();
+        }
+        let (world, before, asked) = (Arc::clone(world), Disk::default(), Vec::new());
+        Self { world, index, place, past, engine, start, offset, next: 1, crash: None, before, asked }
+    }
+
+    fn now(&self, clock: u64) -> ClockReading {
+        let time = after(0).millis().saturating_add(clock).saturating_add_signed(self.offset);
+        let instant = self.start + Duration::from_millis(clock);
+        ClockReading { instant, clock: Timestamp::from_millis(time).unwrap() }
+    }
+
+    /// Applies so many entries, and votes on all that it has; `crash` says after how many steps it loses its memory.
+    pub(super) fn work(&mut self, clock: u64, few: usize, crash: Option<u32>, post: &mut Post) {
+        let now = self.now(clock);
+        self.engine.at(now);
+        self.place.apply(few, now.clock);
+        self.crash = crash;
+        let last = self.place.last();
+        if self.engine.is_waiting() {
+            self.count_early(last, 0..0, post);
+        }
+        while !self.engine.is_waiting() && self.next <= last {
+            let next = self.engine.skip(self.next, last);
+            let behind = self.engine.vote(next, last).unwrap();
+            if !self.sync(post) {
+                return self.restart(clock, false, post);
+            }
+            self.next = behind;
+            if !self.count_early(behind - 1, next..behind, post) {
+                return self.restart(clock, false, post);
+            }
+            self.engine.forget();
+        }
+    }
+
+    fn count_early(&mut self, last: u64, also: std::ops::Range<u64>, post: &mut Post) -> bool {
+        let mut touched: Vec<u64> = also.collect();
+        for (from, received) in self.engine.take_early(last) {
+            touched.push(received.vote.payload().sequence);
+            self.engine.count(from, received).unwrap();
+        }
+        self.engine.certify(touched);
+        self.sync(post)
+    }
+
+    /// As the server does it: on disk, and then sent. Whether it is still alive.
+    fn sync(&mut self, post: &mut Post) -> bool {
+        while let Some(write) = self.engine.take_write() {
+            let skew = self.world.view.parameters().skew;
+            let log = self.place.log();
+            self.place.disk(|disk| disk.check_sight(log, &write, skew));
+            if self.place.mutant() == Some(Mutant::Sync) {
+                let disk = self.place.disk(|disk| disk.clone());
+                self.place.disk(|disk| disk.write(&write));
+                self.engine.synced(write).unwrap();
+                self.send(post);
+                if self.dies() {
+                    self.place.disk(|held| *held = disk);
+                    return false;
+                }
+                continue;
+            }
+            if self.dies() {
+                return false;
+            }
+            self.place.disk(|disk| disk.write(&write));
+            self.record(&write, post);
+            if self.dies() {
+                return false;
+            }
+            self.engine.synced(write).unwrap();
+            self.send(post);
+        }
+        self.send(post);
+        true
+    }
+
+    fn record(&self, write: &Write, post: &mut Post) {
+        if let Write::Ballots { choices, .. } = write {
+            for (block, _) in choices {
+                let own = self.past.own_vote(block).unwrap();
+                own.iter().for_each(|own| post.record(&own.into()));
+            }
+        }
+    }
+
+    fn dies(&mut self) -> bool {
+        match &mut self.crash {
+            Some(0) => true,
+            Some(left) => {
+                *left -= 1;
+                false
+            }
+            None => false,
+        }
+    }
+
+    fn send(&mut self, post: &mut Post) {
+        for message in self.engine.take_messages() {
+            match message {
+                Message::Cast(votes) => {
+                    votes.into_iter().for_each(|vote| post.send_all(self.index, &Parcel::vote(vote)));
+                }
+                Message::Acknowledge(all) => {
+                    all.into_iter()
+                        .for_each(|said| post.send_all(self.index, &Parcel::acknowledgement(said)));
+                }
+                Message::Ask(sequence) => self.asked.push(sequence),
+                Message::Note { signer, number, bytes } => {
+                    self.place.disk(|disk| disk.note(signer, number, bytes));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Loses its memory, and perhaps what was written lately as well.
+    pub(super) fn restart(&mut self, clock: u64, set_back: bool, post: &mut Post) {
+        if set_back {
+            self.place.disk(|disk| *disk = self.before.clone());
+        }
+        self.before = self.place.disk(|disk| disk.clone());
+        let now = self.now(clock);
+        let state = match self.place.disk(|disk| disk.rolled_back()) {
+            Some((own, found)) => SigningState::RolledBack { own, found },
+            None => SigningState::Open,
+        };
+        self.engine = Engine::new(self.past.clone(), state, INCOMPLETE, now);
+        self.crash = None;
+        let resumed = self.engine.resume().unwrap();
+        self.next = resumed.end;
+        self.sync(post);
+        self.engine.acknowledge(resumed).unwrap();
+        self.sync(post);
+    }
+
+    pub(super) fn change_log(&mut self, clock: u64, post: &mut Post) {
+        self.place.change_log();
+        if self.place.mutant() != Some(Mutant::Edition) {
+            self.restart(clock, false, post);
+        }
+    }
+
+    pub(super) const fn is_waiting(&self) -> bool {
+        self.engine.is_waiting()
+    }
+
+    /// Another member tells what it holds of this one.
+    pub(super) fn hear(&mut self, clock: u64, other: usize, newest: Option<&[u8]>, post: &mut Post) {
+        self.engine.at(self.now(clock));
+        let newest = newest.filter(|_| self.place.mutant() != Some(Mutant::SetBack));
+        if self.engine.hear(other as u16, newest).unwrap() {
+            let touched = self.engine.add_own_votes().unwrap();
+            self.engine.certify(touched);
+        }
+        self.sync(post);
+    }
+
+    pub(super) fn newest_of(&self, member: usize) -> Option<Vec<u8>> {
+        let key = self.world.key(member);
+        self.place.disk(|disk| disk.newest(&key))
+    }
+
+    /// The number of what it had signed last when its disk was copied.
+    pub(super) const fn number_before(&self) -> u64 {
+        self.before.number()
+    }
+
+    /// Whether something of it has come to others that goes beyond this number.
+    pub(super) fn is_ahead(&self, number: u64, post: &Post) -> bool {
+        post.arrived.get(&self.world.key(self.index)).is_some_and(|arrived| *arrived > number)
+    }
+
+    /// The number of that; 0 if it holds nothing.
+    pub(super) fn newest_number(&self, member: usize) -> u64 {
+        let key = self.world.key(member);
+        self.place.disk(|disk| disk.newest_number(&key))
+    }
+
+    /// Has collected this statement.
+    pub(super) fn note(&self, member: usize, statement: &Cose<RoundChangeStatement>) {
+        let (key, number) = (self.world.key(member), statement.payload().number);
+        self.place.disk(|disk| disk.note(key, number, statement.bytes().to_vec()));
+    }
+
+    pub(super) fn receive(&mut self, clock: u64, parcel: Parcel, post: &mut Post) {
+        self.engine.at(self.now(clock));
+        let from = parcel.from as u16;
+        match parcel.content {
+            Content::Vote(received) => {
+                let newest = post.arrived.entry(*received.vote.signer()).or_default();
+                *newest = received.vote.payload().number.max(*newest);
+                let sequence = received.vote.payload().sequence;
+                if self.engine.count(from, received).unwrap() == AddVoteResult::New {
+                    self.engine.certify([sequence]);
+                }
+            }
+            Content::Acknowledgement(said) => {
+                let quorum = self.engine.confirm(from, said).unwrap().ok().flatten();
+                self.engine.keep_quorums(quorum.into_iter().collect());
+            }
+        }
+        self.sync(post);
+    }
+
+    /// The verdict for which it gives its share, if it gives one.
+    pub(super) fn share(&mut self, clock: u64, exchange: &ExchangeId, post: &mut Post) -> Option<Verdict> {
+        self.engine.at(self.now(clock));
+        let released = self.engine.release_any(exchange).ok();
+        self.sync(post);
+        released
+    }
+
+    /// Why it gives no share and no statement, for who reads of a failure.
+    pub(super) fn explain(&mut self, clock: u64, exchange: &ExchangeId, last: Round) -> String {
+        self.engine.at(self.now(clock));
+        let (share, state) = (self.engine.release_any(exchange), self.engine.state().clone());
+        let stated = self.engine.state_round(exchange, last.next().unwrap());
+        format!("member {} is {state:?}; share: {share:?}; statement: {stated:?}", self.index)
+    }
+
+    pub(super) fn keep_token(&self, exchange: &ExchangeId, verdict: Verdict) {
+        self.place.disk(|disk| disk.keep_token(exchange, verdict));
+    }
+
+    pub(super) fn see_receipt(&self, clock: u64, exchange: &ExchangeId, demand: &PartyCommand) {
+        let signed = demand.evidence.clone().map(|nrr| (demand.nro.clone(), nrr));
+        let receipt = Receipt { seen: self.now(clock).clock, signed };
+        self.place.disk(|disk| disk.see_receipt(exchange, receipt));
+    }
+
+    /// Its statement for this round, if it gives one and survives that.
+    pub(super) fn state(
+        &mut self,
+        clock: u64,
+        exchange: &ExchangeId,
+        round: Round,
+        crash: Option<u32>,
+        post: &mut Post,
+    ) -> Option<Cose<RoundChangeStatement>> {
+        self.engine.at(self.now(clock));
+        if self.place.mutant() == Some(Mutant::Statements) {
+            self.place.disk(|disk| disk.forget_statement(exchange, round));
+        }
+        self.crash = crash;
+        let decided = self.engine.state_round(exchange, round);
+        if !self.sync(post) {
+            self.restart(clock, false, post);
+            return None;
+        }
+        decided.ok()?;
+        self.engine.statement(exchange, round).ok().flatten()
+    }
+
+    pub(super) fn evidence(&self, exchange: &ExchangeId) -> Vec<PartyCommand> {
+        self.past.evidence(exchange).unwrap()
+    }
+
+    /// What it does now and then by itself; gives the entries whose votes it asks for.
+    pub(super) fn look_after(&mut self, clock: u64, post: &mut Post) -> Vec<u64> {
+        self.engine.at(self.now(clock));
+        let lacking = self.engine.unacknowledged();
+        self.engine.acknowledge(lacking).unwrap();
+        self.sync(post);
+        self.engine.repair();
+        self.send(post);
+        std::mem::take(&mut self.asked)
+    }
+
+    /// Tells another member what it has on an entry.
+    pub(super) fn answer(&mut self, clock: u64, to: usize, sequence: u64, post: &mut Post) {
+        self.engine.at(self.now(clock));
+        let Some(block) = self.past.facts.block(sequence).unwrap() else { return };
+        let tally = self.engine.held_tally(&block);
+        let mut tally =
+            tally.unwrap_or_else(|| self.past.tally(block.clone(), self.engine.may_sign()).unwrap());
+        if self.engine.may_sign()
+            && let Some(own) = self.past.own_vote(&block).unwrap()
+        {
+            tally.add_own(&self.world.view, own);
+        }
+        for vote in tally.shown() {
+            post.send(self.index, to, &Parcel::vote(vote.into()));
+        }
+        for said in tally.all_acknowledgements() {
+            post.send(self.index, to, &Parcel::acknowledgement(said.clone()));
+        }
+    }
+}

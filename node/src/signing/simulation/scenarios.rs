@@ -1,0 +1,161 @@
+//! Scripted scenarios that random runs rarely reach, each with and without the rule that it exercises.
+
+use fairpost_proto::ids::Verdict;
+use fairpost_proto::log_entry::Command;
+use fairpost_proto::verdict_leaf::Round;
+
+use super::disk::Mutant;
+use super::members::INCOMPLETE;
+use super::{FEW, LIAR, MEMBERS, Run, Stage, Trouble};
+
+struct Outcome {
+    verdict: Option<Verdict>,
+    certificates: usize,
+}
+
+impl Run<'_> {
+    /// All honest members apply and vote on what there is, and hear each other.
+    fn vote_all(&mut self) {
+        for member in 0..LIAR {
+            self.members[member].work(self.clock, usize::MAX, None, &mut self.post);
+        }
+        self.deliver_all();
+    }
+
+    /// The first exchange is withdrawn, and these members saw its receipt.
+    fn withdraw_the_first(&mut self, saw_receipt: &[usize]) {
+        let first = self.stage.exchanges[0];
+        for member in saw_receipt {
+            let demand = &self.stage.commands[&(1, Verdict::Released)];
+            self.members[*member].see_receipt(self.clock, &first, demand);
+        }
+        let withdrawn = self.stage.commands[&(1, Verdict::Withdrawn)].clone();
+        self.append(None, &[withdrawn.into()]);
+        self.vote_all();
+    }
+
+    fn ask_all_for_shares(&mut self) {
+        let first = self.stage.exchanges[0];
+        (0..MEMBERS).for_each(|member| self.ask_for_share(member, &first));
+    }
+
+    fn outcome(&mut self) -> Outcome {
+        self.settle();
+        self.check();
+        self.check_decided();
+        let first = self.stage.exchanges[0];
+        Outcome { verdict: self.token(&first), certificates: self.certified(&first).len() }
+    }
+}
+
+fn with_steady_clocks(stage: &Stage, mutant: Option<Mutant>) -> Run<'_> {
+    let mut run = Run::new(stage, Trouble { liar: true, fork: false, mutant }, 1);
+    run.members.iter_mut().for_each(|member| member.offset = 0);
+    run
+}
+
+/// Two members vote in round 1, and the liar keeps its vote back until three have stated that there was no certificate.
+fn a_vote_kept_back(mutant: Option<Mutant>) -> Outcome {
+    let stage = Stage::new(FEW);
+    let mut run = with_steady_clocks(&stage, mutant);
+    run.members[2].offset = 11_000;
+    run.withdraw_the_first(&[0, 2]);
+    run.clock += 10_000;
+    run.open(1, 0, &[0, 1, 2], 0.0);
+    run.lie_to_all();
+    run.deliver_all();
+    run.ask_all_for_shares();
+    run.vote_all();
+    run.outcome()
+}
+
+#[test]
+fn a_vote_kept_back_brings_no_second_token() {
+    let outcome = a_vote_kept_back(None);
+    assert_eq!(outcome.verdict, Some(Verdict::Released));
+    assert_eq!(outcome.certificates, 2, "there are certificates for both, and a token for one");
+}
+
+#[test]
+#[should_panic(expected = "two tokens")]
+fn broken_promises_would_bring_a_second_token() {
+    a_vote_kept_back(Some(Mutant::Promises));
+}
+
+/// Round 1 has its token, and then a second round is opened without need.
+fn a_round_too_many(mutant: Option<Mutant>) -> Outcome {
+    let stage = Stage::new(FEW);
+    let mut run = with_steady_clocks(&stage, mutant);
+    run.withdraw_the_first(&[0, 1, 2]);
+    run.ask_all_for_shares();
+    run.clock += 10_000;
+    run.open(1, 0, &[0, 1, 2], 0.0);
+    run.vote_all();
+    run.ask_all_for_shares();
+    run.outcome()
+}
+
+#[test]
+fn a_round_after_the_token_says_the_same() {
+    let outcome = a_round_too_many(None);
+    assert_eq!((outcome.verdict, outcome.certificates), (Some(Verdict::Withdrawn), 2));
+}
+
+#[test]
+#[should_panic(expected = "two tokens")]
+fn hidden_certificates_would_bring_a_second_token() {
+    a_round_too_many(Some(Mutant::Certificates));
+}
+
+/// Whether a member states for the second round of the first exchange.
+fn states(run: &mut Run<'_>, member: usize) -> bool {
+    let (first, round) = (run.stage.exchanges[0], Round::new(2).unwrap());
+    run.members[member].state(run.clock, &first, round, None, &mut run.post).is_some()
+}
+
+#[test]
+fn nobody_states_while_an_exchange_may_be_decided() {
+    let stage = Stage::new(FEW);
+    let mut run = with_steady_clocks(&stage, None);
+    run.withdraw_the_first(&[]);
+    assert!(!states(&mut run, 0), "the round has its time");
+    run.clock += 1_000;
+    run.members[1].keep_token(&stage.exchanges[0], Verdict::Withdrawn);
+    assert!(!states(&mut run, 1), "its token is here");
+    assert!(states(&mut run, 0));
+}
+
+#[test]
+fn what_was_forgotten_has_had_its_time() {
+    let stage = Stage::new(2 * INCOMPLETE as u8);
+    let mut run = with_steady_clocks(&stage, None);
+    let commands = stage.commands.iter().filter(|((_, verdict), _)| *verdict == Verdict::Withdrawn);
+    for (_, command) in commands {
+        run.append(None, &[command.clone().into()]);
+    }
+    // Nobody votes but this member, and so many tallies are too many.
+    run.members[0].work(run.clock, usize::MAX, None, &mut run.post);
+    assert!(
+        states(&mut run, 0),
+        "else whoever has it forgotten again and again could keep it from ever stating"
+    );
+}
+
+#[test]
+fn who_has_another_log_votes_once_longer() {
+    let stage = Stage::new(FEW);
+    let mut run = Run::new(&stage, Trouble { liar: false, fork: true, mutant: None }, 1);
+    run.members[0].offset = 0;
+    let released = |number| Command::from(stage.commands[&(number, Verdict::Released)].clone());
+    run.append(Some(0), &[1, 2, 3].map(released));
+    run.members[0].work(run.clock, usize::MAX, None, &mut run.post);
+    run.clock += 1;
+    for number in 1..=FEW {
+        run.append(Some(1), &[released(number)]);
+    }
+    run.change_log(0);
+    run.members[0].work(run.clock, usize::MAX, None, &mut run.post);
+    run.check();
+    let votes = [1, 2, 3, 4].map(|number| run.post.votes_for(&stage.exchanges[number - 1]).count());
+    assert_eq!(votes, [1, 1, 1, 1], "for three in the one log, and for the fourth in the other");
+}

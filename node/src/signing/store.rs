@@ -1,0 +1,704 @@
+//! The witness store: everything that this server has signed, promised and seen. It is local, never in a snapshot, and
+//! never overwritten by Raft.
+//!
+//! # Guarantees
+//!
+//! - It belongs to one key share. A share that is bound to another store, or whose store is lost, does not sign
+//!   ([`Store::open`]; `a_share_without_its_store_does_not_sign`).
+//! - A choice applies only to the leaves for which it was made, whatever the ledger now has under that sequence number
+//!   ([`Store::chosen`]; `a_choice_is_for_the_leaves_it_was_made_for`).
+//! - Votes, promises, statements, acknowledgements, certificates and first-seen receipts are synced before the write
+//!   returns. A promise, its statement, and the openings of earlier rounds are written atomically.
+//! - Blame and its clearing survive a restart (`Store::blamed`;
+//!   `what_a_member_is_blamed_for_survives_a_restart_and_a_clearing_too`).
+//! - A detected rollback is remembered permanently ([`Store::roll_back`];
+//!   `who_is_shown_a_later_number_of_its_own_signs_nothing_any_more`).
+//! - An entry is a checkpoint once a quorum's votes on it are on disk ([`Store::set_checkpoint`];
+//!   `what_shows_that_the_log_is_vouched_for_is_there_after_a_restart`).
+//! - Each member's latest signature is written along with other writes, and synced separately only at shutdown
+//!   ([`Store::note`]; `what_others_signed_last_goes_to_disk_with_what_is_written_anyway`).
+//! - Each write is synced before the next, so a power cut can tear only the last record, which was never acknowledged
+//!   ([`crate::store`]; `what_the_witness_store_drops_and_notes_is_synced`).
+//! - Data from a truncated fork is kept, so its certificates can be proved and its evidence resubmitted
+//!   ([`Store::leave`]; `what_was_in_a_branch_that_was_left_is_still_there`).
+//! - A certificate received from another member is synced with its evidence, and kept ([`Store::take_over`]).
+//! - The parties' signed evidence is deleted when the ledger's is, or would be if there were a verdict
+//!   ([`Store::drop_signed`]; `what_the_ledger_drops_the_witness_store_drops_too`,
+//!   `what_never_got_a_verdict_is_dropped_too`).
+//! - A certificate can be proved without the ledger in which it formed ([`Store::put_certificates`];
+//!   `a_certificate_is_stated_although_the_ledger_that_had_it_is_lost`).
+//! - An exchange's stored certificates can be listed, however the ledger has changed since ([`Store::held`];
+//!   `a_certificate_of_another_log_is_known`).
+
+pub(super) mod misbehavior;
+mod previous_epoch;
+mod quorum_certificates;
+mod truncated_forks;
+
+use std::sync::Arc;
+
+use fairpost_proto::cbor::{self, Reader, Writer};
+use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::evidence::Nro;
+use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
+use fairpost_proto::log_entry::RoundOpening;
+use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::vote::{QuorumCertificate, Vote};
+use fairpost_proto::voting_round::CertificateAcknowledgement;
+use parking_lot::Mutex;
+use rand::RngCore as _;
+
+use super::latest_signatures::{LatestSignatures, NumberedSignature};
+pub use super::records::{CertificateLocation, ChosenBallot, Receipt, SigningState, StoredStatement, name};
+use super::safety_rules::{LogHead, PriorSignatures};
+use super::vote_tally::{self, CountedVote, LeafSet, Tally};
+use crate::host::background::Pacer;
+use crate::keys::{self, KeySource};
+use crate::ledger::{Block, read_time};
+use crate::store::{self, Column, Database, Durability, Handle, Order, WriteOps};
+pub use previous_epoch::Index;
+pub use truncated_forks::TruncatedEntry;
+
+const VOTED: Column = Column::new("voted");
+const BALLOTS: Column = Column::unfiltered("ballots");
+const CERTIFICATES: Column = Column::new("certificates");
+/// By exchange and round: which block's certificates have the leaf's.
+const HELD: Column = Column::unfiltered("held");
+const PROMISED: Column = Column::new("promised");
+/// By exchange and round: what was stated.
+const STATEMENTS: Column = Column::new("statements");
+/// By exchange and round: what this server has acknowledged.
+const ACKNOWLEDGED: Column = Column::new("acknowledged");
+/// By exchange and round: the acknowledgements of a quorum.
+const ACKNOWLEDGEMENTS: Column = Column::new("acknowledgements");
+const RECEIPTS: Column = Column::new("receipts");
+/// By member and kind: what a member is blamed for.
+const BLAMED: Column = Column::new("blamed");
+/// By member: the object with the highest number that it signed.
+const NEWEST: Column = Column::new("newest");
+/// Blocks with certificates, and those of branches that this server has left, by sequence and [`name`].
+const LEFT_BLOCKS: Column = Column::new("left-blocks");
+/// Of branches that this server has left: evidence, by exchange, round and the record's digest.
+const LEFT: Column = Column::new("left");
+/// What opened later rounds there, or in what may be such a branch, by exchange and round: a command.
+const LEFT_OPENINGS: Column = Column::new("left-openings");
+/// By exchange and round: certificates that other members handed over.
+const HANDED: Column = Column::new("handed");
+/// The evidence that came with them, by exchange and round.
+const HANDED_EVIDENCE: Column = Column::new("handed-evidence");
+const META: Column = Column::new("meta");
+
+const ID: &[u8] = b"id";
+const NUMBER: &[u8] = b"number";
+/// The longest evidence log that this server has signed.
+const LOG: &[u8] = b"log";
+/// The last entry of whose log a quorum has signed the root.
+const VOUCHED: &[u8] = b"vouched";
+/// How often this server has left a branch, and which votes of others count against its ledger no more.
+const TIMES: &[u8] = b"times left";
+const HEARD: &[u8] = b"heard";
+/// How often in a row that was in vain, so far, and what was vouched for then.
+const VAIN: &[u8] = b"left in vain";
+/// The first entry of which there may be what parties have signed.
+const KEPT: &[u8] = b"kept from";
+/// Before the digest of a command: what operators had ordered in branches that this server has left.
+const COMMAND: &[u8] = b"left command ";
+/// That this server was rolled back.
+const ROLLED_BACK: &[u8] = b"rolled back";
+
+/// Why the witness store can't be used.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("witness database: {0}")]
+    Store(#[from] store::Error),
+    #[error("a record in the witness database (what this server has signed) is damaged: {0}")]
+    Damaged(String),
+    #[error(transparent)]
+    Share(#[from] keys::Error),
+}
+
+impl From<cbor::Error> for Error {
+    fn from(error: cbor::Error) -> Self {
+        Self::Damaged(error.to_string())
+    }
+}
+
+impl StoredStatement {
+    fn to_bytes(&self) -> Vec<u8> {
+        let certificate = self.certificate.as_ref().map(QuorumCertificate::to_bytes);
+        let mut writer = Writer::new();
+        writer.array(4).uint(self.number).bytes_or_null(certificate.as_deref());
+        match self.receipt {
+            None => writer.null(),
+            Some(receipt) => writer.uint(receipt.millis()),
+        };
+        writer.uint(self.clock.millis()).finish()
+    }
+
+    fn parse(bytes: &[u8]) -> Result<Self, Error> {
+        let mut reader = Reader::new(bytes);
+        reader.array_of("a statement", 4, "4")?;
+        let number = reader.uint()?;
+        let certificate = reader.bytes_or_null()?.map(QuorumCertificate::parse).transpose();
+        let certificate = certificate.map_err(|error| Error::Damaged(error.to_string()))?;
+        let receipt = if reader.null() { None } else { Some(read_time(&mut reader)?) };
+        let clock = read_time(&mut reader)?;
+        reader.finish()?;
+        Ok(Self { number, certificate, receipt, clock })
+    }
+}
+
+impl Receipt {
+    fn parse(bytes: &[u8]) -> Result<Self, Error> {
+        let mut reader = Reader::new(bytes);
+        reader.array_of("a receipt", 3, "3")?;
+        let seen = read_time(&mut reader)?;
+        let (nro, nrr) = (reader.bytes_or_null()?, reader.bytes_or_null()?);
+        let signed = nro.zip(nrr).map(|(nro, nrr)| (nro.to_vec(), nrr.to_vec()));
+        reader.finish()?;
+        Ok(Self { seen, signed })
+    }
+}
+
+pub struct Deadlines {
+    /// By exchange.
+    pub found: Vec<(ExchangeId, Timestamp)>,
+    /// Where to go on, if there are more.
+    pub next: Option<Vec<u8>>,
+}
+
+#[derive(Clone)]
+pub struct Store {
+    database: Database,
+    writer: Handle,
+    newest: Arc<Mutex<LatestSignatures>>,
+    vouched: Arc<truncated_forks::Checkpoint>,
+    arrivals: Arc<previous_epoch::PendingImports>,
+}
+
+impl Store {
+    pub const COLUMNS: &[Column] = &[
+        VOTED,
+        BALLOTS,
+        CERTIFICATES,
+        HELD,
+        PROMISED,
+        STATEMENTS,
+        ACKNOWLEDGED,
+        ACKNOWLEDGEMENTS,
+        RECEIPTS,
+        BLAMED,
+        NEWEST,
+        LEFT_BLOCKS,
+        LEFT,
+        LEFT_OPENINGS,
+        HANDED,
+        HANDED_EVIDENCE,
+        META,
+    ];
+    /// Those with what parties have signed.
+    pub const SIGNED: [Column; 4] = [RECEIPTS, LEFT, LEFT_OPENINGS, HANDED_EVIDENCE];
+
+    /// Opens the store that belongs to `share`, and binds a share that was never used to a new one.
+    pub async fn open(
+        database: Database,
+        writer: Handle,
+        share: &mut dyn KeySource,
+    ) -> Result<(Self, SigningState), Error> {
+        let (newest, vouched, arrivals) = Default::default();
+        let store = Self { database, writer, newest, vouched, arrivals };
+        store.restore_newest()?;
+        store.restore_checkpoint()?;
+        if share.held() == keys::ShareAvailability::Nothing {
+            let standing =
+                share.damage().map(|problem| SigningState::Damaged { problem: problem.to_owned() });
+            return Ok((store, standing.unwrap_or(SigningState::NoShare)));
+        }
+        let held: Option<[u8; 16]> = store.database.get(META, ID)?.and_then(|id| id.try_into().ok());
+        let standing = match (share.witness(), held) {
+            (Some(expected), Some(found)) if expected == found => SigningState::Open,
+            (Some(expected), found) => {
+                SigningState::Lost { expected: hex::encode(expected), found: found.map(hex::encode) }
+            }
+            (None, held) => {
+                let id = match held {
+                    Some(id) => id,
+                    None => store.mark().await?,
+                };
+                share.bind(id)?;
+                SigningState::Open
+            }
+        };
+        let standing = match (standing, store.rolled_back()?) {
+            (SigningState::Open, Some((own, found))) => SigningState::RolledBack { own, found },
+            (SigningState::Open, None) if share.held() == keys::ShareAvailability::Locked => {
+                SigningState::Locked
+            }
+            (standing, _) => standing,
+        };
+        Ok((store, standing))
+    }
+
+    fn restore_newest(&self) -> Result<(), Error> {
+        let mut newest = self.newest.lock();
+        for entry in self.database.range(NEWEST, &[], None, Order::Ascending)? {
+            let (key, value) = entry?;
+            let member = KeyId::from_slice(&key).ok_or_else(|| damaged("a member's key"))?;
+            newest.restore(member, stored_number(&value)?, value.to_vec());
+        }
+        Ok(())
+    }
+
+    /// Keeps an object that a member has signed, which was checked, if its number is the highest; in memory, until
+    /// something is written.
+    pub fn note(&self, member: KeyId, number: u64, bytes: &[u8]) {
+        self.newest.lock().note(member, number, bytes);
+    }
+
+    /// The object with the highest number that a member has signed, as far as this server has seen it.
+    pub fn newest(&self, member: &KeyId) -> Option<Vec<u8>> {
+        self.newest.lock().of(member).map(<[u8]>::to_vec)
+    }
+
+    pub async fn write_newest(&self) -> Result<(), Error> {
+        let mut ops = WriteOps::new();
+        self.put_newest(&mut ops);
+        if ops.is_empty() {
+            return Ok(());
+        }
+        Ok(self.writer.write(ops, Durability::Synced).await?)
+    }
+
+    fn put_newest(&self, ops: &mut WriteOps) {
+        for (member, bytes) in self.newest.lock().take_changed() {
+            ops.put(NEWEST, member.as_bytes(), bytes);
+        }
+    }
+
+    /// Keeps, synced, that this server was rolled back: it remembered to have numbered as far as `own`, and had signed
+    /// something under the number `found`.
+    pub async fn roll_back(&self, own: u64, found: u64) -> Result<(), Error> {
+        let mut ops = WriteOps::new();
+        ops.put(META, ROLLED_BACK, Writer::new().array(2).uint(own).uint(found).finish());
+        Ok(self.writer.write(ops, Durability::Synced).await?)
+    }
+
+    pub(crate) fn rolled_back(&self) -> Result<Option<(u64, u64)>, Error> {
+        let Some(bytes) = self.database.get(META, ROLLED_BACK)? else { return Ok(None) };
+        let mut reader = Reader::new(&bytes);
+        reader.array_of("a rollback marker", 2, "2")?;
+        let numbers = (reader.uint()?, reader.uint()?);
+        reader.finish()?;
+        Ok(Some(numbers))
+    }
+
+    /// The longest evidence log that this server has signed; none before the first.
+    pub fn log(&self) -> Result<Option<LogHead>, Error> {
+        let Some(bytes) = self.database.get(META, LOG)? else { return Ok(None) };
+        let mut reader = Reader::new(&bytes);
+        reader.array_of("a log", 2, "2")?;
+        let log = LogHead { size: reader.uint()?, root: Digest::new(reader.bytes32("the log's root")?) };
+        reader.finish()?;
+        Ok(Some(log))
+    }
+
+    async fn mark(&self) -> Result<[u8; 16], Error> {
+        let mut id = [0; 16];
+        rand::rngs::OsRng.fill_bytes(&mut id);
+        let mut ops = WriteOps::new();
+        ops.put(META, ID, id.to_vec());
+        self.writer.write(ops, Durability::Synced).await?;
+        Ok(id)
+    }
+
+    /// What this server has signed about an exchange: its vote and its acknowledgement in this round, and its promise.
+    pub fn signed(&self, exchange: &ExchangeId, round: Round) -> Result<PriorSignatures, Error> {
+        let voted = self.database.get(VOTED, voted_key(exchange, round))?;
+        let promised = self.database.get(PROMISED, exchange.as_bytes())?;
+        Ok(PriorSignatures {
+            voted: voted
+                .map(|bytes| Digest::from_slice(&bytes).ok_or_else(|| damaged("a vote")))
+                .transpose()?,
+            acknowledged: match round {
+                Round::FIRST => None,
+                round => self.acknowledged(exchange, round)?.map(|(_, leaf)| leaf),
+            },
+            promised: promised
+                .map(|bytes| parse_round(&bytes).ok_or_else(|| damaged("a promise")))
+                .transpose()?,
+        })
+    }
+
+    /// The highest round in which this server has voted on an exchange, in this epoch.
+    pub fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<Round>, Error> {
+        let last = self.database.prefix(VOTED, exchange.as_bytes(), Order::Descending)?.next().transpose()?;
+        Ok(last.map(|(key, _)| key.get(32..).and_then(parse_round).unwrap_or(Round::FIRST)))
+    }
+
+    /// All exchanges of which this server has promised a round.
+    pub fn all_promised(&self) -> Result<Vec<ExchangeId>, Error> {
+        let promised = self.database.range(PROMISED, &[], None, Order::Ascending)?;
+        promised
+            .map(|entry| ExchangeId::from_slice(&entry?.0).ok_or_else(|| damaged("a promise's key")))
+            .collect()
+    }
+
+    /// The first receipt that this server saw for the exchange.
+    pub fn receipt(&self, exchange: &ExchangeId) -> Result<Option<Receipt>, Error> {
+        self.database.get(RECEIPTS, exchange.as_bytes())?.map(|bytes| Receipt::parse(&bytes)).transpose()
+    }
+
+    /// Keeps a receipt, synced; the first one stands.
+    pub async fn put_receipt(&self, exchange: &ExchangeId, receipt: &Receipt) -> Result<(), Error> {
+        if self.receipt(exchange)?.is_some() {
+            return Ok(());
+        }
+        let mut ops = WriteOps::new();
+        put_receipt(&mut ops, exchange, receipt);
+        Ok(self.writer.write(ops, Durability::Synced).await?)
+    }
+
+    /// The first entry of which this store may have what parties have signed; what it had of those before it was dropped.
+    pub fn kept_from(&self) -> Result<u64, Error> {
+        match self.database.get(META, KEPT)? {
+            None => Ok(1),
+            Some(bytes) => {
+                Ok(u64::from_be_bytes(bytes.try_into().map_err(|_| damaged("an entry's number"))?))
+            }
+        }
+    }
+
+    /// The deadlines of exchanges of which this store has what parties have signed: what so many records of a column of
+    /// [`Self::SIGNED`] say, from this key on.
+    pub fn deadlines(&self, column: Column, from: &[u8], most: usize) -> Result<Deadlines, Error> {
+        let mut records = self.database.range(column, from, None, Order::Ascending)?;
+        let mut found = Vec::new();
+        for record in records.by_ref().take(most) {
+            let (_, value) = record?;
+            let nro = if column == RECEIPTS {
+                Receipt::parse(&value)?.signed.map(|(nro, _)| nro)
+            } else if column == LEFT_OPENINGS {
+                Some(truncated_forks::read_opening(&value)?.nro)
+            } else {
+                Some(truncated_forks::read_demand(&value)?.nro)
+            };
+            if let Some(nro) = nro {
+                let nro = Cose::<Nro>::parse(&nro).map_err(|error| Error::Damaged(error.to_string()))?;
+                let terms = &nro.payload().terms;
+                found.push((terms.exchange(), terms.expires));
+            }
+        }
+        let next = records.next().transpose()?.map(|(key, _)| key.into_vec());
+        Ok(Deadlines { found, next })
+    }
+
+    /// Drops what parties have signed in these exchanges; there is nothing to drop any more of entries before `next`. When a receipt
+    /// was first seen stays.
+    pub async fn drop_signed(&self, exchanges: &[ExchangeId], next: u64) -> Result<(), Error> {
+        let mut ops = WriteOps::new();
+        for exchange in exchanges {
+            if let Some(Receipt { seen, signed: Some(_) }) = self.receipt(exchange)? {
+                put_receipt(&mut ops, exchange, &Receipt { seen, signed: None });
+            }
+            for column in [LEFT, LEFT_OPENINGS, HANDED_EVIDENCE] {
+                for stored in self.database.prefix(column, exchange.as_bytes(), Order::Ascending)? {
+                    ops.delete(column, stored?.0);
+                }
+            }
+        }
+        ops.put(META, KEPT, next.to_be_bytes().to_vec());
+        Ok(self.writer.write(ops, Durability::Synced).await?)
+    }
+
+    /// Erases from the files what [`Self::drop_signed`] has dropped.
+    pub(crate) async fn erase_dropped(&self, pace: &mut Pacer) -> Result<(), Error> {
+        for column in Self::SIGNED {
+            self.database.erase_column(column, pace).await?;
+        }
+        Ok(())
+    }
+
+    /// Sequence of the last entry that a ballot was chosen for; 0 before the first.
+    pub fn last_chosen(&self) -> Result<u64, Error> {
+        let last = self.database.last(BALLOTS)?;
+        last.map_or(Ok(0), |(key, _)| {
+            let key: [u8; 8] = key.as_ref().try_into().map_err(|_| damaged("a ballot's key"))?;
+            Ok(u64::from_be_bytes(key))
+        })
+    }
+
+    /// The ballot chosen for just this block.
+    pub fn chosen(&self, block: &Block) -> Result<Option<ChosenBallot>, Error> {
+        let Some(bytes) = self.database.get(BALLOTS, block.sequence.to_be_bytes())? else { return Ok(None) };
+        let mut reader = Reader::new(&bytes);
+        let named = match reader.array("a ballot", 4)? {
+            3 => false,
+            4 => true,
+            found => return Err(cbor::Error::Length { what: "a ballot", expected: "3 or 4", found }.into()),
+        };
+        let number = reader.uint()?;
+        let leaves = LeafSet::parse(reader.bytes()?, block.leaves.len());
+        let ballot = Digest::new(reader.bytes32("the ballot's root")?);
+        let log = if named { Some(Digest::new(reader.bytes32("the log's root")?)) } else { None };
+        reader.finish()?;
+        Ok(leaves.and_then(|leaves| ChosenBallot::of(block, number, leaves, ballot, log)))
+    }
+
+    /// Whether a ballot was chosen under this sequence, whatever the block: none if not, else whether it is for any leaf.
+    pub fn chose(&self, sequence: u64) -> Result<Option<bool>, Error> {
+        let Some(bytes) = self.database.get(BALLOTS, sequence.to_be_bytes())? else { return Ok(None) };
+        let mut reader = Reader::new(&bytes);
+        reader.array("a ballot", 4)?;
+        let _number = reader.uint()?;
+        Ok(Some(reader.bytes()?.iter().any(|byte| *byte != 0)))
+    }
+
+    /// The number of what was signed last in this epoch: votes, statements and acknowledgements share one counter. Whoever
+    /// numbers is one task.
+    pub fn number(&self) -> Result<u64, Error> {
+        match self.database.get(META, NUMBER)? {
+            None => Ok(0),
+            Some(bytes) => Ok(u64::from_be_bytes(bytes.try_into().map_err(|_| damaged("the counter"))?)),
+        }
+    }
+
+    /// Writes, synced and as a whole, which leaves of these entries this server votes for, and when it first saw the
+    /// receipts that are among those that it does not vote for.
+    pub async fn choose(
+        &self,
+        choices: &[(Block, LeafSet)],
+        receipts: &[(ExchangeId, Timestamp)],
+    ) -> Result<(), Error> {
+        let mut ops = WriteOps::new();
+        for (exchange, seen) in receipts {
+            if self.receipt(exchange)?.is_none() {
+                put_receipt(&mut ops, exchange, &Receipt { seen: *seen, signed: None });
+            }
+        }
+        let (mut number, mut log) = (self.number()?, self.log()?);
+        for (block, leaves) in choices {
+            number = number.checked_add(1).ok_or_else(|| damaged("the counter"))?;
+            let ballot = vote_tally::root(block, leaves);
+            let record = Writer::new()
+                .array(4)
+                .uint(number)
+                .bytes(leaves.as_bytes())
+                .bytes(ballot.as_bytes())
+                .bytes(block.log_root.as_bytes())
+                .finish();
+            ops.put(BALLOTS, block.sequence.to_be_bytes(), record);
+            let signed = LogHead::after(block);
+            log = log.filter(|log| log.size > signed.size).or(Some(signed));
+            for (_, leaf) in block.leaves.iter().enumerate().filter(|(place, _)| leaves.contains(*place)) {
+                ops.put(VOTED, voted_key(&leaf.exchange, leaf.round), leaf.hash().as_bytes().to_vec());
+            }
+        }
+        ops.put(META, NUMBER, number.to_be_bytes().to_vec());
+        if let Some(log) = log {
+            ops.put(META, LOG, Writer::new().array(2).uint(log.size).bytes(log.root.as_bytes()).finish());
+        }
+        self.put_newest(&mut ops);
+        Ok(self.writer.write(ops, Durability::Synced).await?)
+    }
+
+    /// The votes that are stored for an entry: those of certificates, or those that vouch for the log.
+    pub fn certificate(&self, block: &Block) -> Result<Vec<CountedVote>, Error> {
+        let votes = self.database.get(CERTIFICATES, certificate_key(block))?;
+        votes.map_or_else(|| Ok(Vec::new()), |bytes| read_votes(&bytes, block))
+    }
+
+    /// The certificate of the highest round that is stored for an exchange, whatever log it belongs to.
+    pub fn held(&self, exchange: &ExchangeId) -> Result<Option<CertificateLocation>, Error> {
+        let mut held = self.database.prefix(HELD, exchange.as_bytes(), Order::Descending)?;
+        let Some((key, value)) = held.next().transpose()? else { return Ok(None) };
+        let round = key.get(32..).and_then(parse_round).ok_or_else(|| damaged("a certificate's key"))?;
+        let mut reader = Reader::new(&value);
+        reader.array_of("a certificate's position", 3, "3")?;
+        let sequence = reader.uint()?;
+        let entry = Digest::new(reader.bytes32("the entry's name")?);
+        let place = crate::ledger::read_place(&mut reader)?;
+        reader.finish()?;
+        Ok(Some(CertificateLocation { round, sequence, entry, place }))
+    }
+
+    /// What was stated for an exchange and round.
+    pub fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<StoredStatement>, Error> {
+        let bytes = self.database.get(STATEMENTS, round_key(exchange, round))?;
+        bytes.map(|bytes| StoredStatement::parse(&bytes)).transpose()
+    }
+
+    /// Writes, synced and as a whole, what will be stated for an exchange and round, the promise that goes with it, and what opened
+    /// rounds before that may be gone with the ledger. Gives it with its number.
+    pub async fn state(
+        &self,
+        exchange: &ExchangeId,
+        round: Round,
+        stated: StoredStatement,
+        openings: &[RoundOpening],
+    ) -> Result<StoredStatement, Error> {
+        let number = self.number()?.checked_add(1).ok_or_else(|| damaged("the counter"))?;
+        let stated = StoredStatement { number, ..stated };
+        let mut ops = WriteOps::new();
+        ops.put(PROMISED, exchange.as_bytes(), round.get().to_be_bytes().to_vec());
+        ops.put(STATEMENTS, round_key(exchange, round), stated.to_bytes());
+        truncated_forks::put_openings(&mut ops, openings);
+        ops.put(META, NUMBER, number.to_be_bytes().to_vec());
+        self.writer.write(ops, Durability::Synced).await?;
+        Ok(stated)
+    }
+
+    /// What this server has acknowledged for an exchange and round: the number and the leaf's hash.
+    pub fn acknowledged(&self, exchange: &ExchangeId, round: Round) -> Result<Option<(u64, Digest)>, Error> {
+        let Some(bytes) = self.database.get(ACKNOWLEDGED, round_key(exchange, round))? else {
+            return Ok(None);
+        };
+        let mut reader = Reader::new(&bytes);
+        reader.array_of("an acknowledgement", 2, "2")?;
+        let acknowledged = (reader.uint()?, Digest::new(reader.bytes32("the leaf's hash")?));
+        reader.finish()?;
+        Ok(Some(acknowledged))
+    }
+
+    /// Writes, synced and as a whole, that this server acknowledges the certificates of these leaves.
+    pub async fn acknowledge(&self, leaves: &[Leaf]) -> Result<(), Error> {
+        let (mut ops, mut number) = (WriteOps::new(), self.number()?);
+        for leaf in leaves {
+            number = number.checked_add(1).ok_or_else(|| damaged("the counter"))?;
+            let record = Writer::new().array(2).uint(number).bytes(leaf.hash().as_bytes()).finish();
+            ops.put(ACKNOWLEDGED, round_key(&leaf.exchange, leaf.round), record);
+        }
+        ops.put(META, NUMBER, number.to_be_bytes().to_vec());
+        Ok(self.writer.write(ops, Durability::Synced).await?)
+    }
+
+    /// The acknowledgements of a quorum for an exchange and round, if they are stored.
+    pub fn acknowledgements(
+        &self,
+        exchange: &ExchangeId,
+        round: Round,
+    ) -> Result<Vec<Cose<CertificateAcknowledgement>>, Error> {
+        let Some(bytes) = self.database.get(ACKNOWLEDGEMENTS, round_key(exchange, round))? else {
+            return Ok(Vec::new());
+        };
+        let mut reader = Reader::new(&bytes);
+        let count = reader.array("the acknowledgements", 64)?;
+        let mut acknowledgements = Vec::new();
+        for _ in 0..count {
+            let signed = Cose::parse(reader.bytes()?).map_err(|error| Error::Damaged(error.to_string()))?;
+            acknowledgements.push(signed);
+        }
+        reader.finish()?;
+        Ok(acknowledgements)
+    }
+
+    /// Writes, synced and as a whole, for each of these exchanges and rounds the acknowledgements of a quorum.
+    pub async fn put_acknowledgements(
+        &self,
+        quorums: &[(ExchangeId, Round, Vec<Cose<CertificateAcknowledgement>>)],
+    ) -> Result<(), Error> {
+        let mut ops = WriteOps::new();
+        for (exchange, round, acknowledgements) in quorums {
+            ops.put(ACKNOWLEDGEMENTS, round_key(exchange, *round), write_acknowledgements(acknowledgements));
+        }
+        self.put_newest(&mut ops);
+        Ok(self.writer.write(ops, Durability::Synced).await?)
+    }
+
+    /// Writes, synced and as a whole, the votes of these entries that certify these of their leaves, if any, and then their blocks. From then on the log counts as
+    /// checkpointed up to the sequence that was set ([`Self::set_checkpoint`]).
+    pub async fn put_certificates(&self, tallies: &[(Tally, LeafSet)]) -> Result<(), Error> {
+        let mut ops = WriteOps::new();
+        for (tally, certified) in tallies {
+            let (sequence, entry) = (tally.block().sequence, name(tally.block()));
+            for (place, leaf) in tally.fresh(certified) {
+                let held =
+                    Writer::new().array(3).uint(sequence).bytes(entry.as_bytes()).uint(place as u64).finish();
+                ops.put(HELD, round_key(&leaf.exchange, leaf.round), held);
+            }
+            ops.put(CERTIFICATES, certificate_key(tally.block()), write_votes(tally));
+            if !certified.is_empty() {
+                // Without it no certificate can be shown, and the ledger may be lost at any time.
+                ops.put(LEFT_BLOCKS, certificate_key(tally.block()), tally.block().to_bytes());
+            }
+        }
+        self.put_newest(&mut ops);
+        let vouched = self.put_checkpoint(&mut ops);
+        self.writer.write(ops, Durability::Synced).await?;
+        self.checkpoint_stored(vouched);
+        Ok(())
+    }
+}
+
+fn write_acknowledgements(acknowledgements: &[Cose<CertificateAcknowledgement>]) -> Vec<u8> {
+    let mut writer = Writer::new();
+    writer.array(acknowledgements.len());
+    for signed in acknowledgements {
+        writer.bytes(signed.bytes());
+    }
+    writer.finish()
+}
+
+/// An entry's votes, as they are stored.
+pub(super) fn write_votes(tally: &Tally) -> Vec<u8> {
+    let mut writer = Writer::new();
+    writer.array(tally.shown().count());
+    for counted in tally.shown() {
+        writer.array(2).bytes(counted.vote.bytes()).bytes(counted.leaves.as_bytes());
+    }
+    writer.finish()
+}
+
+/// The votes on this block, from what is stored. They were checked before.
+pub(super) fn read_votes(bytes: &[u8], block: &Block) -> Result<Vec<CountedVote>, Error> {
+    let mut reader = Reader::new(bytes);
+    // Of each member at most two.
+    let count = reader.array("the votes", 128)?;
+    let mut votes = Vec::new();
+    for _ in 0..count {
+        reader.array_of("a vote", 2, "2")?;
+        let vote = Cose::<Vote>::parse(reader.bytes()?).map_err(|error| Error::Damaged(error.to_string()))?;
+        let leaves = LeafSet::parse(reader.bytes()?, block.leaves.len()).ok_or_else(|| damaged("a vote"))?;
+        votes.push(CountedVote { vote, leaves });
+    }
+    reader.finish()?;
+    Ok(votes)
+}
+
+fn certificate_key(block: &Block) -> Vec<u8> {
+    [&block.sequence.to_be_bytes()[..], name(block).as_bytes()].concat()
+}
+
+fn put_receipt(ops: &mut WriteOps, exchange: &ExchangeId, receipt: &Receipt) {
+    let (nro, nrr) = match &receipt.signed {
+        Some((nro, nrr)) => (Some(nro.as_slice()), Some(nrr.as_slice())),
+        None => (None, None),
+    };
+    let mut writer = Writer::new();
+    writer.array(3).uint(receipt.seen.millis()).bytes_or_null(nro).bytes_or_null(nrr);
+    ops.put(RECEIPTS, exchange.as_bytes(), writer.finish());
+}
+
+/// Most exchanges have one round, and its vote lies under their id alone.
+fn voted_key(exchange: &ExchangeId, round: Round) -> Vec<u8> {
+    if round == Round::FIRST { exchange.as_bytes().to_vec() } else { round_key(exchange, round) }
+}
+
+/// The rounds of an exchange, in their order.
+fn round_key(exchange: &ExchangeId, round: Round) -> Vec<u8> {
+    [&exchange.as_bytes()[..], &round.get().to_be_bytes()].concat()
+}
+
+/// The number of an object that was checked before it was stored.
+pub(crate) fn stored_number(bytes: &[u8]) -> Result<u64, Error> {
+    NumberedSignature::parse(bytes)
+        .map(|object| object.number())
+        .map_err(|error| Error::Damaged(error.to_string()))
+}
+
+fn damaged(what: &str) -> Error {
+    Error::Damaged(format!("{what} does not parse"))
+}
+
+fn parse_round(bytes: &[u8]) -> Option<Round> {
+    Round::new(u32::from_be_bytes(bytes.try_into().ok()?))
+}

@@ -1,0 +1,126 @@
+//! Stores the state [imported](crate::reconfiguration::state_transfer) from the previous epoch, and lists what passes
+//! to the next.
+
+use fairpost_proto::cbor::{Reader, Writer};
+use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_proto::log_entry::PartyCommand;
+use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::vote::QuorumCertificate;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::truncated_forks::{left_key, write_demand};
+use super::{Error, HANDED, HELD, LEFT, META, RECEIPTS, Receipt, Store, VOTED, put_receipt};
+use crate::ledger::read_time;
+use crate::signing::records::InheritedState;
+use crate::store::{Durability, IdPage, WriteOps};
+
+/// Before an exchange's id. A column of its own would keep released versions from opening the store.
+const INHERITED: &[u8] = b"inherited ";
+const COMPLETE: &[u8] = b"closings complete";
+
+/// Inherited exchanges whose evidence is yet to be submitted.
+#[derive(Default)]
+pub(super) struct PendingImports {
+    exchanges: Mutex<Vec<ExchangeId>>,
+    arrived: Notify,
+}
+
+/// One of the ways in which this store knows exchanges.
+#[derive(Clone, Copy, Debug)]
+pub enum Index {
+    Voted,
+    Certified,
+    Handed,
+    Receipts,
+    Inherited,
+}
+
+impl Index {
+    pub const ALL: [Self; 5] = [Self::Voted, Self::Certified, Self::Handed, Self::Receipts, Self::Inherited];
+}
+
+fn key(exchange: &ExchangeId) -> Vec<u8> {
+    [INHERITED, exchange.as_bytes()].concat()
+}
+
+impl Store {
+    pub fn exchange_ids(&self, index: Index, from: &ExchangeId) -> Result<IdPage, Error> {
+        let (column, prefix) = match index {
+            Index::Voted => (VOTED, &[][..]),
+            Index::Certified => (HELD, &[][..]),
+            Index::Handed => (HANDED, &[][..]),
+            Index::Receipts => (RECEIPTS, &[][..]),
+            Index::Inherited => (META, INHERITED),
+        };
+        Ok(self.database.exchange_ids(column, prefix, from)?)
+    }
+
+    pub fn inherited(&self, exchange: &ExchangeId) -> Result<Option<InheritedState>, Error> {
+        let Some(bytes) = self.database.get(META, key(exchange))? else { return Ok(None) };
+        let mut reader = Reader::new(&bytes);
+        reader.array_of("an inherited exchange", 4, "4")?;
+        let (since, is_blocked) = (read_time(&mut reader)?, reader.uint()? != 0);
+        let voted = Round::new(u32::try_from(reader.uint()?).unwrap_or(u32::MAX));
+        let certificate = reader.bytes_or_null()?.map(QuorumCertificate::parse).transpose();
+        let certificate = certificate.map_err(|error| Error::Damaged(error.to_string()))?;
+        reader.finish()?;
+        Ok(Some(InheritedState { since, is_blocked, voted, certificate }))
+    }
+
+    /// Writes, synced and as a whole, what an exchange brings from earlier epochs. Its evidence is submitted like
+    /// that of a branch which was left.
+    pub async fn inherit(
+        &self,
+        exchange: &ExchangeId,
+        inherited: &InheritedState,
+        evidence: &[PartyCommand],
+        receipt: Option<Receipt>,
+    ) -> Result<(), Error> {
+        let (InheritedState { since, is_blocked, voted, certificate }, mut ops) =
+            (inherited, WriteOps::new());
+        let mut writer = Writer::new();
+        writer.array(4).uint(since.millis()).uint(u64::from(*is_blocked));
+        writer.uint(voted.map_or(0, Round::get).into());
+        writer.bytes_or_null(certificate.as_ref().map(QuorumCertificate::to_bytes).as_deref());
+        ops.put(META, key(exchange), writer.finish());
+        for PartyCommand { verdict, nro, evidence } in evidence {
+            let record = write_demand(*verdict, nro, evidence.as_deref());
+            ops.put(LEFT, left_key(exchange, Round::FIRST, &record), record);
+        }
+        if let Some(receipt) = receipt
+            && self.receipt(exchange)?.is_none_or(|own| own.seen > receipt.seen)
+        {
+            put_receipt(&mut ops, exchange, &receipt);
+        }
+        self.writer.write(ops, Durability::Synced).await?;
+        if !evidence.is_empty() {
+            self.arrivals.exchanges.lock().push(*exchange);
+            self.arrivals.arrived.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Waits for exchanges that were inherited with evidence since the last call. Cancel-safe.
+    pub async fn newly_inherited(&self) -> Vec<ExchangeId> {
+        self.arrivals.arrived.notified().await;
+        std::mem::take(&mut self.arrivals.exchanges.lock())
+    }
+
+    /// Once everything is inherited: until when exchanges are nobody's to decide, and how many verdicts the history
+    /// had then.
+    pub fn completion(&self) -> Result<Option<(Timestamp, u64)>, Error> {
+        let Some(bytes) = self.database.get(META, COMPLETE)? else { return Ok(None) };
+        let mut reader = Reader::new(&bytes);
+        reader.array_of("the marker of a completed epoch handover", 2, "2")?;
+        let completion = (read_time(&mut reader)?, reader.uint()?);
+        reader.finish()?;
+        Ok(Some(completion))
+    }
+
+    pub async fn put_completion(&self, (since, verdicts): (Timestamp, u64)) -> Result<(), Error> {
+        let mut ops = WriteOps::new();
+        ops.put(META, COMPLETE, Writer::new().array(2).uint(since.millis()).uint(verdicts).finish());
+        Ok(self.writer.write(ops, Durability::Synced).await?)
+    }
+}

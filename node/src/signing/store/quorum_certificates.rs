@@ -1,0 +1,50 @@
+//! Stores quorum certificates received from other members, with their evidence.
+
+use fairpost_proto::ids::ExchangeId;
+use fairpost_proto::log_entry::PartyCommand;
+use fairpost_proto::vote::QuorumCertificate;
+
+use super::truncated_forks::{read_demand, write_demand};
+use super::{ACKNOWLEDGEMENTS, Error, HANDED, HANDED_EVIDENCE, Store, round_key, write_acknowledgements};
+use crate::signing::quorum_certificate::CertificateBundle;
+use crate::store::{Durability, Order, WriteOps};
+
+impl Store {
+    /// The certificate of the highest round that was handed over for an exchange.
+    pub fn received_bundle(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificate>, Error> {
+        let mut handed = self.database.prefix(HANDED, exchange.as_bytes(), Order::Descending)?;
+        let Some((_, value)) = handed.next().transpose()? else { return Ok(None) };
+        QuorumCertificate::parse(&value).map(Some).map_err(|error| Error::Damaged(error.to_string()))
+    }
+
+    /// All exchanges for which a certificate was handed over. Only forks bring those about.
+    pub fn bundled_exchanges(&self) -> Result<Vec<ExchangeId>, Error> {
+        let mut all = Vec::new();
+        for entry in self.database.range(HANDED, &[], None, Order::Ascending)? {
+            all.extend(entry?.0.get(..32).and_then(ExchangeId::from_slice));
+        }
+        all.dedup();
+        Ok(all)
+    }
+
+    /// The evidence that came with certificates for an exchange.
+    pub fn bundle_evidence(&self, exchange: &ExchangeId) -> Result<Vec<PartyCommand>, Error> {
+        let handed = self.database.prefix(HANDED_EVIDENCE, exchange.as_bytes(), Order::Ascending)?;
+        handed.map(|entry| read_demand(&entry?.1)).collect()
+    }
+
+    /// Writes, synced and as a whole, what was handed over. There is one certificate for an exchange and round, so nothing else is replaced.
+    pub async fn take_over(&self, all: &[CertificateBundle]) -> Result<(), Error> {
+        let mut ops = WriteOps::new();
+        for handed in all {
+            let (leaf, PartyCommand { verdict, nro, evidence }) = (handed.leaf(), handed.demand());
+            let key = round_key(&leaf.exchange, leaf.round);
+            ops.put(HANDED, &key, handed.certificate().to_bytes());
+            ops.put(HANDED_EVIDENCE, &key, write_demand(*verdict, nro, evidence.as_deref()));
+            if !handed.acknowledgements().is_empty() {
+                ops.put(ACKNOWLEDGEMENTS, &key, write_acknowledgements(handed.acknowledgements()));
+            }
+        }
+        Ok(self.writer.write(ops, Durability::Synced).await?)
+    }
+}

@@ -1,0 +1,81 @@
+//! Detecting equivocation and forged messages.
+
+use fairpost_proto::ids::{Digest, KeyId, Verdict};
+use fairpost_proto::misconduct::{self, Misconduct};
+use fairpost_proto::verdict_leaf::Leaf;
+use fairpost_proto::vote::Vote;
+
+use super::single_member::{Node, all, counted, idle};
+use super::*;
+use crate::messages::ReceivedVote;
+use crate::signing::misbehavior::Kind;
+
+fn blamed(node: &Node) -> Vec<(KeyId, Kind)> {
+    node.witness.blame().records().iter().map(|record| (record.member, record.kind)).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_votes_convict_their_author_and_a_forged_one_its_sender() {
+    let (world, _folder, node, mut service) = idle().await;
+    let honest = counted(&world, &node.order(&world, 1).await, 2, 1);
+    let said = *honest.vote.payload();
+    let forged =
+        Signed::sign(Vote { ballot: Digest::of(b"none"), ..said }, world.key(2), &world.identities[1]);
+    service.count(vec![(1, honest.clone()), (3, ReceivedVote { vote: forged, ..honest.clone() })]).unwrap();
+    assert_eq!(blamed(&node), [(world.key(3), Kind::Vote)], "not the author, and not who is named");
+    // What is said to be its leaves is another's word, and must not hide it.
+    let other = world.sign(2, Vote { log_root: Digest::of(b"another log"), ..said });
+    let other = ReceivedVote { vote: other, leaves: vec![0] };
+    service.count(vec![(1, other.clone()), (1, other), (1, honest)]).unwrap();
+    let records = node.witness.blame().records();
+    let roots = records.iter().find(|record| record.member == world.key(2)).unwrap();
+    assert_eq!((roots.kind, roots.count), (Kind::Roots, 1));
+    let proof = Misconduct::parse(&roots.evidence).unwrap();
+    assert!(misconduct::verify(&proof, &world.trust()).unwrap().subject.contains("size 1"));
+    // It goes on counting.
+    assert!(node.witness.votes(1).unwrap().iter().any(|held| *held.vote.signer() == world.key(2)));
+    node.end(service).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_root_signed_elsewhere_convicts_whose_vote_is_here() {
+    let world = World::new();
+    for others in [false, true] {
+        let folder = tempfile::tempdir().unwrap();
+        let (node, mut service) = Node::idle(folder.path(), &world).await;
+        let (first, second) = (node.order(&world, 1).await, node.order(&world, 2).await);
+        service.count(vec![(2, counted(&world, &second, 2, 2))]).unwrap();
+        assert_eq!(blamed(&node), []);
+        // In another log, entry 1 made it as long as entry 2 does here: with these leaves, or with others.
+        let ReceivedVote { vote, leaves } = counted(&world, &first, 2, 1);
+        let (here, log_root) = (*vote.payload(), Digest::of(b"another log"));
+        let ballot = if others { Digest::of(b"other leaves") } else { here.ballot };
+        let vote = world.sign(2, Vote { log_size: second.log_size, log_root, ballot, ..here });
+        service.count(vec![(3, ReceivedVote { vote, leaves })]).unwrap();
+        assert_eq!(blamed(&node), [(world.key(2), Kind::Roots)]);
+        node.end(service).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_for_another_leaf_of_the_round_convicts_who_voted_here() {
+    let (world, _folder, node, mut service) = idle().await;
+    let block = node.order(&world, 1).await;
+    service.count(all(&world, &block)).unwrap();
+    let ours = block.leaves[0];
+    let other = Leaf { verdict: Verdict::Withdrawn, ..ours };
+    // Another round may have another leaf.
+    for leaf in [ours, Leaf { round: round(2), ..other }] {
+        node.witness.compare(&world.certificate(leaf, &[1, 2, 3])).unwrap();
+        assert_eq!(blamed(&node), []);
+    }
+    let theirs = world.certificate(other, &[1, 2, 3]);
+    theirs.check(&world.view).unwrap();
+    node.witness.compare(&theirs).unwrap();
+    assert_eq!(node.witness.blame().names(), ["n2", "n3", "n4"]);
+    for record in node.witness.blame().records() {
+        assert_eq!(record.kind, Kind::Leaves);
+        misconduct::verify(&Misconduct::parse(&record.evidence).unwrap(), &world.trust()).unwrap();
+    }
+    node.end(service).await;
+}

@@ -1,0 +1,189 @@
+//! What the witness store persists, and how it is interpreted.
+
+use std::fs;
+
+use fairpost_proto::ids::{Digest, Verdict};
+use fairpost_proto::log_entry::Command;
+use fairpost_proto::verdict_leaf::Leaf;
+
+use super::*;
+use crate::host::clock;
+use crate::keys::KeySource as _;
+use crate::ledger::Block;
+use crate::ledger::tests::Memory as LedgerMemory;
+use crate::signing::safety_rules;
+use crate::signing::store::{ChosenBallot, Receipt, StoredStatement, name};
+use crate::signing::vote_tally::{LeafSet, Tally};
+use crate::store::Column;
+
+/// A new store, in a folder that goes with what is given.
+async fn new(world: &World) -> (Store, tempfile::TempDir) {
+    let folder = tempfile::tempdir().unwrap();
+    (open(folder.path(), world, 0).await.store, folder)
+}
+
+/// The block of an entry that decides exchange 1 so.
+fn decided(world: &World, verdict: Verdict) -> Block {
+    let mut ledger = LedgerMemory::new();
+    ledger.order(world, after(10), &[world.command(1, verdict)]);
+    ledger.blocks.remove(0)
+}
+
+/// The certificate of a block's only leaf.
+async fn certify(store: &Store, block: &Block) {
+    store.put_certificates(&[(Tally::new(block.clone()), LeafSet::of(1, [0]))]).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_share_without_its_store_does_not_sign() {
+    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let state = async || {
+        let Opened { store, state, files, .. } = open(folder.path(), &world, 0).await;
+        drop(store);
+        files.close().await;
+        state
+    };
+    assert_eq!(state().await, SigningState::Open, "the first use binds share and store");
+    assert_eq!(state().await, SigningState::Open, "and so they stay");
+    let (store, away) = (folder.path().join("witness"), folder.path().join("away"));
+    fs::rename(&store, &away).unwrap();
+    assert!(matches!(state().await, SigningState::Lost { found: None, .. }));
+    fs::remove_dir_all(&store).unwrap();
+    fs::rename(&away, &store).unwrap();
+    assert_eq!(state().await, SigningState::Open);
+    assert!(open(folder.path(), &world, 0).await.share.witness().is_some());
+}
+
+#[tokio::test]
+async fn a_share_from_a_copy_never_signs() {
+    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let path = folder.path().join("share.toml");
+    ShareFile::create_to_deal(&path, &world.view, "n1", &world.shares[0]).unwrap();
+    for _ in 0..2 {
+        let Opened { store, share, state, files } = open(folder.path(), &world, 0).await;
+        assert!(matches!(state, SigningState::Lost { found: None, .. }), "{state:?}");
+        assert!(share.share().is_some(), "it can be dealt on");
+        drop(store);
+        files.close().await;
+    }
+}
+
+#[tokio::test]
+async fn a_choice_is_for_the_leaves_it_was_made_for() {
+    let world = World::new();
+    let (store, _folder) = new(&world).await;
+    let (chosen, other) = (decided(&world, Verdict::Released), decided(&world, Verdict::Withdrawn));
+    let leaves = LeafSet::of(1, [0]);
+    store.choose(&[(chosen.clone(), leaves.clone())], &[]).await.unwrap();
+    assert_eq!(store.chosen(&chosen).unwrap(), Some(ChosenBallot { number: 1, leaves }));
+    assert_eq!(store.chosen(&other).unwrap(), None, "the same sequence, another block");
+    let elsewhere = Block { log_root: Digest::of(b"other leaves before"), ..chosen.clone() };
+    assert_eq!(store.chosen(&elsewhere).unwrap(), None, "the same leaves, another log");
+    assert_eq!(store.last_chosen().unwrap(), 1);
+    let exchange = chosen.leaves[0].exchange;
+    assert_eq!(store.signed(&exchange, Round::FIRST).unwrap().voted, Some(chosen.leaves[0].hash()));
+}
+
+#[tokio::test]
+async fn the_first_sight_of_a_receipt_stands() {
+    let (store, _folder) = new(&World::new()).await;
+    let exchange = ExchangeId::new([9; 32]);
+    assert_eq!(store.receipt(&exchange).unwrap(), None);
+    let now = clock::now();
+    let receipt = |seen, signed: &[u8]| Receipt { seen, signed: Some((b"nro".to_vec(), signed.to_vec())) };
+    for (seen, signed) in [(now, &b"first"[..]), (after(0), b"second")] {
+        store.put_receipt(&exchange, &receipt(seen, signed)).await.unwrap();
+        assert_eq!(store.receipt(&exchange).unwrap(), Some(receipt(now, b"first")));
+    }
+    // Nor does a ballot's own sight of another change it.
+    store.choose(&[], &[(exchange, after(5)), (ExchangeId::new([8; 32]), after(6))]).await.unwrap();
+    assert_eq!(store.receipt(&exchange).unwrap(), Some(receipt(now, b"first")));
+    let bare = Receipt { seen: after(6), signed: None };
+    assert_eq!(store.receipt(&ExchangeId::new([8; 32])).unwrap(), Some(bare));
+}
+
+#[tokio::test]
+async fn a_certificate_of_another_log_is_known() {
+    let world = World::new();
+    let (store, _folder) = new(&world).await;
+    let mut ledger = LedgerMemory::new();
+    ledger.order(&world, after(10), &[world.command(1, Verdict::Released)]);
+    let statements = [0, 1, 2].map(|member| world.statement(member, (1, 2), after(40), |_| {}));
+    let opening = Command::Round(world.opening(1, &statements, &[Verdict::Withdrawn]));
+    ledger.order(&world, after(41), &[opening]);
+    let exchange = ledger.blocks[0].leaves[0].exchange;
+    assert_eq!(store.held(&exchange).unwrap(), None);
+    for (place, expected) in [(1, 2), (0, 2)] {
+        certify(&store, &ledger.blocks[place]).await;
+        let held = store.held(&exchange).unwrap().unwrap();
+        assert_eq!(held.round.get(), expected, "the highest round, whichever came last");
+        assert_eq!((held.sequence, held.entry, held.place), (2, name(&ledger.blocks[1]), 0));
+    }
+}
+
+#[tokio::test]
+async fn votes_on_an_entry_are_not_taken_for_those_on_another_after_which_the_log_is_the_same() {
+    let world = World::new();
+    let (store, _folder) = new(&world).await;
+    let mut ledger = LedgerMemory::new();
+    ledger.order(&world, after(1), &[1, 2].map(|number| world.command(number, Verdict::Released)));
+    // In another branch the first of both came with the entry before.
+    let whole = ledger.blocks[0].clone();
+    let second = Block { leaves: whole.leaves[1..].to_vec(), ..whole.clone() };
+    certify(&store, &second).await;
+    let held = store.held(&second.leaves[0].exchange).unwrap().unwrap();
+    assert_eq!(store.left_block(held.sequence, &held.entry).unwrap(), Some(second));
+    assert_eq!(store.left_block(held.sequence, &name(&whole)).unwrap(), None);
+}
+
+#[tokio::test]
+async fn votes_statements_and_acknowledgements_share_one_counter() {
+    let world = World::new();
+    let (store, _folder) = new(&world).await;
+    let block = decided(&world, Verdict::Released);
+    let (first, second) = (block.leaves[0], round(2));
+    store.choose(&[(block, LeafSet::none(1))], &[]).await.unwrap();
+    let certificate = Some(world.certificate(first, &[0, 1, 2]));
+    let stated = StoredStatement { number: 0, certificate, receipt: Some(after(9)), clock: after(12) };
+    assert_eq!(store.state(&first.exchange, second, stated, &[]).await.unwrap().number, 2);
+    let leaf = Leaf { round: second, ..first };
+    store.acknowledge(&[leaf]).await.unwrap();
+    assert_eq!(store.acknowledged(&leaf.exchange, second).unwrap(), Some((3, leaf.hash())));
+    let held = store.stated(&leaf.exchange, second).unwrap().unwrap();
+    assert_eq!((held.number, held.receipt, held.clock), (2, Some(after(9)), after(12)));
+    held.certificate.unwrap().check(&world.view).unwrap();
+    let expected = safety_rules::PriorSignatures {
+        voted: None,
+        acknowledged: Some(leaf.hash()),
+        promised: Some(second),
+    };
+    assert_eq!(store.signed(&leaf.exchange, second).unwrap(), expected);
+    assert_eq!(store.signed(&leaf.exchange, Round::FIRST).unwrap().acknowledged, None);
+}
+
+#[tokio::test]
+async fn what_others_signed_last_goes_to_disk_with_what_is_written_anyway() {
+    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let Opened { store, files, .. } = open(folder.path(), &world, 0).await;
+    let signed = [1, 2, 3].map(|member| world.vote(member, 3, |_| {}).bytes().to_vec());
+    store.note(world.key(1), 3, &signed[0]);
+    store.choose(&[], &[]).await.unwrap();
+    store.note(world.key(2), 3, &signed[1]);
+    store.put_certificates(&[]).await.unwrap();
+    store.note(world.key(3), 3, &signed[2]);
+    drop(store);
+    files.close().await;
+    let Opened { store, .. } = open(folder.path(), &world, 0).await;
+    assert_eq!([1, 2].map(|member| store.newest(&world.key(member)).unwrap()), signed[..2]);
+    assert_eq!(store.newest(&world.key(3)), None, "nothing was written since");
+}
+
+#[tokio::test]
+async fn a_store_of_before_opens() {
+    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let before = Store::COLUMNS.iter().copied().filter(|column| column.name() != "newest");
+    let before: Vec<Column> = before.collect();
+    drop(Database::open(&folder.path().join("witness"), &before, &MemoryBudget::new(8 << 20)).unwrap());
+    let store = open(folder.path(), &world, 0).await.store;
+    assert_eq!((store.newest(&world.key(1)), store.log().unwrap()), (None, None));
+}

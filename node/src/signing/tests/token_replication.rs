@@ -1,0 +1,109 @@
+//! Token replication between members.
+
+use fairpost_proto::ids::Verdict;
+
+use super::cluster::{Cluster, Fault, Member};
+use super::*;
+use crate::ledger::Exchanges as _;
+use crate::messages::ReplicatedToken;
+
+impl Cluster {
+    /// From now on members copy tokens to each other.
+    fn copy_tokens(&self) {
+        for member in &self.members {
+            let copying = member.copying.lock().take().unwrap();
+            let (collector, witness) = (member.collector.clone(), member.witness.clone());
+            tokio::spawn(copying.run(collector, witness, self.stop.subscribe()));
+        }
+    }
+
+    /// Waits until these members can prove the verdict alone.
+    async fn can_prove(&self, members: &[usize], exchange: &ExchangeId) {
+        until("a token and a certificate on each member", || {
+            members.iter().all(|member| {
+                let Member { ledger, witness, .. } = &self.members[*member];
+                let last = ledger.standing(exchange).unwrap().unwrap();
+                ledger.token(exchange, last.verdict).unwrap().is_some() && witness.can_show(&last).unwrap()
+            })
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn each_token_is_soon_on_every_member() {
+    let cluster = Cluster::start().await;
+    cluster.copy_tokens();
+    for (number, verdict) in (1..).zip([Verdict::Released, Verdict::Refused, Verdict::Withdrawn]) {
+        let exchange = cluster.order(number, verdict).await;
+        assert_eq!(cluster.token(usize::from(number), &exchange).await.unwrap(), verdict);
+        cluster.can_prove(&[0, 1, 2, 3], &exchange).await;
+    }
+}
+
+#[tokio::test]
+async fn who_was_away_gets_what_it_missed() {
+    let cluster = Cluster::start().await;
+    cluster.set(Fault::Lost, &[3]);
+    let old = cluster.order(1, Verdict::Released).await;
+    assert_eq!(cluster.token(0, &old).await.unwrap(), Verdict::Released, "made before tokens were copied");
+    cluster.copy_tokens();
+    let exchange = cluster.order(2, Verdict::Refused).await;
+    assert_eq!(cluster.token(1, &exchange).await.unwrap(), Verdict::Refused);
+    cluster.can_prove(&[0, 1, 2], &old).await;
+    cluster.can_prove(&[0, 1, 2], &exchange).await;
+    assert_eq!(cluster.members[3].ledger.token(&exchange, Verdict::Refused).unwrap(), None);
+
+    // Nobody can make it any more: it must come from where it is.
+    cluster.set(Fault::WrongShare, &[0, 1, 2]);
+    cluster.set(Fault::Lost, &[]);
+    for exchange in [old, exchange] {
+        cluster.can_prove(&[3], &exchange).await;
+    }
+}
+
+#[tokio::test]
+async fn waiting_copies_are_checked_when_asked() {
+    let cluster = Cluster::start().await;
+    let Member { copies, ledger, .. } = &cluster.members[0];
+    let mut exchanges = Vec::new();
+    for number in 1..=3 {
+        let exchange = cluster.order(number, Verdict::Refused).await;
+        let token = cluster.world.token(&exchange, Verdict::Refused).to_bytes();
+        copies.ingest(1, vec![ReplicatedToken { exchange, verdict: Verdict::Refused, token }]).unwrap();
+        exchanges.push(exchange);
+    }
+    let kept = || exchanges.iter().filter(|id| ledger.token(id, Verdict::Refused).unwrap().is_some()).count();
+    assert_eq!(kept(), 0);
+    copies.check_all().await.unwrap();
+    assert_eq!(kept(), 3);
+}
+
+#[tokio::test]
+async fn a_token_that_nobody_made_is_made() {
+    let cluster = Cluster::start().await;
+    let exchange = cluster.order(1, Verdict::Released).await;
+    cluster.copy_tokens();
+    cluster.can_prove(&[0, 1, 2, 3], &exchange).await;
+}
+
+#[tokio::test]
+async fn a_wrong_copy_keeps_no_right_one_out() {
+    let cluster = Cluster::start().await;
+    let exchange = cluster.order(1, Verdict::Released).await;
+    let copy = |verdict| {
+        let token = cluster.world.token(&exchange, verdict).to_bytes();
+        ReplicatedToken { exchange, verdict: Verdict::Released, token }
+    };
+    let (Member { copies, ledger, witness, .. }, wrong) = (&cluster.members[0], copy(Verdict::Refused));
+    copies.ingest(1, vec![wrong, ReplicatedToken { token: [7; 96], ..wrong }]).unwrap();
+    assert_eq!(copies.token(&exchange, Verdict::Released).await.unwrap(), None);
+    until("blame", || witness.blame().is_blamed(1)).await;
+
+    copies.ingest(1, vec![wrong]).unwrap();
+    copies.ingest(2, vec![copy(Verdict::Released)]).unwrap();
+    assert_eq!(ledger.token(&exchange, Verdict::Released).unwrap(), None, "it waits to be checked");
+    let found = copies.token(&exchange, Verdict::Released).await.unwrap().unwrap();
+    assert_eq!(found.to_bytes(), copy(Verdict::Released).token);
+    assert!(!witness.blame().is_blamed(2));
+}

@@ -1,0 +1,67 @@
+//! Sends new tokens to the other members, batching those made at about the same time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tracing::debug;
+
+use crate::ledger::{EpochOwnership, HandoverStage};
+use crate::members::Members;
+use crate::messages::{ReplicatedToken, TOKENS};
+
+/// How long tokens gather.
+const GATHER: Duration = Duration::from_millis(400);
+
+/// Hands on what is made, until nobody makes any more.
+pub(super) async fn run(
+    mut made: mpsc::Receiver<ReplicatedToken>,
+    others: Vec<u16>,
+    members: Arc<dyn Members>,
+    ownership: &EpochOwnership,
+) {
+    while let Some(first) = made.recv().await {
+        gather(GATHER, ownership).await;
+        let mut copies = vec![first];
+        while copies.len() < TOKENS
+            && let Ok(more) = made.try_recv()
+        {
+            copies.push(more);
+        }
+        for member in &others {
+            let (member, handed) = (*member, members.send_tokens(*member, copies.clone()));
+            // One that is slow or away delays nobody: the call ends in time, and it will ask.
+            tokio::spawn(async move {
+                if let Err(problem) = handed.await {
+                    debug!(member, problem, "failed to replicate tokens to a member");
+                }
+            });
+        }
+    }
+}
+
+/// Ends early in a handover: the members wait for the last tokens before they freeze, and clients wait for that.
+async fn gather(longest: Duration, ownership: &EpochOwnership) {
+    let _ = timeout(
+        longest,
+        ownership.reached(|stage| matches!(stage, HandoverStage::Stopped | HandoverStage::Frozen)),
+    )
+    .await;
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::poll;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_handover_sends_tokens_without_delay() {
+        let ownership = EpochOwnership::default();
+        let mut gathering = std::pin::pin!(gather(Duration::from_secs(3600), &ownership));
+        assert!(poll!(gathering.as_mut()).is_pending());
+        ownership.reach(HandoverStage::Stopped);
+        assert!(poll!(gathering).is_ready());
+    }
+}

@@ -1,0 +1,220 @@
+//! Replicates every token to every server, so that a sender can get its proof from any surviving one.
+//!
+//! # Specification
+//!
+//! The server that makes a token sends it to all other members, in batches (`broadcast`). Received tokens wait in
+//! memory (`pending`) and are verified in batches, in idle time (`verification`), so a release never waits for that. A
+//! pending token that somebody requests is verified immediately.
+//!
+//! A token can be missed because a server was down or its buffer full, or because it predates replication. A scan of
+//! the ledger finds those (`repair`): once in full, then incrementally. It also finds missing quorum certificates,
+//! which a proof needs too.
+//!
+//! # Guarantees
+//!
+//! - Only the cluster's signature is accepted as a token, whoever sent it, and an invalid one cannot displace a valid
+//!   one (`signing::tests`, `a_wrong_copy_keeps_no_right_one_out`).
+//! - A token made by one member soon reaches all (`each_token_is_soon_on_every_member`), including those that were down
+//!   (`who_was_away_gets_what_it_missed`).
+//! - The memory that members can occupy is bounded (`pending`).
+
+mod broadcast;
+pub mod metrics;
+mod pending;
+mod repair;
+mod verification;
+
+use std::sync::Arc;
+
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::ids::{ExchangeId, Verdict};
+use fairpost_proto::threshold_signing::Token;
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::task::spawn_blocking;
+use tracing::debug;
+
+use super::collect_shares::Collector;
+use super::misbehavior;
+use crate::host::background;
+use crate::host::shutdown::halted;
+use crate::ledger::Exchanges as _;
+use crate::members::Members;
+use crate::messages::ReplicatedToken;
+use crate::signing;
+use crate::store::{self, Ledger, VerifiedToken};
+use pending::PendingTokens;
+use repair::RepairScan;
+use verification::VerificationResult;
+
+/// How many tokens may wait to be handed to the others. Whoever misses one asks for it.
+const QUEUE: usize = 16 * 1024;
+
+struct Inner {
+    view: Arc<View>,
+    ledger: Ledger,
+    blame: misbehavior::Handle,
+    pending: PendingTokens,
+    arrived: Notify,
+    made: mpsc::Sender<ReplicatedToken>,
+}
+
+/// Finds tokens, and takes them in.
+#[derive(Clone)]
+pub struct Handle(Arc<Inner>);
+
+impl Handle {
+    /// Whether a token for this verdict is here, checked or not.
+    pub fn has(&self, exchange: &ExchangeId, verdict: Verdict) -> Result<bool, store::Error> {
+        Ok(self.0.pending.has(exchange, verdict) || self.0.ledger.token(exchange, verdict)?.is_some())
+    }
+
+    /// The token for this verdict, if it is here: checked now, if it was not yet.
+    pub async fn token(
+        &self,
+        exchange: &ExchangeId,
+        verdict: Verdict,
+    ) -> Result<Option<VerifiedToken>, store::Error> {
+        let held = self.0.ledger.token(exchange, verdict)?;
+        if held.is_some() || !self.0.pending.has(exchange, verdict) {
+            return Ok(held);
+        }
+        let (inner, copies) = (Arc::clone(&self.0), self.0.pending.of(exchange));
+        // It is not joined only where the process ends.
+        let Ok(checked) = spawn_blocking(move || verification::check(&inner.view, copies)).await else {
+            return Ok(None);
+        };
+        let is_asked = |(id, of, _): &&(ExchangeId, Verdict, Token)| id == exchange && *of == verdict;
+        let right = checked.right.iter().find(is_asked).map(|(_, _, token)| *token);
+        match (self.0.settle(checked).await, right) {
+            // Whoever asks gets it all the same.
+            (Err(store::Error::NoRoom { .. }), Some(token)) => {
+                self.0.ledger.put_token(exchange, verdict, &token).await.map(Some)
+            }
+            (Err(store::Error::NoRoom { .. }), None) => Ok(None),
+            (settled, _) => settled.and_then(|()| self.0.ledger.token(exchange, verdict)),
+        }
+    }
+
+    /// A token was made here, and is kept: the others get it as well.
+    pub fn made(&self, exchange: &ExchangeId, verdict: Verdict, token: &Token) {
+        let copy = ReplicatedToken { exchange: *exchange, verdict, token: token.to_bytes() };
+        if self.0.made.try_send(copy).is_err() {
+            debug!(%exchange, "the token replication queue is full: the other members will fetch the dropped \
+                tokens later");
+        }
+    }
+
+    /// Keeps a token that somebody else has made, and that was verified; the other members get it as well.
+    pub async fn keep(
+        &self,
+        exchange: &ExchangeId,
+        verdict: Verdict,
+        token: &Token,
+    ) -> Result<(), store::Error> {
+        if self.0.ledger.token(exchange, verdict)?.is_none() {
+            self.0.ledger.put_token(exchange, verdict, token).await?;
+            self.made(exchange, verdict, token);
+        }
+        Ok(())
+    }
+
+    /// Takes in what the member at this index has handed over: it is checked later.
+    pub fn ingest(&self, from: u16, copies: Vec<ReplicatedToken>) -> Result<(), store::Error> {
+        for copy in copies {
+            if self.0.ledger.token(&copy.exchange, copy.verdict)?.is_none()
+                && !self.0.pending.insert(from, copy)
+            {
+                debug!(
+                    from,
+                    "too many tokens from this member are awaiting verification: dropping one, to be fetched later"
+                );
+            }
+        }
+        self.0.arrived.notify_one();
+        Ok(())
+    }
+
+    /// Checks all that waits, without a rest, and keeps what is right: for whoever is about to read every token.
+    pub async fn check_all(&self) -> Result<(), store::Error> {
+        let all = self.0.pending.all();
+        for copies in all.chunks(verification::TOGETHER) {
+            let (view, copies) = (Arc::clone(&self.0.view), copies.to_vec());
+            let checked = background::spawn_for(all.len() as u64, move || verification::check(&view, copies));
+            // What stays unchecked here is checked in idle time.
+            let Ok(checked) = checked.await else { return Ok(()) };
+            self.0.settle(checked).await?;
+        }
+        Ok(())
+    }
+
+    /// The tokens that are here for the verdicts on these exchanges.
+    pub fn held(&self, exchanges: &[ExchangeId]) -> Result<Vec<ReplicatedToken>, store::Error> {
+        let ledger = &self.0.ledger;
+        let mut copies = Vec::new();
+        for exchange in exchanges {
+            if let Some(last) = ledger.standing(exchange)?
+                && let Some(token) = ledger.token(exchange, last.verdict)?
+            {
+                copies.push(ReplicatedToken {
+                    exchange: *exchange,
+                    verdict: last.verdict,
+                    token: token.to_bytes(),
+                });
+            }
+        }
+        Ok(copies)
+    }
+}
+
+impl Inner {
+    /// Keeps those that are right, and blames who sent the others.
+    async fn settle(&self, checked: VerificationResult) -> Result<(), store::Error> {
+        let VerificationResult { right, wrong, all } = checked;
+        for (from, ReplicatedToken { exchange, verdict, token }) in wrong {
+            self.blame.share(from, &exchange, verdict, &token);
+        }
+        if !right.is_empty() {
+            self.ledger.put_tokens(&right).await?;
+            metrics::copied(right.len());
+        }
+        // Only now: meanwhile whoever asks finds them here.
+        self.pending.remove(&all);
+        Ok(())
+    }
+}
+
+/// The tasks that spread, check and look for what is missing.
+pub struct Service {
+    inner: Arc<Inner>,
+    made: mpsc::Receiver<ReplicatedToken>,
+    index: u16,
+    members: Arc<dyn Members>,
+}
+
+impl Service {
+    /// For the member at `index`.
+    pub fn new(
+        view: Arc<View>,
+        index: u16,
+        ledger: Ledger,
+        blame: misbehavior::Handle,
+        members: Arc<dyn Members>,
+    ) -> (Self, Handle) {
+        let (sender, made) = mpsc::channel(QUEUE);
+        let (pending, arrived) = (PendingTokens::default(), Notify::new());
+        let inner = Arc::new(Inner { view, ledger, blame, pending, arrived, made: sender });
+        (Self { inner: Arc::clone(&inner), made, index, members }, Handle(inner))
+    }
+
+    pub async fn run(self, collector: Collector, witness: signing::Handle, mut stop: watch::Receiver<bool>) {
+        let Self { inner, made, index, members } = self;
+        let survey = RepairScan::new(Arc::clone(&inner), index, Arc::clone(&members), collector, witness);
+        let others = (0..inner.view.quorum().n() as u16).filter(|member| *member != index).collect();
+        tokio::select! {
+            () = halted(&mut stop) => {}
+            () = broadcast::run(made, others, members, inner.ledger.tenure()) => {}
+            () = verification::run(&inner) => {}
+            () = survey.run() => {}
+        }
+    }
+}

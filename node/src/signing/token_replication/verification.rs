@@ -1,0 +1,103 @@
+//! Verifies replicated tokens in batches, in idle time.
+//!
+//! Verifying a token costs each member about a tenth of an exchange, which would delay releases. So while tokens keep
+//! arriving, only a small fraction of the time is spent on it, growing with the backlog. When the server is idle, all
+//! are verified at once.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::ids::{ExchangeId, Verdict};
+use fairpost_proto::threshold_signing::{Message, Token};
+use rand::rngs::OsRng;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use super::pending::ReceivedToken;
+use super::{Inner, ReplicatedToken};
+
+/// How many are checked together.
+pub(super) const TOGETHER: usize = 128;
+/// How long copies gather first.
+const GATHER: Duration = Duration::from_millis(250);
+/// When it is tried again to keep them.
+const RETRY: Duration = Duration::from_secs(10);
+/// For so long no token has come when it is quiet.
+const QUIET: Duration = Duration::from_secs(1);
+/// With so many copies waiting, or more, it rests so many times as long as its work took.
+const RESTS: [(usize, u32); 4] = [(16 * 1024, 2), (8 * 1024, 10), (2 * 1024, 30), (0, 100)];
+
+#[derive(Default)]
+pub(super) struct VerificationResult {
+    pub(super) right: Vec<(ExchangeId, Verdict, Token)>,
+    pub(super) wrong: Vec<ReceivedToken>,
+    pub(super) all: Vec<ReceivedToken>,
+}
+
+/// Checks what waits, for as long as it is polled.
+pub(super) async fn run(inner: &Arc<Inner>) {
+    loop {
+        let copies = inner.pending.next(TOGETHER);
+        if copies.is_empty() {
+            inner.arrived.notified().await;
+            sleep(GATHER).await;
+            continue;
+        }
+        let (view, began) = (Arc::clone(&inner.view), Instant::now());
+        // It is not joined only where the process ends.
+        let Ok(checked) = spawn_blocking(move || check(&view, copies)).await else { return };
+        let rest = rest(began.elapsed(), inner.pending.count());
+        if let Err(error) = inner.settle(checked).await {
+            // What the writer meets stops the node by itself.
+            warn!(%error, "failed to store the threshold signatures received from other members");
+            sleep(RETRY).await;
+        }
+        let end = Instant::now() + rest;
+        // Until then, or until it is quiet.
+        while Instant::now() < end && timeout(QUIET, inner.arrived.notified()).await.is_ok() {}
+    }
+}
+
+/// How long to rest at most after work that took so long, with so many copies waiting.
+fn rest(took: Duration, waiting: usize) -> Duration {
+    let times = RESTS.iter().find(|(least, _)| waiting >= *least);
+    times.map_or(Duration::ZERO, |(_, times)| took * *times)
+}
+
+/// Tells the cluster's tokens from the rest.
+pub(super) fn check(view: &View, copies: Vec<ReceivedToken>) -> VerificationResult {
+    let (key, mut checked) = (view.public_key(), VerificationResult::default());
+    let mut parsed = Vec::new();
+    for (from, copy) in &copies {
+        let ReplicatedToken { exchange, verdict, token } = *copy;
+        let message = Message::Verdict { cluster: view.cluster(), verdict, exchange };
+        match Token::parse(&token) {
+            Ok(token) => parsed.push((*from, *copy, (message, token))),
+            Err(_) => checked.wrong.push((*from, *copy)),
+        }
+    }
+    let signed: Vec<(Message, Token)> = parsed.iter().map(|(_, _, signed)| *signed).collect();
+    let all_right = key.verify_batch(&signed, &mut OsRng);
+    for (from, copy, (message, token)) in parsed {
+        if all_right || key.verify(&message, &token).is_ok() {
+            checked.right.push((copy.exchange, copy.verdict, token));
+        } else {
+            checked.wrong.push((from, copy));
+        }
+    }
+    checked.all = copies;
+    checked
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_more_wait_the_less_it_rests() {
+        let rests = [0, 2047, 2048, 10_000, 100_000].map(|waiting| rest(Duration::from_millis(10), waiting));
+        assert_eq!(rests, [1000, 1000, 300, 100, 20].map(Duration::from_millis));
+    }
+}

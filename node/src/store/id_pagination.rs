@@ -1,0 +1,91 @@
+//! Paginated iteration over the exchange IDs of a column.
+
+use std::io;
+
+use fairpost_proto::ids::ExchangeId;
+
+use super::ledger::EXCHANGES;
+use super::{Column, Database, Error, Ledger};
+use crate::ledger::voted_exchanges::SortedIds;
+
+/// Ascending ids.
+#[derive(Default)]
+pub struct IdPage {
+    pub ids: Vec<ExchangeId>,
+    /// Where the next page begins; none after the last.
+    pub next: Option<ExchangeId>,
+}
+
+impl IdPage {
+    /// The most ids on a page.
+    pub const SIZE: usize = 4096;
+    /// Where the first page begins.
+    pub const FIRST: ExchangeId = ExchangeId::new([0; 32]);
+
+    /// The first page of these ids, which ascend and may repeat.
+    pub fn of<E>(all: impl Iterator<Item = Result<ExchangeId, E>>) -> Result<Self, E> {
+        let mut ids = Vec::new();
+        for id in all {
+            let id = id?;
+            if ids.last() != Some(&id) {
+                if ids.len() == Self::SIZE {
+                    return Ok(Self { ids, next: Some(id) });
+                }
+                ids.push(id);
+            }
+        }
+        Ok(Self { ids, next: None })
+    }
+
+    /// The ids of all pages that `read` gives.
+    pub fn chain<'a, E: std::error::Error + Send + Sync + 'static>(
+        read: impl Fn(&ExchangeId) -> Result<Self, E> + 'a,
+    ) -> SortedIds<'a> {
+        let mut next = Some(Self::FIRST);
+        let pages = std::iter::from_fn(move || match read(&next.take()?) {
+            Ok(page) => {
+                next = page.next;
+                Some(page.ids.into_iter().map(Ok).collect())
+            }
+            Err(error) => Some(vec![Err(io::Error::other(error))]),
+        });
+        Box::new(pages.flatten())
+    }
+}
+
+impl Database {
+    /// The exchanges whose ids follow `prefix` in this column's keys, from `from` on.
+    pub fn exchange_ids(&self, column: Column, prefix: &[u8], from: &ExchangeId) -> Result<IdPage, Error> {
+        let keys = self.scan(column, &[prefix, from.as_bytes()].concat())?;
+        let ids = keys.map_while(|entry| match entry {
+            Ok((key, _)) => key.strip_prefix(prefix)?.get(..32).and_then(ExchangeId::from_slice).map(Ok),
+            Err(error) => Some(Err(error)),
+        });
+        IdPage::of(ids)
+    }
+}
+
+impl Ledger {
+    pub fn exchange_ids(&self, from: &ExchangeId) -> Result<IdPage, Error> {
+        self.generation().database.exchange_ids(EXCHANGES, &[], from)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pages_give_each_id_once() {
+        let id = |number: usize| {
+            let mut bytes = [0; 32];
+            bytes[..8].copy_from_slice(&number.to_be_bytes());
+            ExchangeId::new(bytes)
+        };
+        let all: Vec<ExchangeId> = (0..2 * IdPage::SIZE + 1).map(id).collect();
+        let twice = |from: &ExchangeId| {
+            IdPage::of(all.iter().filter(|id| *id >= from).flat_map(|id| [*id; 2]).map(Ok::<_, io::Error>))
+        };
+        assert_eq!(IdPage::chain(twice).map(Result::unwrap).collect::<Vec<_>>(), all);
+    }
+}

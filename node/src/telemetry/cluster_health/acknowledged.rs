@@ -1,0 +1,198 @@
+//! Alarms, and their acknowledgement by operators.
+//!
+//! # Specification
+//!
+//! An **acknowledgement** silences one kind of alarm for one member, or for the whole cluster, until a given time.
+//! Other kinds and members are unaffected. Members store acknowledgements, and report them with their status.
+//!
+//! # Guarantees
+//!
+//! An acknowledgement counts only if more than `f` members report it identically, so that an honest one received it
+//! from an operator. A Byzantine member cannot silence an alarm (test `a_liar_acknowledges_nothing`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::ids::Timestamp;
+use serde::Serialize;
+
+use super::StatusResponse;
+use super::alarms::{Finding, Kind};
+
+/// So many are looked at of one member: an honest one has no more.
+pub const MOST: usize = 256;
+
+/// What somebody should look at.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Alarm {
+    /// Its kind in a word.
+    pub alarm: Option<&'static str>,
+    pub member: Option<String>,
+    /// The same as in the list of alarms.
+    pub text: String,
+    /// The page of the documentation that says what to do.
+    pub page: &'static str,
+    pub acknowledged_until: Option<String>,
+}
+
+/// That operators know of an alarm.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Acknowledgement {
+    /// The kind in a word.
+    pub alarm: &'static str,
+    pub member: Option<String>,
+    pub until: String,
+    /// The key of the operator who said so, hexadecimal.
+    pub by: String,
+    pub comment: String,
+}
+
+/// What was found, each with whether operators know of it.
+pub(super) fn alarms(found: Vec<Finding>, acknowledged: &[Acknowledgement]) -> Vec<Alarm> {
+    let alarm = |(kind, member, text): Finding| {
+        let known = acknowledged.iter().find(|known| known.alarm == kind.word() && known.member == member);
+        let acknowledged_until = known.map(|known| known.until.clone());
+        Alarm { alarm: Some(kind.word()), member, text, page: kind.page(), acknowledged_until }
+    };
+    found.into_iter().map(alarm).collect()
+}
+
+/// The acknowledgements that count now: of each kind and member the one that lasts longest.
+pub(super) fn standing(
+    view: &View,
+    answers: &[(&str, &StatusResponse)],
+    now: Timestamp,
+) -> Vec<Acknowledgement> {
+    let mut told: BTreeMap<(u64, Acknowledgement), usize> = BTreeMap::new();
+    for (_, answer) in answers {
+        let known = answer.status.acknowledged.iter().take(MOST).filter_map(|known| {
+            let (kind, until) = (Kind::parse(&known.alarm)?, Timestamp::from_millis(known.until_millis)?);
+            let member = (!known.member.is_empty()).then(|| known.member.clone());
+            let is_somebody = member.as_ref().is_none_or(|name| view.member_by_name(name).is_some());
+            let (by, comment) = (hex::encode(&known.by), known.comment.clone());
+            let known = Acknowledgement { alarm: kind.word(), member, until: until.to_string(), by, comment };
+            (until > now && is_somebody).then_some((until.millis(), known))
+        });
+        for known in known.collect::<BTreeSet<_>>() {
+            *told.entry(known).or_default() += 1;
+        }
+    }
+    let mut standing = BTreeMap::new();
+    for ((_, known), count) in told {
+        if count > view.quorum().f() {
+            // They come in the order of their ends.
+            standing.insert((known.member.clone(), known.alarm), known);
+        }
+    }
+    standing.into_values().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use fairpost_api::v1;
+
+    use super::super::tests::{NOW, answer, down, report, view, well};
+    use super::super::{ClusterHealth, StatusQuery};
+    use super::*;
+
+    const LATER: u64 = NOW.millis() + 1000;
+
+    /// Has these members tell that operators know of an alarm.
+    fn tell(probes: &mut [StatusQuery], places: &[usize], member: &str, alarm: &str, until_millis: u64) {
+        for place in places {
+            let (member, alarm, by) = (member.into(), alarm.into(), vec![7; 32]);
+            let known =
+                v1::Acknowledgement { member, alarm, until_millis, by, comment: "gone for good".into() };
+            answer(probes, *place).status.acknowledged.push(known);
+        }
+    }
+
+    #[test]
+    fn an_acknowledged_loss_is_good_enough() {
+        let (view, mut probes) = (view(), well());
+        down(&mut probes, 3);
+        assert!(!report(&view, &probes).is_acknowledged());
+        tell(&mut probes, &[0, 1, 2], "n4", "no-answer", LATER);
+        let known = report(&view, &probes);
+        assert_eq!((known.state, known.is_acknowledged()), (ClusterHealth::Degraded, true));
+        assert_eq!(known.acknowledged[0].comment, "gone for good");
+        assert!(known.alarm_details[0].acknowledged_until.is_some());
+
+        // Whatever is new is loud: another ailment of the same member, or the same of another.
+        answer(&mut probes, 2).status.disk_free_bytes = Some(1);
+        answer(&mut probes, 2).status.disk_bytes = Some(1 << 40);
+        assert!(!report(&view, &probes).is_acknowledged());
+        let mut back = well();
+        tell(&mut back, &[0, 1, 2], "n4", "no-answer", LATER);
+        assert_eq!(report(&view, &back).state, ClusterHealth::Fine);
+        answer(&mut back, 3).status.share = v1::ShareState::Closed.into();
+        assert!(!report(&view, &back).is_acknowledged());
+    }
+
+    #[test]
+    fn without_a_quorum_nothing_is_acknowledged() {
+        let (view, mut probes) = (view(), well());
+        down(&mut probes, 2);
+        down(&mut probes, 3);
+        for member in ["n3", "n4"] {
+            tell(&mut probes, &[0, 1], member, "no-answer", LATER);
+        }
+        let report = report(&view, &probes);
+        assert_eq!((report.state, report.is_acknowledged()), (ClusterHealth::NoQuorum, false));
+    }
+
+    #[test]
+    fn a_liar_acknowledges_nothing() {
+        let (view, mut probes) = (view(), well());
+        down(&mut probes, 3);
+        for _ in 0..2 * MOST {
+            tell(&mut probes, &[0], "n4", "no-answer", LATER);
+        }
+        assert_eq!(report(&view, &probes).acknowledged, []);
+        // Nor can it have one last longer.
+        tell(&mut probes, &[1, 2], "n4", "no-answer", NOW.millis());
+        assert!(!report(&view, &probes).is_acknowledged(), "its time is over");
+    }
+
+    #[test]
+    fn every_alarm_has_a_kind() {
+        let (view, mut probes) = (view(), well());
+        down(&mut probes, 3);
+        let ill = answer(&mut probes, 0);
+        ill.status = v1::NodeStatus {
+            role: "leader".into(),
+            epoch: 1,
+            ready: false,
+            blamed: vec!["n3".into()],
+            certificate_not_after_millis: Some(LATER),
+            disk_free_bytes: Some(1),
+            disk_bytes: Some(1 << 40),
+            evidence_log_root: vec![1; 32],
+            ..ill.status.clone()
+        };
+        ill.clock_offset_millis = 1_000_000;
+        answer(&mut probes, 2).status.last_log_index = 1_000_000;
+        answer(&mut probes, 1).status.last_log_index = 1_000_000;
+        let report = report(&view, &probes);
+        let found: BTreeSet<_> = report.alarm_details.iter().map(|alarm| alarm.alarm).collect();
+        assert!(found.len() > 8 && !found.contains(&None), "{:#?}", report.alarm_details);
+        let blamed = report.alarm_details.iter().find(|alarm| alarm.alarm == Some("blamed")).unwrap();
+        assert_eq!(blamed.member.as_deref(), Some("n3"));
+    }
+
+    #[test]
+    fn every_kind_has_its_page() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        for page in Kind::ALL.map(Kind::page) {
+            let (file, heading) = page.split_once('#').unwrap_or((page, ""));
+            let text =
+                std::fs::read_to_string(root.join(file)).unwrap_or_else(|error| panic!("{page}: {error}"));
+            let headings = text.lines().filter(|line| line.starts_with('#'));
+            let mut anchors =
+                headings.map(|line| line.trim_start_matches(['#', ' ']).to_lowercase().replace(' ', "-"));
+            assert!(heading.is_empty() || anchors.any(|anchor| anchor == heading), "{page}");
+        }
+    }
+}

@@ -1,0 +1,287 @@
+//! Derives alarms and their messages from the members' status.
+
+mod kind;
+
+use std::collections::BTreeMap;
+
+use fairpost_proto::cert_chain::Anchor;
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::ids::Timestamp;
+
+use super::{KeyShareStatus, MemberStatus, StatusResponse, expiry};
+use crate::host::resource_usage::{FreeSpaceLevel, ROOMY};
+
+pub use kind::Kind;
+
+/// How many entries a node may be behind before that alarms: more than what is under way in a busy cluster.
+const BEHIND: u64 = 1000;
+/// How long before a certificate expires that alarms, in days.
+const EXPIRES_SOON: u64 = 30;
+/// How long before a disk has no room for new exchanges that alarms, in seconds: three days.
+const FULL_SOON: u64 = 3 * 86_400;
+const DAY: u64 = 86_400_000;
+
+/// What is wrong, the member that it is about, and what is said of it.
+pub(super) type Finding = (Kind, Option<String>, String);
+
+fn of(kind: Kind) -> impl Fn((&str, String)) -> Finding {
+    move |(name, text)| (kind, Some(name.to_owned()), text)
+}
+
+fn whole(kind: Kind) -> impl Fn(String) -> Finding {
+    move |text| (kind, None, text)
+}
+
+/// All of it: the nodes first, then what shows only when they are compared.
+pub(super) fn all(
+    view: &View,
+    nodes: &[MemberStatus],
+    answers: &[(&str, &StatusResponse)],
+    now: Timestamp,
+) -> Vec<Finding> {
+    let ailing = nodes.iter().filter_map(|node| Some((node, node_problem(node)?)));
+    let disks = nodes.iter().filter_map(|node| Some((node.name.as_str(), disk(node)?)));
+    let mut alarms = Vec::new();
+    alarms.extend(ailing.map(|(node, text)| of(kind::of_node_problem(node))((&node.name, text))));
+    alarms.extend(epochs(view, answers).map(of(Kind::Epoch)));
+    alarms.extend(half_ended(answers).map(of(Kind::Epoch)));
+    alarms.extend(unerased(answers, now).map(of(Kind::Epoch)));
+    alarms.extend(leaders(answers).map(whole(Kind::Leaders)));
+    alarms.extend(clocks(view, answers).map(whole(Kind::Clock)));
+    alarms.extend(behind(view, answers).map(of(Kind::Behind)));
+    alarms.extend(certificates(answers, now).map(of(Kind::Certificate)));
+    alarms.extend(authorities(view, now).map(whole(Kind::Authority)));
+    alarms.extend(disks.map(of(Kind::Disk)));
+    alarms.extend(forks(answers).into_iter().map(whole(Kind::Fork)));
+    alarms.extend(blamed(view, answers).map(of(Kind::Blamed)));
+    alarms
+}
+
+/// What is wrong with one node, as the alarm that says it.
+pub fn node_problem(node: &MemberStatus) -> Option<String> {
+    let name = &node.name;
+    if let Some(error) = &node.error {
+        return Some(format!("{name} does not answer: {error}"));
+    }
+    let because = node.not_ready_because.as_deref();
+    match node.share {
+        Some(KeyShareStatus::Bad) => {
+            return Some(format!(
+                "{name}: its key share does not match the cluster's key; restore its share file"
+            ));
+        }
+        Some(KeyShareStatus::Closed) => {
+            let because = because.map(|because| format!(": {because}")).unwrap_or_default();
+            return Some(format!("{name}: its key share is unavailable, so it does not sign{because}"));
+        }
+        _ => {}
+    }
+    let because = because.unwrap_or("no reason given");
+    (!node.ready).then(|| format!("{name} is not ready: {because}"))
+}
+
+/// That a node's disk will soon be full, or is.
+fn disk(node: &MemberStatus) -> Option<String> {
+    match node.disk_full_in_seconds {
+        Some(0) => {
+            return Some(format!(
+                "the disk of {} is full: it accepts no new exchanges, but still serves proofs. Free some space, and \
+                 it resumes automatically",
+                node.name
+            ));
+        }
+        Some(seconds) if seconds < FULL_SOON => {
+            let hours = seconds.div_ceil(3600);
+            return Some(format!(
+                "the disk of {} will be full within {hours} h at the current rate: it will then accept no new \
+                 exchanges",
+                node.name
+            ));
+        }
+        _ => {}
+    }
+    let (free, percent) = (node.disk_free_bytes?, node.disk_free_percent()?);
+    (FreeSpaceLevel::of(free, percent) >= FreeSpaceLevel::Little).then(|| {
+        let how = if percent < ROOMY { "almost full" } else { "small" };
+        format!("the disk of {} is {how}: {} MiB are free ({percent} %)", node.name, free >> 20)
+    })
+}
+
+fn epochs<'a>(
+    view: &View,
+    answers: &[(&'a str, &StatusResponse)],
+) -> impl Iterator<Item = (&'a str, String)> {
+    let expected = view.epoch();
+    let other = answers.iter().filter(move |(_, answer)| answer.status.epoch != expected);
+    other.map(move |(name, answer)| {
+        let epoch = answer.status.epoch;
+        (*name, format!("{name} is in epoch {epoch}, but the trust file ends with epoch {expected}"))
+    })
+}
+
+/// Who has signed what comes after its epoch, while too few others have.
+fn half_ended<'a>(answers: &[(&'a str, &StatusResponse)]) -> impl Iterator<Item = (&'a str, String)> {
+    answers.iter().filter_map(|(name, answer)| {
+        let next = answer.status.next_epoch.filter(|next| !next.is_agreed)?;
+        let from = Timestamp::from_millis(next.from_millis)?;
+        let text = format!(
+            "{name} has signed a reconfiguration that ends its epoch at {from}, but too few others have: start all \
+             servers, and apply the change again"
+        );
+        Some((*name, text))
+    })
+}
+
+/// Who still has its share of the epoch before long after that has ended: each one that is left is a part of the key.
+fn unerased<'a>(
+    answers: &[(&'a str, &StatusResponse)],
+    now: Timestamp,
+) -> impl Iterator<Item = (&'a str, String)> {
+    answers.iter().filter_map(move |(name, StatusResponse { status, .. })| {
+        let own = status
+            .next_epoch
+            .filter(|next| next.is_agreed && !next.is_share_erased)
+            .map(|next| next.from_millis);
+        let before =
+            status.epoch_from_millis.filter(|_| status.history.as_ref().is_some_and(has_engine_before));
+        let from = Timestamp::from_millis(own.or(before)?)?;
+        let text = format!("{name} has not erased its key share of the epoch that ended at {from}");
+        (from.plus(ERASED_WITHIN) <= now).then_some((*name, text))
+    })
+}
+
+fn has_engine_before(history: &fairpost_api::v1::Holdings) -> bool {
+    history.epochs.iter().any(|past| past.state() == fairpost_api::v1::HoldingState::HandingOver)
+}
+
+/// How long the hand-over to the next epoch may take.
+const ERASED_WITHIN: fairpost_proto::ids::Span = fairpost_proto::ids::Span::from_seconds(900);
+
+fn leaders(answers: &[(&str, &StatusResponse)]) -> impl Iterator<Item = String> {
+    let mut terms: BTreeMap<u64, Vec<&str>> = BTreeMap::new();
+    for (name, answer) in answers.iter().filter(|(_, answer)| answer.status.role == "leader") {
+        terms.entry(answer.status.term).or_default().push(name);
+    }
+    let several = terms.into_iter().filter(|(_, names)| names.len() > 1);
+    several.map(|(term, names)| format!("{} all claim to be leader in term {term}", names.join(" and ")))
+}
+
+/// Two clocks that differ by more than the skew, however long the answers took. If enough others agree, the one that is wrong is named.
+fn clocks(view: &View, answers: &[(&str, &StatusResponse)]) -> Option<String> {
+    let skew = view.parameters().skew;
+    let apart = |one: &StatusResponse, other: &StatusResponse| {
+        one.clock_offset_millis.abs_diff(other.clock_offset_millis)
+    };
+    let differ = |one: &StatusResponse, other: &StatusResponse| {
+        let unsure = (one.round_trip + other.round_trip).as_millis() / 2;
+        u128::from(apart(one, other)) > u128::from(skew.millis()) + unsure
+    };
+    let mut sorted = answers.to_vec();
+    sorted.sort_by_key(|(_, answer)| answer.clock_offset_millis);
+    let ((behind, late), (ahead, early)) = (sorted.first()?, sorted.last()?);
+    if !differ(late, early) {
+        return None;
+    }
+    let (_, middle) = sorted.get(sorted.len() / 2)?;
+    let agree = sorted.iter().filter(|(_, answer)| !differ(answer, middle)).count();
+    let (wrong, answer, way) = if apart(late, middle) > apart(early, middle) {
+        (behind, late, "behind")
+    } else {
+        (ahead, early, "ahead of")
+    };
+    // Of one more than may be compromised, beside the middle one, somebody is right.
+    if agree > view.quorum().f() + 1 && differ(answer, middle) {
+        let seconds = apart(answer, middle) as f64 / 1000.0;
+        return Some(format!(
+            "the clock of {wrong} is {seconds:.1} s {way} the others', and the allowed skew is {skew}: synchronize it \
+             (NTP)"
+        ));
+    }
+    Some(format!(
+        "the clock of {ahead} is {:.1} s ahead of {behind}'s, and the allowed skew is {skew}",
+        apart(late, early) as f64 / 1000.0
+    ))
+}
+
+/// Evidence logs of one size must have one root.
+fn forks(answers: &[(&str, &StatusResponse)]) -> Vec<String> {
+    let mut roots: BTreeMap<u64, (&str, &[u8])> = BTreeMap::new();
+    let mut alarms = Vec::new();
+    for (name, answer) in answers {
+        let (size, root) = (answer.status.evidence_log_size, answer.status.evidence_log_root.as_slice());
+        let (first, expected) = *roots.entry(size).or_insert((name, root));
+        if expected != root {
+            let (expected, root) = (hex::encode(expected), hex::encode(root));
+            alarms.push(format!(
+                "the evidence logs have forked: at size {size} {first} has root {expected}, and {name} has {root}"
+            ));
+        }
+    }
+    alarms
+}
+
+/// Members of the view whom somebody blames. What else a node may name is passed over.
+fn blamed<'v>(
+    view: &'v View,
+    answers: &[(&str, &StatusResponse)],
+) -> impl Iterator<Item = (&'v str, String)> {
+    let by = |name: &str| {
+        let by =
+            answers.iter().filter(|(_, answer)| answer.status.blamed.iter().any(|blamed| blamed == name));
+        by.map(|(node, _)| *node).collect::<Vec<_>>()
+    };
+    let named = view.members().iter().map(move |member| (member.name.as_str(), by(&member.name)));
+    named.filter(|(_, by)| !by.is_empty()).map(|(name, by)| {
+        let verb = if by.len() == 1 { "blames" } else { "blame" };
+        (
+            name,
+            format!("{} {verb} {name} for Byzantine behaviour; see fairpostctl blame list", by.join(" and ")),
+        )
+    })
+}
+
+/// Who has applied far less than is in the logs of more than `f` others: at least one of those is honest.
+fn behind<'a>(
+    view: &View,
+    answers: &[(&'a str, &StatusResponse)],
+) -> impl Iterator<Item = (&'a str, String)> {
+    let mut logs: Vec<(u32, u64)> = answers.iter().map(|(_, answer)| super::end(&answer.status)).collect();
+    logs.sort_unstable_by(|one, other| other.cmp(one));
+    let end = logs.get(view.quorum().f()).copied().unwrap_or_default();
+    let missing = answers.iter().map(move |(name, answer)| (*name, super::lag(&answer.status, end)));
+    let late = missing.filter(|(_, missing)| *missing > BEHIND);
+    late.map(|(name, missing)| (name, format!("{name} is {missing} entries behind")))
+}
+
+fn certificates<'a>(
+    answers: &[(&'a str, &StatusResponse)],
+    now: Timestamp,
+) -> impl Iterator<Item = (&'a str, String)> {
+    answers.iter().filter_map(move |(name, answer)| {
+        Some((*name, ends(&format!("the TLS certificate of {name}"), expiry(&answer.status)?, now)?))
+    })
+}
+
+/// One that has long ended can't be taken out of the view, and is forgotten while there are others.
+fn authorities(view: &View, now: Timestamp) -> impl Iterator<Item = String> {
+    let none_left = view.anchors().iter().all(|anchor| anchor.not_after() <= now);
+    let since = move |anchor: &Anchor| now.millis().saturating_sub(anchor.not_after().millis()) / DAY;
+    let told = view.anchors().iter().filter(move |anchor| none_left || since(anchor) < EXPIRES_SOON);
+    told.filter_map(move |anchor| authority(anchor, now))
+}
+
+/// That an authority which certifies people is believed no more, or soon will not be, as the alarm that says it.
+pub fn authority(anchor: &Anchor, now: Timestamp) -> Option<String> {
+    ends(&format!("the certificate of the CA {:?}", anchor.subject()), anchor.not_after(), now)
+}
+
+fn ends(what: &str, expires: Timestamp, now: Timestamp) -> Option<String> {
+    let days = expires.millis().saturating_sub(now.millis()) / DAY;
+    if expires <= now {
+        Some(format!("{what} expired at {expires}"))
+    } else if days < EXPIRES_SOON {
+        Some(format!("{what} expires in {days} days, at {expires}"))
+    } else {
+        None
+    }
+}

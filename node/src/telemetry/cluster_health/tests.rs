@@ -1,0 +1,376 @@
+//! Tests of the state, margin and alarms derived from the members' responses.
+
+use std::time::Duration;
+
+use fairpost_proto::cert_chain::Anchor;
+use fairpost_proto::cluster_view::{ClusterConfig, View};
+
+use super::*;
+use crate::testing::{World, anchor};
+
+pub(super) fn view() -> View {
+    view_with(vec![])
+}
+
+/// Four members, of which one may be compromised, and these authorities.
+fn view_with(anchors: Vec<Anchor>) -> View {
+    let constitution = World::new().view.constitution().clone();
+    View::genesis("test", ClusterConfig { anchors, ..constitution }).unwrap()
+}
+
+/// Four nodes that are well; n2 leads.
+pub(super) fn well() -> Vec<StatusQuery> {
+    (1..=4)
+        .map(|number| StatusQuery {
+            name: format!("n{number}"),
+            address: format!("127.0.0.1:740{number}"),
+            outcome: Ok(StatusResponse {
+                status: NodeStatus {
+                    name: format!("n{number}"),
+                    version: "0.1.0".into(),
+                    role: if number == 2 { "leader" } else { "follower" }.into(),
+                    term: 3,
+                    leader: "n2".into(),
+                    last_log_index: 17,
+                    applied_index: 17,
+                    evidence_log_size: 9,
+                    evidence_log_root: vec![0xab; 32],
+                    share: ShareState::Working.into(),
+                    ready: true,
+                    ..NodeStatus::default()
+                },
+                clock_offset_millis: 0,
+                round_trip: Duration::from_millis(2),
+            }),
+        })
+        .collect()
+}
+
+pub(super) const NOW: Timestamp = match Timestamp::from_seconds(1_800_000_000) {
+    Some(now) => now,
+    None => Timestamp::EPOCH,
+};
+
+pub(super) fn report(view: &View, probes: &[StatusQuery]) -> Report {
+    Report::new(view, probes, NOW)
+}
+
+pub(super) fn answer(probes: &mut [StatusQuery], place: usize) -> &mut StatusResponse {
+    probes[place].outcome.as_mut().unwrap()
+}
+
+fn status(probes: &mut [StatusQuery], place: usize) -> &mut NodeStatus {
+    &mut answer(probes, place).status
+}
+
+pub(super) fn down(probes: &mut [StatusQuery], place: usize) {
+    probes[place].outcome = Err("connection refused".into());
+}
+
+/// The report on four nodes once this has changed.
+fn once(change: impl FnOnce(&mut [StatusQuery])) -> Report {
+    let mut probes = well();
+    change(&mut probes);
+    report(&view(), &probes)
+}
+
+#[test]
+fn an_epoch_that_ends_by_halves_alarms() {
+    let next = |is_agreed| {
+        Some(fairpost_api::v1::NextEpoch { from_millis: NOW.millis(), is_agreed, ..Default::default() })
+    };
+    let half = once(|probes| status(probes, 0).next_epoch = next(false));
+    assert_eq!((half.state, &half.next_epoch_from), (ClusterHealth::Degraded, &None));
+    assert!(
+        half.alarms[0]
+            .contains("n1 has signed a reconfiguration that ends its epoch at 2027-01-15T08:00:00Z"),
+        "{half:?}"
+    );
+    let begun = once(|probes| (0..4).for_each(|place| status(probes, place).next_epoch = next(true)));
+    assert_eq!(
+        (begun.state, begun.next_epoch_from),
+        (ClusterHealth::Fine, Some("2027-01-15T08:00:00Z".into()))
+    );
+    // One alone may say anything.
+    assert_eq!(once(|probes| status(probes, 0).next_epoch = next(true)).next_epoch_from, None);
+}
+
+#[test]
+fn the_margin_counts_nodes_that_may_fail() {
+    let fine = once(|_| {});
+    assert_eq!((fine.leader.as_deref(), fine.name.as_deref()), (Some("n2"), Some("test")));
+    assert_eq!(fine.alarms, Vec::<String>::new());
+    for (gone, state, margin, exit_code) in [
+        (&[][..], ClusterHealth::Fine, 1, 0),
+        (&[3], ClusterHealth::Degraded, 0, 2),
+        (&[0, 3], ClusterHealth::NoQuorum, -1, 3),
+        (&[0, 1, 2, 3], ClusterHealth::Unreached, -3, 75),
+    ] {
+        let report = once(|nodes| gone.iter().for_each(|place| down(nodes, *place)));
+        assert_eq!((report.state, report.quorum.margin), (state, margin));
+        assert_eq!(report.state.exit_code(), exit_code);
+    }
+    assert_eq!(once(|nodes| (0..4).for_each(|place| down(nodes, place))).leader, None);
+}
+
+#[test]
+fn a_node_that_is_down_counts_as_down_whatever_others_say() {
+    // All followers still name the dead leader.
+    let report = once(|nodes| down(nodes, 1));
+    assert_eq!(report.leader.as_deref(), Some("n2"));
+    assert_eq!((report.state, report.quorum.usable), (ClusterHealth::Degraded, 3));
+}
+
+#[test]
+fn no_leader_is_no_quorum() {
+    let leaderless = |nodes: &mut [StatusQuery]| {
+        for place in 0..4 {
+            let status = status(nodes, place);
+            (status.role, status.leader) = ("candidate".into(), String::new());
+        }
+    };
+    assert_eq!(once(leaderless).state, ClusterHealth::NoQuorum);
+}
+
+#[test]
+fn a_member_that_names_a_higher_term_alone_hides_no_leader() {
+    for (role, leader) in [("candidate", ""), ("leader", "n4"), ("follower", "n3")] {
+        let report = once(|nodes| {
+            let status = status(nodes, 3);
+            (status.role, status.leader, status.term) = (role.into(), leader.into(), u64::MAX);
+            status.ready = false;
+        });
+        assert_eq!((report.leader.as_deref(), report.state), (Some("n2"), ClusterHealth::Degraded), "{role}");
+    }
+}
+
+#[test]
+fn members_agree_when_all_that_answer_follow_one_leader() {
+    assert!(once(|nodes| down(nodes, 3)).agree(), "who is down follows nobody");
+    // It stood in the leader's own term, and lost.
+    let lost = once(|nodes| {
+        let loser = status(nodes, 2);
+        (loser.role, loser.leader) = ("candidate".into(), String::new());
+    });
+    assert!(!lost.agree());
+    assert!(!report(&view(), &[]).agree(), "nobody answers");
+}
+
+#[test]
+fn the_leader_of_an_old_term_is_not_the_leader() {
+    let report = once(|nodes| {
+        status(nodes, 1).term = 2;
+        for place in [0, 2, 3] {
+            status(nodes, place).leader = "n3".into();
+        }
+        status(nodes, 2).role = "leader".into();
+    });
+    assert_eq!(report.leader.as_deref(), Some("n3"));
+    assert_eq!(report.alarms, Vec::<String>::new());
+}
+
+#[test]
+fn shares_that_do_not_work_eat_the_margin() {
+    let report = once(|nodes| {
+        status(nodes, 0).set_share(ShareState::Bad);
+        let status = status(nodes, 2);
+        status.set_share(ShareState::Closed);
+        (status.ready, status.not_ready_because) = (false, "it was rolled back".into());
+    });
+    assert_eq!((report.state, report.quorum.running, report.quorum.usable), (ClusterHealth::NoQuorum, 4, 2));
+    assert!(report.alarms[0].starts_with("n1: its key share does not match"), "{:?}", report.alarms);
+    assert_eq!(report.alarms[1], "n3: its key share is unavailable, so it does not sign: it was rolled back");
+}
+
+#[test]
+fn who_votes_in_no_election_eats_the_margin_and_signs_as_long_as_there_is_a_leader() {
+    let (view, mut probes) = (view(), well());
+    status(&mut probes, 3).role = "learner".into();
+    let quorum = report(&view, &probes).quorum;
+    assert_eq!((quorum.usable, quorum.running, quorum.margin), (4, 3, 0));
+    down(&mut probes, 0);
+    let led = report(&view, &probes);
+    assert_eq!((led.state, led.quorum.running, led.quorum.margin), (ClusterHealth::Degraded, 2, 0));
+    for place in 1..4 {
+        let status = status(&mut probes, place);
+        status.leader = String::new();
+        if place < 3 {
+            status.role = "candidate".into();
+        }
+    }
+    let alone = report(&view, &probes);
+    assert_eq!((alone.state, alone.quorum.margin), (ClusterHealth::NoQuorum, -1));
+}
+
+type Change = fn(&mut [StatusQuery]);
+
+#[test]
+fn what_is_wrong_with_a_node_is_said() {
+    let cases: [(Change, &[&str]); 13] = [
+        (|nodes| down(nodes, 3), &["n4 does not answer: connection refused"]),
+        (
+            |nodes| {
+                let status = status(nodes, 2);
+                (status.ready, status.not_ready_because) = (false, "the disk takes no writes".into());
+            },
+            &["n3 is not ready: the disk takes no writes"],
+        ),
+        (|nodes| status(nodes, 3).role = "leader".into(), &["n2 and n4 all claim to be leader in term 3"]),
+        (|nodes| status(nodes, 0).epoch = 1, &["n1 is in epoch 1, but the trust file ends with epoch 0"]),
+        (
+            |nodes| {
+                status(nodes, 0).blamed = vec!["n3".into(), "nobody".into()];
+                status(nodes, 3).blamed = vec!["n3".into()];
+            },
+            &["n1 and n4 blame n3 for Byzantine behaviour; see fairpostctl blame list"],
+        ),
+        // Clocks may differ by the skew.
+        (
+            |nodes| {
+                answer(nodes, 0).clock_offset_millis = -4_000;
+                answer(nodes, 3).clock_offset_millis = 6_002;
+            },
+            &[],
+        ),
+        (
+            |nodes| {
+                answer(nodes, 0).clock_offset_millis = -4_000;
+                answer(nodes, 3).clock_offset_millis = 6_003;
+            },
+            &["the clock of n4 is 10.0 s ahead of n1's, and the allowed skew is 10 s"],
+        ),
+        // The one that is wrong is named.
+        (
+            |nodes| answer(nodes, 3).clock_offset_millis = -30_000,
+            &[
+                "the clock of n4 is 30.0 s behind the others', and the allowed skew is 10 s: synchronize it (NTP)",
+            ],
+        ),
+        (
+            |nodes| answer(nodes, 3).clock_offset_millis = 30_000,
+            &[
+                "the clock of n4 is 30.0 s ahead of the others', and the allowed skew is 10 s: synchronize it (NTP)",
+            ],
+        ),
+        (
+            |nodes| {
+                for place in 0..3 {
+                    let status = status(nodes, place);
+                    (status.last_log_index, status.applied_index) = (5_000, 5_000);
+                }
+            },
+            &["n4 is 4983 entries behind"],
+        ),
+        // Who boasts of a long log makes nobody late.
+        (|nodes| status(nodes, 3).last_log_index = u64::MAX, &[]),
+        (
+            // Indexes of an earlier era say nothing in the next.
+            |nodes| {
+                status(nodes, 2).last_log_index = 90_000;
+                status(nodes, 2).applied_index = 90_000;
+                for place in [0, 1, 3] {
+                    let status = status(nodes, place);
+                    (status.era, status.last_log_index, status.applied_index) = (1, 2_000, 2_000);
+                }
+            },
+            &["n3 is 2000 entries behind"],
+        ),
+        (
+            |nodes| {
+                for (place, free) in [(0, 100), (1, 10), (2, 9), (3, 0)] {
+                    let status = status(nodes, place);
+                    (status.disk_free_bytes, status.disk_bytes) = (Some(free << 30), Some(100 << 30));
+                }
+            },
+            &[
+                "the disk of n3 is almost full: 9216 MiB are free (9 %)",
+                "the disk of n4 is almost full: 0 MiB are free (0 %)",
+            ],
+        ),
+    ];
+    for (change, alarms) in cases {
+        let report = once(change);
+        assert_eq!(report.alarms, alarms);
+        assert_eq!(
+            report.state,
+            if alarms.is_empty() { ClusterHealth::Fine } else { ClusterHealth::Degraded }
+        );
+    }
+}
+
+#[test]
+fn logs_of_one_size_with_two_roots_are_a_fork_and_of_two_sizes_are_not() {
+    let mut probes = well();
+    status(&mut probes, 3).evidence_log_root = vec![0xcd; 32];
+    let alarms = report(&view(), &probes).alarms;
+    assert!(alarms[0].starts_with("the evidence logs have forked: at size 9 n1 has root abab"), "{alarms:?}");
+    status(&mut probes, 3).evidence_log_size = 8;
+    assert_eq!(report(&view(), &probes).state, ClusterHealth::Fine);
+}
+
+#[test]
+fn the_json_form_keeps_its_names() {
+    let json = serde_json::to_value(once(|nodes| down(nodes, 0))).unwrap();
+    assert_eq!(json["version"], 1);
+    assert_eq!(json["state"], "degraded");
+    assert_eq!(json["quorum"]["margin"], 0);
+    assert_eq!(json["nodes"][0]["reached"], false);
+    assert_eq!(json["nodes"][0]["share"], serde_json::Value::Null);
+    assert_eq!(json["nodes"][1]["share"], "working");
+    assert_eq!(json["nodes"][1]["last_log_index"], 17);
+    assert_eq!(json["nodes"][1]["clock_offset_seconds"], 0.0);
+}
+
+#[test]
+fn a_certificate_alarms_a_month_before_it_expires_and_after() {
+    let at = |days: u64| Some(NOW.millis() + days * 86_400_000 + 1);
+    let report = once(|nodes| {
+        for (place, end) in [at(29), at(30), Some(NOW.millis() - 1)].into_iter().enumerate() {
+            status(nodes, place).certificate_not_after_millis = end;
+        }
+    });
+    assert_eq!(
+        report.alarms,
+        [
+            "the TLS certificate of n1 expires in 29 days, at 2027-02-13T08:00:00.001Z",
+            "the TLS certificate of n3 expired at 2027-01-15T07:59:59.999Z"
+        ]
+    );
+    assert_eq!(report.nodes[2].certificate_not_after.as_deref(), Some("2027-01-15T07:59:59.999Z"));
+    assert_eq!(report.nodes[3].certificate_not_after, None);
+}
+
+#[test]
+fn an_authority_alarms_a_month_before_nobody_believes_it_and_after() {
+    let in_days = |days: i64| {
+        let seconds = NOW.seconds().saturating_add_signed(days * 86_400);
+        Timestamp::from_seconds(seconds).unwrap()
+    };
+    let report = |ends: &[(&str, Timestamp)]| {
+        let anchors = ends.iter().map(|(name, end)| anchor(name, *end)).collect();
+        report(&view_with(anchors), &well())
+    };
+    let alone = report(&[("Gone", in_days(-30))]);
+    assert_eq!(alone.alarms, ["the certificate of the CA \"CN=Gone\" expired at 2026-12-16T08:00:00Z"]);
+    let ends = [("Gone", -30), ("Old", -1), ("Aging", 29), ("Young", 30)];
+    let several = report(&ends.map(|(name, days)| (name, in_days(days))));
+    assert_eq!((several.state, several.quorum.margin), (ClusterHealth::Degraded, 1));
+    assert_eq!(
+        several.alarms,
+        [
+            "the certificate of the CA \"CN=Old\" expired at 2027-01-14T08:00:00Z",
+            "the certificate of the CA \"CN=Aging\" expires in 29 days, at 2027-02-13T08:00:00Z"
+        ]
+    );
+}
+
+#[test]
+fn the_furthest_log_and_oldest_verdict_are_told() {
+    assert_eq!(once(|_| {}).oldest_uncertified_seconds, None);
+    let report = once(|nodes| {
+        status(nodes, 1).last_log_index = 20;
+        status(nodes, 0).oldest_uncertified_millis = Some(1_500);
+        status(nodes, 2).oldest_uncertified_millis = Some(2_500);
+    });
+    assert_eq!((report.nodes[0].lag, report.oldest_uncertified_seconds), (Some(3), Some(2.5)));
+}

@@ -1,0 +1,588 @@
+//! Drives the key ceremony (distributed key generation): starts it, reports progress, and fetches the result.
+//!
+//! The servers generate the key among themselves; no secret passes through this program. A report about the ceremony is
+//! trusted once `f + 1` servers agree on it, since one of them is honest. The trust file is taken only from a valid
+//! transcript ([`Transcript::check`]) for the given proposal, and the ceremony is complete when `f + 1` servers have
+//! the key.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use ed25519_dalek::SigningKey;
+use fairpost_api::tls::ChannelOptions;
+use fairpost_api::v1::ceremony_client::CeremonyClient;
+use fairpost_api::v1::{
+    CeremonyProgress, CeremonyStep, GetProgressRequest, GetTranscriptRequest, SubmitRequest,
+};
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::cluster_proposal::Proposal;
+use fairpost_proto::cose::Signed;
+use fairpost_proto::ids::Digest;
+use fairpost_proto::key_ceremony::{
+    BeginAttempt, Ceremony, Kind, Message, Refusal, Transcript, TranscriptError,
+};
+use fairpost_proto::trust::Trust;
+use futures::future::join_all;
+use serde::Serialize;
+use tokio::task::JoinSet;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Status};
+
+use crate::misbehavior::printable;
+use crate::operator::{self, Operator};
+use crate::status::explain;
+
+/// How often the nodes are asked how far they are.
+const PAUSE: Duration = Duration::from_millis(200);
+/// How long to wait for the last of the participants to have its share on disk, once the key is there.
+const LINGER: Duration = Duration::from_secs(10);
+/// So many characters are shown of what one node alone says.
+const WORDS: usize = 300;
+/// The version of the JSON form.
+const VERSION: u32 = 1;
+
+/// Why there is no key, or none yet.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A node can't be called.
+    #[error(transparent)]
+    Operator(#[from] operator::Error),
+    /// Whoever is to be left out is no member.
+    #[error("the proposal has no member {found:?}; its members are {}", members.join(", "))]
+    NoMember {
+        /// The name.
+        found: String,
+        /// The names in the proposal.
+        members: Vec<String>,
+    },
+    /// Nobody lets the attempt begin.
+    #[error("can't start a key generation attempt: {0}")]
+    Refused(String),
+    /// The attempt can't finish.
+    #[error(
+        "key generation attempt {attempt} can't finish: {why}{}; {}",
+        if named.is_empty() { String::new() } else { format!(" (see {})", named.join(", ")) },
+        match (fixed, named.is_empty()) {
+            (true, _) => "its key is already determined, so a new proposal is required",
+            (false, true) => "rerun this command with --again",
+            (false, false) => "rerun this command with --again, and exclude the failing member with --without if it \
+                can be spared",
+        }
+    )]
+    Dead {
+        /// Which attempt.
+        attempt: u32,
+        why: String,
+        /// The members that are named in it.
+        named: Vec<String>,
+        /// Whether its key is fixed: then no other attempt can begin.
+        fixed: bool,
+    },
+    /// It takes longer than one wanted to wait.
+    #[error(
+        "the key ceremony is waiting: {waiting}; it resumes automatically when those members are back, and this \
+         command can be rerun"
+    )]
+    Waiting {
+        /// For whom and what.
+        waiting: String,
+    },
+    /// A transcript does not hold.
+    #[error("the key ceremony transcript from {node} is invalid: {source}")]
+    Transcript {
+        /// Who gave it.
+        node: String,
+        source: Box<TranscriptError>,
+    },
+    /// A transcript is of another proposal.
+    #[error("the key ceremony transcript from {node} is for proposal {found}, not {expected}")]
+    Other {
+        /// Who gave it.
+        node: String,
+        /// The digest of this proposal.
+        expected: Digest,
+        /// The digest of the other.
+        found: Digest,
+    },
+}
+
+/// How to go about it.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// Names of members to be left out of the attempt.
+    pub without: Vec<String>,
+    /// Whether another attempt is to begin though one is running.
+    pub again: bool,
+    /// How long a node may take for an answer.
+    pub patience: Duration,
+    /// How long to wait for the end.
+    pub timeout: Duration,
+}
+
+/// The ceremony's progress, as text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProgressLine {
+    /// How many of the six steps are done.
+    pub done: u8,
+    /// What is going on, and for whom it waits.
+    pub text: String,
+}
+
+/// The result of a completed ceremony.
+#[derive(Clone, Debug, Serialize)]
+pub struct GeneratedKey {
+    /// The version of this form.
+    pub version: u32,
+    /// The cluster's id.
+    pub cluster: String,
+    /// The digest of the proposal.
+    pub proposal: String,
+    /// In which attempt it was made.
+    pub attempt: u32,
+    /// The members by name, and how they are.
+    pub members: Vec<Member>,
+    /// What members did that no honest one does.
+    pub misdeeds: Vec<ProtocolViolation>,
+    /// The trust file's content.
+    #[serde(skip)]
+    pub trust: Trust,
+}
+
+/// A member at the end.
+#[derive(Clone, Debug, Serialize)]
+pub struct Member {
+    pub name: String,
+    /// Whether it took part.
+    pub participated: bool,
+    /// Whether it has finished.
+    pub finished: bool,
+    /// Whether it says that it has its share.
+    pub share: bool,
+}
+
+/// A member's violation of the protocol.
+#[derive(Clone, Debug, Serialize)]
+pub struct ProtocolViolation {
+    /// In which attempt.
+    pub attempt: u32,
+    pub member: String,
+    /// What it did.
+    pub what: String,
+    /// Whether its own signatures prove it.
+    pub proven: bool,
+}
+
+#[derive(Clone)]
+struct Node {
+    name: String,
+    client: CeremonyClient<Channel>,
+}
+
+type Answer = Result<CeremonyProgress, Status>;
+
+/// A transcript that holds, and what it made.
+struct Found {
+    transcript: Transcript,
+    ceremony: Ceremony,
+    trust: Trust,
+}
+
+/// Runs it to its end. `tell` hears of every change.
+///
+/// # Errors
+///
+/// Why there is no key, or none yet. The ceremony goes on all the same where it can.
+pub async fn run(
+    proposal: &Proposal,
+    operator: &Operator,
+    key: &SigningKey,
+    options: &Options,
+    mut tell: impl FnMut(&ProgressLine),
+) -> Result<GeneratedKey, Error> {
+    let begun = Instant::now();
+    let participants = participants(proposal, &options.without)?;
+    let begin = |attempt| {
+        let begin = BeginAttempt { proposal: proposal.digest(), attempt, participants: participants.clone() };
+        Message::Begin(Signed::sign(begin, key_id(&key.verifying_key()), key))
+    };
+    // What no node would take is not sent to any.
+    let refused = |refusal: Refusal| Error::Refused(refusal.to_string());
+    Ceremony::new(proposal.clone()).apply(&begin(1)).map_err(refused)?;
+    let nodes = connect(proposal, operator, options.patience)?;
+    let enough = proposal.quorum().f() + 1;
+    // The attempt that this run wants at least.
+    let mut wanted = (!options.again).then_some(1);
+    let (mut last, mut found) = (None::<ProgressLine>, None::<Found>);
+    // Each node that says it has finished is asked for its transcript until that has come, right or wrong.
+    let (mut reading, mut asked) = (JoinSet::new(), BTreeSet::new());
+    let (mut faults, mut unread) = (Vec::new(), BTreeMap::new());
+    loop {
+        let answers = ask(&nodes, options.patience).await;
+        for (place, (node, answer)) in nodes.iter().zip(&answers).enumerate() {
+            let finished = answer.as_ref().is_ok_and(|progress| !progress.trust.is_empty());
+            if finished && asked.insert(place) {
+                let read = transcript(proposal.digest(), node.clone(), options.patience);
+                reading.spawn(async move { (place, read.await) });
+            }
+        }
+        while let Some(Ok((place, read))) = reading.try_join_next() {
+            unread.remove(&place);
+            match read {
+                Ok(read) => found = Some(read),
+                // That a connection broke is no fault of the node.
+                Err(Error::Waiting { waiting }) => {
+                    asked.remove(&place);
+                    unread.insert(place, waiting);
+                }
+                Err(fault) => faults.push(fault),
+            }
+        }
+        let agreed = agreed(proposal, &answers);
+        let problems = faults.iter().map(Error::to_string).chain(unread.values().cloned()).collect();
+        let line = describe(proposal, &nodes, &answers, agreed.as_ref(), problems);
+        // On their way the nodes differ for a moment, and those that have the key start anew: that is no news.
+        if line != last && (agreed.is_some() || last.is_none()) {
+            line.iter().for_each(&mut tell);
+            last.clone_from(&line);
+        }
+        if let Some(found) = &found {
+            if answers.iter().filter(|answer| has_finished(answer, &found.trust)).count() >= enough {
+                return Ok(conclude(proposal, &nodes, found, options.patience).await);
+            }
+            // Whoever gave its share last may have shown it to this command alone.
+            let proofs = found.transcript.messages().iter().filter(|message| message.kind() == Kind::Proof);
+            submit(&nodes, &answers, &proofs.collect::<Vec<_>>(), options.patience).await;
+        } else if faults.len() >= enough {
+            return Err(faults.remove(0));
+        } else {
+            let attempt = agreed.as_ref().map_or(0, |progress| progress.attempt);
+            let fixed = agreed.as_ref().is_some_and(|progress| progress.step() == CeremonyStep::Proving);
+            wanted = wanted.or_else(|| agreed.as_ref().map(|progress| progress.attempt.saturating_add(1)));
+            if let Some(wanted) = wanted.filter(|wanted| attempt < *wanted) {
+                if fixed {
+                    return Err(refused(Refusal::Fixed { attempt }));
+                }
+                submit(&nodes, &answers, &[&begin(wanted)], options.patience).await;
+            } else if let Some(progress) = agreed.filter(|progress| !progress.dead.is_empty()) {
+                let named: BTreeSet<String> =
+                    progress.misdeeds.iter().map(|misdeed| misdeed.member.clone()).collect();
+                let (why, named) = (progress.dead, named.into_iter().collect());
+                return Err(Error::Dead { attempt, why, named, fixed });
+            }
+        }
+        if begun.elapsed() > options.timeout {
+            let waiting = line
+                .or(last)
+                .map_or_else(|| "the servers do not report the same state yet".into(), |line| line.text);
+            return Err(Error::Waiting { waiting });
+        }
+        // Nothing tells when a node has come further.
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+fn participants(proposal: &Proposal, without: &[String]) -> Result<Vec<u16>, Error> {
+    let members = proposal.members();
+    if let Some(found) = without.iter().find(|name| !members.iter().any(|member| member.name == **name)) {
+        let members = members.iter().map(|member| member.name.clone()).collect();
+        return Err(Error::NoMember { found: found.clone(), members });
+    }
+    let taking_part = (0..).zip(members).filter(|(_, member)| !without.contains(&member.name));
+    Ok(taking_part.map(|(index, _)| index).collect())
+}
+
+fn connect(proposal: &Proposal, operator: &Operator, patience: Duration) -> Result<Vec<Node>, Error> {
+    let options = ChannelOptions {
+        connect_timeout: patience,
+        request_timeout: Some(patience),
+        ..ChannelOptions::default()
+    };
+    let node = |member: &fairpost_proto::cluster_view::Member| {
+        let client = CeremonyClient::new(operator.channel(member, options)?);
+        Ok(Node { name: member.name.clone(), client })
+    };
+    proposal.members().iter().map(node).collect()
+}
+
+fn timed<T>(message: T, patience: Duration) -> Request<T> {
+    let mut request = Request::new(message);
+    request.set_timeout(patience);
+    request
+}
+
+async fn ask(nodes: &[Node], patience: Duration) -> Vec<Answer> {
+    let asking = nodes.iter().map(|node| {
+        let mut client = node.client.clone();
+        async move {
+            let asked = client.get_progress(timed(GetProgressRequest {}, patience));
+            // The channel's own limit counts from the connection on.
+            match tokio::time::timeout(patience, asked).await {
+                Ok(answer) => answer.map(tonic::Response::into_inner),
+                Err(_) => Err(Status::deadline_exceeded("no answer")),
+            }
+        }
+    });
+    join_all(asking).await
+}
+
+/// Whether a node has finished with this key.
+fn has_finished(answer: &Answer, trust: &Trust) -> bool {
+    let said =
+        answer.as_ref().ok().and_then(|progress| Trust::parse_for(&progress.trust, trust.cluster()).ok());
+    said.is_some_and(|said| said.cluster() == trust.cluster())
+}
+
+/// Whether a node speaks of this proposal.
+fn about(proposal: &Proposal, progress: &CeremonyProgress) -> bool {
+    progress.proposal == proposal.digest().as_bytes()
+}
+
+/// The furthest state that `f + 1` nodes describe alike: one of them is honest.
+fn agreed(proposal: &Proposal, answers: &[Answer]) -> Option<CeremonyProgress> {
+    let state = |progress: &CeremonyProgress| CeremonyProgress {
+        node: String::new(),
+        lost: String::new(),
+        leader: String::new(),
+        ..progress.clone()
+    };
+    let about = |progress: &&CeremonyProgress| about(proposal, progress);
+    let states: Vec<_> = answers.iter().flatten().filter(about).map(state).collect();
+    let alike =
+        |one: &&CeremonyProgress| states.iter().filter(|other| other == one).count() > proposal.quorum().f();
+    states.iter().filter(alike).max_by_key(|state| (state.attempt, state.step)).cloned()
+}
+
+/// Hands messages to all nodes that have not finished: any of them has them ordered. What comes of it shows when the nodes are
+/// asked next.
+async fn submit(nodes: &[Node], answers: &[Answer], messages: &[&Message], patience: Duration) {
+    let waits = |answer: &Answer| answer.as_ref().is_ok_and(|progress| progress.trust.is_empty());
+    let handing = nodes.iter().zip(answers).filter(|(_, answer)| waits(answer)).map(|(node, _)| {
+        let mut client = node.client.clone();
+        tokio::time::timeout(patience, async move {
+            for message in messages {
+                let request = SubmitRequest { message: message.bytes().to_vec(), passed_on: false };
+                let _ = client.submit(timed(request, patience)).await;
+            }
+        })
+    });
+    join_all(handing).await;
+}
+
+/// What is going on, for people; nothing if the nodes do not agree on it, and no problem is known. Those with transcripts are given.
+fn describe(
+    proposal: &Proposal,
+    nodes: &[Node],
+    answers: &[Answer],
+    agreed: Option<&CeremonyProgress>,
+    mut problems: Vec<String>,
+) -> Option<ProgressLine> {
+    for (node, answer) in nodes.iter().zip(answers) {
+        let name = &node.name;
+        match answer {
+            Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated) => {
+                problems.push(format!("{name}: {}", explain(status)));
+            }
+            Err(status) => problems.push(format!("{name} does not answer: {}", explain(status))),
+            Ok(progress) if progress.trust.is_empty() && !about(proposal, progress) => {
+                problems.push(format!("{name} has a different proposal"));
+            }
+            Ok(progress) if !progress.lost.is_empty() => {
+                let lost: String = progress.lost.chars().take(WORDS).collect();
+                problems.push(format!("{name}: {}", printable(&lost)));
+            }
+            Ok(_) => {}
+        }
+    }
+    let Some(progress) = agreed else {
+        return (!problems.is_empty()).then(|| ProgressLine { done: 0, text: problems.join("; ") });
+    };
+    let (done, doing) = match progress.step() {
+        CeremonyStep::Unspecified | CeremonyStep::NotBegun => (0, "not started"),
+        CeremonyStep::Joining => (0, "publishing one-time keys"),
+        CeremonyStep::Dealing => (1, "generating and distributing secret shares"),
+        CeremonyStep::Reporting => (2, "verifying the received shares"),
+        CeremonyStep::Signing => (3, "signing the set of qualified dealers"),
+        CeremonyStep::Proving => (4, "testing the key shares"),
+        CeremonyStep::Done => (5, "writing the key shares to disk"),
+    };
+    let mut text = match progress.attempt {
+        0 => doing.to_owned(),
+        attempt => format!("attempt {attempt}: {doing}"),
+    };
+    if progress.missing > 0 {
+        let awaited: Vec<String> =
+            progress.awaited.iter().map(|awaited| format!("{} ({})", awaited.member, awaited.what)).collect();
+        text.push_str(&format!(", waiting for {} of {}", progress.missing, awaited.join(", ")));
+    }
+    for complaint in &progress.complaints {
+        let state = if complaint.opened { "answered" } else { "open" };
+        problems
+            .push(format!("{} has filed a complaint against {} ({state})", complaint.by, complaint.dealer));
+    }
+    for misdeed in &progress.misdeeds {
+        problems.push(format!("{} {}", misdeed.member, misdeed.what));
+    }
+    for problem in problems {
+        text.push_str("; ");
+        text.push_str(&problem);
+    }
+    Some(ProgressLine { done, text })
+}
+
+/// What was made, once the others have had a little time to finish as well.
+async fn conclude(proposal: &Proposal, nodes: &[Node], found: &Found, patience: Duration) -> GeneratedKey {
+    let Found { ceremony, trust, .. } = found;
+    let since = Instant::now();
+    let members = loop {
+        let answers = ask(nodes, patience).await;
+        let member = |(index, (node, answer)): (u16, (&Node, &Answer))| {
+            let finished = has_finished(answer, trust);
+            Member {
+                name: node.name.clone(),
+                participated: ceremony.participants().contains(&index),
+                finished,
+                share: finished && answer.as_ref().is_ok_and(|progress| progress.has_share),
+            }
+        };
+        let members: Vec<Member> = (0..).zip(nodes.iter().zip(&answers)).map(member).collect();
+        let all = members.iter().all(|member| member.finished || !member.participated);
+        if all || since.elapsed() > LINGER {
+            break members;
+        }
+        tokio::time::sleep(PAUSE).await;
+    };
+    let progress = ceremony.progress();
+    let name =
+        |index: u16| proposal.member(index).map_or_else(String::new, |(member, _)| member.name.clone());
+    let misdeeds = progress.misdeeds.iter().map(|misdeed| ProtocolViolation {
+        attempt: misdeed.attempt,
+        member: name(misdeed.member),
+        what: misdeed.offence.to_string(),
+        proven: misdeed.offence.convicts(),
+    });
+    GeneratedKey {
+        version: VERSION,
+        cluster: trust.cluster().to_string(),
+        proposal: proposal.digest().to_string(),
+        attempt: progress.attempt,
+        members,
+        misdeeds: misdeeds.collect(),
+        trust: trust.clone(),
+    }
+}
+
+async fn transcript(proposal: Digest, node: Node, patience: Duration) -> Result<Found, Error> {
+    let silent = |problem: String| Error::Waiting { waiting: format!("{}: {problem}", node.name) };
+    let read = async {
+        let mut client = node.client.clone();
+        let mut parts = client.get_transcript(Request::new(GetTranscriptRequest {})).await?.into_inner();
+        let mut bytes = Vec::new();
+        while let Some(part) = parts.message().await? {
+            bytes.extend(part.bytes);
+            if bytes.len() > Transcript::MAX_BYTES {
+                // Too large to be one: the check says so.
+                break;
+            }
+        }
+        Ok::<_, Status>(bytes)
+    };
+    let bytes = match tokio::time::timeout(patience.saturating_mul(10), read).await {
+        Ok(read) => read.map_err(|status| silent(explain(&status)))?,
+        Err(_) => return Err(silent("timed out while downloading its transcript".into())),
+    };
+    check(&bytes, Some(proposal), &node.name)
+}
+
+/// Checks a transcript, of this proposal if one is given: the ceremony, and the trust file that it made.
+///
+/// # Errors
+///
+/// [`Error::Transcript`] or [`Error::Other`]; `from` is named in it.
+pub fn verify(bytes: &[u8], proposal: Option<Digest>, from: &str) -> Result<(Ceremony, Trust), Error> {
+    check(bytes, proposal, from).map(|Found { ceremony, trust, .. }| (ceremony, trust))
+}
+
+fn check(bytes: &[u8], proposal: Option<Digest>, from: &str) -> Result<Found, Error> {
+    let wrong = |source| Error::Transcript { node: from.to_owned(), source: Box::new(source) };
+    let transcript = Transcript::parse(bytes).map_err(wrong)?;
+    let found = transcript.proposal().proposal().digest();
+    if let Some(expected) = proposal.filter(|expected| *expected != found) {
+        return Err(Error::Other { node: from.to_owned(), expected, found });
+    }
+    let (ceremony, trust) = transcript.check().map_err(wrong)?;
+    Ok(Found { transcript, ceremony, trust })
+}
+
+#[cfg(test)]
+mod tests {
+    use fairpost_proto::cluster_proposal::Draft;
+    use fairpost_proto::cluster_view::{self, Parameters};
+
+    use super::*;
+
+    /// Of four members, one of which may be compromised.
+    fn proposal() -> Proposal {
+        let key = |seed: u8| SigningKey::from_bytes(&[seed; 32]).verifying_key();
+        let member = |index: u8| cluster_view::Member {
+            name: format!("n{index}"),
+            address: format!("n{index}.example.net:7443"),
+            identity: key(index),
+        };
+        let draft = Draft {
+            members: (1..=4).map(member).collect(),
+            faults: 1,
+            operators: vec![key(9)],
+            agreeing: 1,
+            anchors: vec![],
+            auditors: vec![],
+            parameters: Parameters::default(),
+        };
+        Proposal::new("test", draft).unwrap()
+    }
+
+    #[tokio::test]
+    async fn what_one_node_says_steers_no_terminal() {
+        let proposal = proposal();
+        // Nobody is called.
+        let client = || CeremonyClient::new(Channel::from_static("http://127.0.0.1:1").connect_lazy());
+        let nodes = ["n1", "n2"].map(|name| Node { name: name.into(), client: client() });
+        let text = "\x1b[2J\u{9b}2J".repeat(1000);
+        let lost = CeremonyProgress {
+            proposal: proposal.digest().as_bytes().to_vec(),
+            lost: text.clone(),
+            ..CeremonyProgress::default()
+        };
+        let answers = [Err(Status::permission_denied(text)), Ok(lost)];
+        let line = describe(&proposal, &nodes, &answers, None, vec![]).unwrap().text;
+        assert!(line.contains("n1: ") && line.contains("n2: "), "{line:?}");
+        assert!(!line.chars().any(char::is_control) && line.chars().count() < 2000, "{line:?}");
+    }
+
+    #[test]
+    fn what_one_node_says_alone_is_not_believed() {
+        let proposal = proposal();
+        let honest = |node: &str| CeremonyProgress {
+            node: node.into(),
+            proposal: proposal.digest().as_bytes().to_vec(),
+            attempt: 1,
+            step: CeremonyStep::Joining.into(),
+            missing: 1,
+            lost: format!("what is the matter with {node} alone"),
+            ..CeremonyProgress::default()
+        };
+        let lies = [
+            CeremonyProgress { attempt: u32::MAX, ..honest("n4") },
+            CeremonyProgress { step: CeremonyStep::Proving.into(), ..honest("n4") },
+            CeremonyProgress { dead: "it is over".into(), ..honest("n4") },
+            CeremonyProgress { attempt: 0, step: CeremonyStep::NotBegun.into(), ..honest("n4") },
+        ];
+        for lie in lies {
+            let answers =
+                [Ok(honest("n1")), Err(Status::unavailable("it is down")), Ok(honest("n3")), Ok(lie)];
+            let found = agreed(&proposal, &answers).unwrap();
+            assert_eq!((found.attempt, found.step(), found.dead), (1, CeremonyStep::Joining, String::new()));
+            // With one honest answer alone, nobody can tell which it is.
+            assert!(agreed(&proposal, &answers[1..]).is_none());
+        }
+    }
+}

@@ -1,0 +1,327 @@
+//! A server's key share: encrypting its file with a passphrase, and locking and unlocking it in the running server.
+//!
+//! # Guarantees
+//!
+//! A file is replaced atomically, synced, and read back as the server would read it. A passphrase is sent only to the
+//! server that needs it, over TLS pinned to that server's identity.
+
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use ed25519_dalek::SigningKey;
+use fairpost_api::tls::ChannelOptions;
+use fairpost_api::v1::admin_client::AdminClient;
+use fairpost_api::v1::epochs_client::EpochsClient;
+use fairpost_api::v1::{CloseShareRequest, OpenOldShareRequest, OpenShareRequest};
+use fairpost_node::config::Config;
+use fairpost_node::keys::{
+    self, BackupKey, KeySource as _, Passphrase, ShareBackup, ShareFile, share_backup,
+};
+use fairpost_node::reconfiguration::joining::{self, JoinStage};
+use fairpost_proto::armor;
+use fairpost_proto::cluster_view::{Member, View};
+use fairpost_proto::escrow::KeyPart;
+use fairpost_proto::threshold_signing::KeyShare;
+use fairpost_proto::trust::Trust;
+use tonic::Code;
+use tonic::transport::Channel;
+use zeroize::Zeroizing;
+
+use crate::cluster::{admin, in_epoch};
+use crate::operator::{self, Operator};
+use crate::settings;
+use crate::status::explain;
+
+/// Why it was not done.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The configuration, or a file that it names.
+    #[error(transparent)]
+    Settings(#[from] settings::Error),
+    /// The share's file.
+    #[error(transparent)]
+    File(#[from] keys::Error),
+    /// The share is encrypted, and not with this passphrase.
+    #[error(
+        "the key share in {path} is already encrypted, and was not changed: {problem}; to change the passphrase, \
+         first run `fairpostctl share open --decrypt-file`"
+    )]
+    Encrypted {
+        /// The share's file.
+        path: PathBuf,
+        /// What is wrong with the passphrase.
+        problem: String,
+    },
+    /// The node's identity key.
+    #[error(transparent)]
+    Key(#[from] operator::Error),
+    /// A file is no copy of a share, or no key part.
+    #[error("{path}: {source}")]
+    NoCopy { path: PathBuf, source: armor::Error },
+    /// A copy can't be made or opened.
+    #[error("{path}: {source}")]
+    Copy { path: PathBuf, source: share_backup::Error },
+    /// The node says no.
+    #[error("{name}: {problem}")]
+    Refused { name: String, problem: String },
+    /// It does not answer.
+    #[error("{name} does not answer: {problem}")]
+    Silent {
+        name: String,
+        /// What the network says.
+        problem: String,
+    },
+}
+
+/// A server, and the credentials with which to administer it.
+pub struct AdminConnection {
+    /// Whose share is meant; none: that of the current epoch.
+    epoch: Option<u32>,
+    member: Member,
+    operator: Operator,
+    patience: Duration,
+}
+
+/// A server on this machine, with its share file.
+pub struct LocalShare {
+    config: Config,
+    trust: Trust,
+    /// Whether it waits for its epoch.
+    joins: bool,
+    /// The node itself.
+    pub door: AdminConnection,
+}
+
+impl AdminConnection {
+    /// A member of the cluster, told by an operator.
+    pub fn new(member: &Member, operator: Operator, patience: Duration) -> Self {
+        Self { member: member.clone(), operator, patience, epoch: None }
+    }
+
+    /// Opens the share in the node.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Silent`], or [`Error::Refused`] where the passphrase is wrong.
+    pub async fn open(&self, passphrase: Option<&Passphrase>) -> Result<(), Error> {
+        let passphrase = passphrase.map(|passphrase| passphrase.reveal().as_bytes().to_vec());
+        let request = OpenShareRequest { passphrase: passphrase.unwrap_or_default() };
+        self.admin()?
+            .open_share(in_epoch(self.epoch, request))
+            .await
+            .map(drop)
+            .map_err(|status| self.explain(&status))
+    }
+
+    /// Has the node forget its share.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Silent`], [`Error::Refused`].
+    pub async fn close(&self) -> Result<(), Error> {
+        self.admin()?
+            .close_share(in_epoch(self.epoch, CloseShareRequest {}))
+            .await
+            .map(drop)
+            .map_err(|status| self.explain(&status))
+    }
+
+    pub(crate) fn admin(&self) -> Result<AdminClient<Channel>, Error> {
+        admin(&self.operator, &self.member, self.patience).map_err(|problem| self.silent(problem))
+    }
+
+    fn silent(&self, problem: String) -> Error {
+        Error::Silent { name: self.member.name.clone(), problem }
+    }
+
+    pub(crate) fn explain(&self, status: &tonic::Status) -> Error {
+        let problem = explain(status);
+        match status.code() {
+            Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => self.silent(problem),
+            _ => Error::Refused { name: self.member.name.clone(), problem },
+        }
+    }
+}
+
+impl LocalShare {
+    /// The node of this configuration, told by its own identity key.
+    ///
+    /// # Errors
+    ///
+    /// If the files do not go together.
+    pub fn open(config: &Path, patience: Duration) -> Result<Self, Error> {
+        let config = settings::validate(config)?;
+        let (trust, members, joins) = match joining::due(&config).map_err(settings::Error::from)? {
+            JoinStage::Epoch(trust, change) => (trust, change.change().next().members().to_vec(), true),
+            _ => {
+                let trust = settings::own_trust(&config)?;
+                let members = trust.view().members().to_vec();
+                (trust, members, false)
+            }
+        };
+        let (member, _) = settings::identify(&config, &members, &config.trust)?;
+        let door = AdminConnection {
+            member: at_home(&config, member),
+            operator: Operator::open(&config.identity)?,
+            patience,
+            epoch: Some(trust.view().epoch()),
+        };
+        Ok(Self { config, trust, joins, door })
+    }
+
+    /// Whether the node waits for its epoch: then it needs the share of the epoch before, and has no other.
+    pub const fn joins(&self) -> bool {
+        self.joins
+    }
+
+    /// Opens the share of the epoch before in a node that joins.
+    ///
+    /// # Errors
+    ///
+    /// As [`AdminConnection::open`].
+    pub async fn open_old(&self, passphrase: &Passphrase) -> Result<(), Error> {
+        let options = ChannelOptions { connect_timeout: self.door.patience, ..ChannelOptions::default() };
+        let channel = self.door.operator.channel(&self.door.member, options)?;
+        let passphrase = passphrase.reveal().as_bytes().to_vec();
+        let opened = EpochsClient::new(channel).open_old_share(OpenOldShareRequest { passphrase }).await;
+        opened.map(drop).map_err(|status| self.door.explain(&status))
+    }
+
+    /// Whether the share is encrypted in its file.
+    ///
+    /// # Errors
+    ///
+    /// If the file can't be used.
+    pub fn is_encrypted(&self) -> Result<bool, Error> {
+        Ok(ShareFile::is_encrypted(&self.config.share, self.trust.view(), &self.config.name)?)
+    }
+
+    /// Whether the share is erased, because its epoch is over.
+    pub fn is_erased(&self) -> bool {
+        ShareFile::open(&self.config.share, self.trust.view(), &self.config.name)
+            .is_ok_and(|share| share.is_erased())
+    }
+
+    /// The file.
+    pub fn file(&self) -> &PathBuf {
+        &self.config.share
+    }
+
+    /// Encrypts the share in its file.
+    ///
+    /// # Errors
+    ///
+    /// If it is encrypted already, or the file can't be used or written.
+    pub fn encrypt(&self, passphrase: &Passphrase) -> Result<(), Error> {
+        Ok(ShareFile::encrypt(&self.config.share, self.trust.view(), &self.config.name, passphrase)?)
+    }
+
+    /// Destroys what crashes have left beside the file while it was written: it may be the share in clear.
+    ///
+    /// # Errors
+    ///
+    /// If something is left, or it can't be told.
+    pub fn sweep(&self) -> Result<(), Error> {
+        Ok(ShareFile::sweep(&self.config.share)?)
+    }
+
+    /// That the share is encrypted with this passphrase.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Encrypted`] if it is with another, or the file can't be used.
+    pub fn check(&self, passphrase: &Passphrase) -> Result<(), Error> {
+        let share = ShareFile::open(&self.config.share, self.trust.view(), &self.config.name)?;
+        match share.unlock(Some(passphrase)) {
+            Err(keys::Error::Passphrase { path, source }) => {
+                Err(Error::Encrypted { path, problem: source.to_string() })
+            }
+            checked => Ok(checked?),
+        }
+    }
+
+    /// Has it in the file without a passphrase again.
+    ///
+    /// # Errors
+    ///
+    /// If it is not encrypted, the passphrase is wrong, or the file can't be used or written.
+    pub fn decrypt(&self, passphrase: &Passphrase) -> Result<(), Error> {
+        Ok(ShareFile::decrypt(&self.config.share, self.trust.view(), &self.config.name, passphrase)?)
+    }
+
+    /// A copy of the identity and the share: under this passphrase, or for the operators. The passphrase also opens the share where that is encrypted.
+    ///
+    /// # Errors
+    ///
+    /// If the files can't be used, or the passphrase is another one.
+    pub fn copy(&self, passphrase: Option<&Passphrase>, for_operators: bool) -> Result<String, Error> {
+        let share = ShareFile::open(&self.config.share, self.trust.view(), &self.config.name)?;
+        share.unlock(passphrase)?;
+        let share = share.share().ok_or_else(|| keys::Error::Erased { path: self.config.share.clone() })?;
+        let identity = operator::read_key(&self.config.identity)?;
+        let copy =
+            ShareBackup::new(self.trust.view(), &identity, &share, passphrase.filter(|_| !for_operators))
+                .map_err(|source| Error::Copy { path: self.config.share.clone(), source })?;
+        Ok(armor::encode(share_backup::LABEL, &copy.to_bytes()))
+    }
+}
+
+/// The identity and the share in a copy that was made by a member of this view.
+///
+/// # Errors
+///
+/// If the copy is of another cluster or epoch, or the key another one.
+pub fn read_copy(path: &Path, view: &View, key: BackupKey<'_>) -> Result<(SigningKey, KeyShare), Error> {
+    with_copy(path, |copy| copy.open(view, key))
+}
+
+/// Writes an operator's part of a copy's key to a file of mode 0600. Gives the member whose copy it is.
+///
+/// # Errors
+///
+/// If the copy is not for this operator, or the file can't be written.
+pub fn write_key_part<'v>(
+    copy: &Path,
+    view: &'v View,
+    operator: &SigningKey,
+    out: &Path,
+) -> Result<&'v Member, Error> {
+    let (part, member) = with_copy(copy, |copy| copy.key_part(view, operator))?;
+    keys::write_private(out, &Zeroizing::new(armor::encode(share_backup::PART_LABEL, &part.to_bytes())))?;
+    Ok(member)
+}
+
+/// The key part in this file.
+///
+/// # Errors
+///
+/// If there is none.
+pub fn read_key_part(path: &Path) -> Result<KeyPart, Error> {
+    let part = KeyPart::parse(&unarmored(path, share_backup::PART_LABEL)?);
+    part.map_err(|source| Error::Copy { path: path.to_owned(), source: source.into() })
+}
+
+fn with_copy<T>(
+    path: &Path,
+    work: impl FnOnce(ShareBackup) -> Result<T, share_backup::Error>,
+) -> Result<T, Error> {
+    let done = ShareBackup::parse(&unarmored(path, share_backup::LABEL)?).and_then(work);
+    done.map_err(|source| Error::Copy { path: path.to_owned(), source })
+}
+
+fn unarmored(path: &Path, label: &'static str) -> Result<Zeroizing<Vec<u8>>, Error> {
+    let file = std::fs::read(path).map_err(|source| keys::Error::Io { path: path.to_owned(), source })?;
+    let bytes = armor::decode(label, &armor::secret_text(&Zeroizing::new(file)));
+    bytes.map(Zeroizing::new).map_err(|source| Error::NoCopy { path: path.to_owned(), source })
+}
+
+/// The member, where its own machine reaches it.
+pub(crate) fn at_home(config: &Config, member: &Member) -> Member {
+    let mut address = config.listen;
+    // `[::]` serves both families, and only IPv4 where the machine has no IPv6.
+    if address.ip().is_unspecified() {
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    Member { address: address.to_string(), ..member.clone() }
+}

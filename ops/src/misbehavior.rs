@@ -1,0 +1,301 @@
+//! Accusations of Byzantine behaviour (blame), and the servers' refusals to sign.
+//!
+//! # Specification
+//!
+//! Every member of the newest view in the trust file is queried, as for [`crate::status`]. Each answer is shown as that
+//! member's claim, since a Byzantine server can accuse anyone. Only a proof of misconduct is verifiable, and it is
+//! returned only if it convicts the member under the given trust file ([`proof_against`]; test
+//! `only_a_proof_that_convicts_the_member_is_given_out`).
+
+mod render;
+
+use std::collections::BTreeSet;
+
+use fairpost_api::v1::{
+    Blames, ClearBlameRequest, GetBlamesRequest, GetRefusalsRequest, Refusal as RefusalMessage,
+};
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
+use fairpost_proto::misconduct::{self, Culprit, Misconduct};
+use fairpost_proto::trust::Trust;
+use serde::Serialize;
+
+use crate::cluster::{Cluster, MemberResponse, OperatorKeyRejected};
+
+pub(crate) use render::silent;
+pub use render::{cleared, refusals_table, table};
+
+/// The version of the JSON forms.
+const VERSION: u32 = 1;
+/// So many records are taken of one node, and so many clearings: more than an honest one has of 64 members.
+const RECORDS: usize = 1024;
+
+/// Serialised, the JSON form of `fairpostctl blame list`.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Report {
+    /// Version of this form: 1.
+    pub version: u32,
+    /// The cluster's id.
+    pub cluster: String,
+    /// What each node blames members for.
+    pub blames: Vec<Accusation>,
+    /// The last time that each node was told to clear a member.
+    pub cleared: Vec<ClearedAccusation>,
+    /// Nodes that did not answer.
+    pub unreached: Vec<UnreachableServer>,
+}
+
+/// One server's accusation of one kind against a member.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Accusation {
+    /// The node that says so.
+    pub node: String,
+    /// Whom it blames: a name, or the identity of one who is no member any more.
+    pub member: String,
+    pub kind: &'static str,
+    /// When the first was found.
+    pub first: String,
+    /// When the last was found.
+    pub last: String,
+    /// How many were found.
+    pub count: u64,
+    /// What the first was about.
+    pub subject: String,
+    /// Whether there is a proof that anybody can verify.
+    pub proof: bool,
+}
+
+/// A record that an operator cleared a member on one server.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct ClearedAccusation {
+    pub node: String,
+    pub member: String,
+    /// When.
+    pub time: String,
+    /// The operator's key.
+    pub by: String,
+}
+
+/// A node that did not answer.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct UnreachableServer {
+    pub node: String,
+    pub error: String,
+}
+
+/// Serialised, the JSON form of `fairpostctl refusals`.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct SigningRefusalReport {
+    /// Version of this form: 1.
+    pub version: u32,
+    /// The cluster's id.
+    pub cluster: String,
+    /// What nodes did not sign, the newest first.
+    pub refusals: Vec<SigningRefusal>,
+    /// Nodes that did not answer.
+    pub unreached: Vec<UnreachableServer>,
+}
+
+/// Something that a node did not sign.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct SigningRefusal {
+    pub node: String,
+    /// What was asked for: vote, statement, acknowledgement or share.
+    pub asked: String,
+    pub exchange: String,
+    pub round: u32,
+    /// The rule, in a word.
+    pub reason: String,
+    /// The same in a sentence.
+    pub message: String,
+    /// When it was refused first.
+    pub first: String,
+    /// When it was refused last.
+    pub last: String,
+    /// How often.
+    pub count: u64,
+}
+
+/// Asks all members whom they blame: everybody, or one, with the evidence.
+///
+/// # Errors
+///
+/// If they refuse the operator's key, as for all calls here.
+pub async fn ask(
+    cluster: &Cluster,
+    member: Option<&str>,
+) -> Result<Vec<MemberResponse<Blames>>, OperatorKeyRejected> {
+    let member = member.unwrap_or_default();
+    cluster
+        .each(async |mut client| {
+            client
+                .get_blames(GetBlamesRequest { member: member.to_owned() })
+                .await
+                .map(|answer| bounded(answer.into_inner()))
+        })
+        .await
+}
+
+/// Of an answer, one record for each member and kind, and one clearing of each member: an honest node has no more. A liar may send any
+/// number, and it takes time to look at a proof.
+fn bounded(mut answer: Blames) -> Blames {
+    let mut seen = BTreeSet::new();
+    answer.blames.retain(|blame| {
+        let who =
+            if blame.member.is_empty() { blame.identity.clone() } else { blame.member.clone().into_bytes() };
+        seen.insert((who, i32::from(blame.kind())))
+    });
+    answer.blames.truncate(RECORDS);
+    let mut seen = BTreeSet::new();
+    answer.cleared.retain(|cleared| seen.insert((cleared.member.clone(), cleared.identity.clone())));
+    answer.cleared.truncate(RECORDS);
+    answer
+}
+
+/// Has all members clear one; gives how many kinds of blame went with it on each.
+pub async fn clear(cluster: &Cluster, member: &str) -> Result<Vec<MemberResponse<u64>>, OperatorKeyRejected> {
+    cluster
+        .each(async |mut client| {
+            let request = ClearBlameRequest { member: member.to_owned() };
+            client.clear_blame(request).await.map(|answer| answer.into_inner().records)
+        })
+        .await
+}
+
+/// Asks all members why they did not sign.
+pub async fn refusals(
+    cluster: &Cluster,
+) -> Result<Vec<MemberResponse<Vec<RefusalMessage>>>, OperatorKeyRejected> {
+    cluster
+        .each(async |mut client| {
+            client.get_refusals(GetRefusalsRequest {}).await.map(|answer| answer.into_inner().refusals)
+        })
+        .await
+}
+
+impl Report {
+    /// What these answers amount to.
+    pub fn new(view: &View, said: &[MemberResponse<Blames>]) -> Self {
+        let (mut blames, mut clearings) = (Vec::new(), Vec::new());
+        for (node, answer) in answers(said) {
+            blames.extend(answer.blames.iter().map(|blame| Accusation {
+                node: node.to_owned(),
+                member: named(&blame.member, &blame.identity),
+                kind: render::kind(blame.kind()),
+                first: time(blame.first_millis),
+                last: time(blame.last_millis),
+                count: blame.count,
+                subject: printable(&blame.subject),
+                proof: blame.transferable,
+            }));
+            clearings.extend(answer.cleared.iter().map(|cleared| ClearedAccusation {
+                node: node.to_owned(),
+                member: named(&cleared.member, &cleared.identity),
+                time: time(cleared.time_millis),
+                by: hex::encode(&cleared.by),
+            }));
+        }
+        let (version, cluster) = (VERSION, view.cluster().to_string());
+        Self { version, cluster, blames, cleared: clearings, unreached: unreached(said) }
+    }
+}
+
+impl SigningRefusalReport {
+    /// What these answers amount to.
+    pub fn new(view: &View, said: &[MemberResponse<Vec<RefusalMessage>>]) -> Self {
+        let mut newest: Vec<(u64, SigningRefusal)> = Vec::new();
+        for (node, answer) in answers(said) {
+            newest.extend(answer.iter().map(|refused| {
+                let refusal = SigningRefusal {
+                    node: node.to_owned(),
+                    asked: printable(&refused.asked),
+                    exchange: ExchangeId::from_slice(&refused.exchange)
+                        .map_or_else(|| hex::encode(&refused.exchange), |id| id.to_string()),
+                    round: refused.round,
+                    reason: printable(&refused.reason),
+                    message: printable(&refused.message),
+                    first: time(refused.first_millis),
+                    last: time(refused.last_millis),
+                    count: refused.count,
+                };
+                (refused.last_millis, refusal)
+            }));
+        }
+        newest.sort_by_key(|(last, _)| std::cmp::Reverse(*last));
+        let refusals = newest.into_iter().map(|(_, refusal)| refusal).collect();
+        let (version, cluster) = (VERSION, view.cluster().to_string());
+        Self { version, cluster, refusals, unreached: unreached(said) }
+    }
+}
+
+/// The first proof among these answers that convicts the member of this name, and of what.
+pub fn proof_against(
+    trust: &Trust,
+    member: &str,
+    said: &[MemberResponse<Blames>],
+) -> Option<(Vec<u8>, misconduct::VerifiedMisconduct)> {
+    let identity = trust.view().member_by_name(member).map(|(_, member)| member.key_id())?;
+    let blames = answers(said).flat_map(|(_, answer)| &answer.blames);
+    let mut seen = BTreeSet::new();
+    let blames = blames.filter(|blame| blame.transferable && blame.member == member);
+    blames.filter(|blame| seen.insert(blame.evidence.as_slice())).find_map(|blame| {
+        let proof = Misconduct::parse_for(&blame.evidence, trust.cluster()).ok()?;
+        let conviction = misconduct::verify(&proof, trust).ok()?;
+        let convicted =
+            matches!(&conviction.culprit, Culprit::Member { identity: found, .. } if *found == identity);
+        convicted.then(|| (blame.evidence.clone(), conviction))
+    })
+}
+
+/// The proofs of misconduct that nodes keep against those whom they blame in `said`, each with its node. Whom they convict is
+/// yet to be seen.
+pub async fn kept_proofs(
+    cluster: &Cluster,
+    said: &[MemberResponse<Blames>],
+) -> Result<Vec<(String, Misconduct)>, OperatorKeyRejected> {
+    let view = cluster.view();
+    let blames = answers(said).flat_map(|(_, answer)| &answer.blames);
+    let blamed: BTreeSet<&str> =
+        blames.filter(|blame| blame.transferable).map(|blame| blame.member.as_str()).collect();
+    let (mut proofs, mut seen) = (Vec::new(), BTreeSet::new());
+    for member in blamed.into_iter().filter(|name| view.member_by_name(name).is_some()) {
+        let said = ask(cluster, Some(member)).await?;
+        for (node, answer) in answers(&said) {
+            let kept = answer.blames.iter().filter(|blame| blame.transferable && blame.member == member);
+            let kept = kept.filter(|blame| seen.insert(Digest::of(&blame.evidence)));
+            let kept = kept.filter_map(|blame| Misconduct::parse_for(&blame.evidence, view.cluster()).ok());
+            proofs.extend(kept.map(|proof| (node.to_owned(), proof)));
+        }
+    }
+    Ok(proofs)
+}
+
+pub(crate) fn answers<T>(said: &[MemberResponse<T>]) -> impl Iterator<Item = (&str, &T)> {
+    said.iter().filter_map(|(node, answer)| answer.as_ref().ok().map(|answer| (node.as_str(), answer)))
+}
+
+pub(crate) fn unreached<T>(said: &[MemberResponse<T>]) -> Vec<UnreachableServer> {
+    let silent = said.iter().filter_map(|(node, answer)| Some((node, answer.as_ref().err()?)));
+    silent.map(|(node, error)| UnreachableServer { node: node.clone(), error: error.clone() }).collect()
+}
+
+/// A member's name; of one who is no member any more, the identity.
+fn named(name: &str, identity: &[u8]) -> String {
+    if !name.is_empty() {
+        return printable(name);
+    }
+    KeyId::from_slice(identity).map_or_else(|| hex::encode(identity), |key| key.to_string())
+}
+
+/// What a node said, without what steers a terminal.
+pub(crate) fn printable(text: &str) -> String {
+    text.chars().map(|char| if char.is_control() { '?' } else { char }).collect()
+}
+
+fn time(millis: u64) -> String {
+    Timestamp::from_millis(millis).map_or_else(|| "?".into(), |time| time.to_string())
+}
+
+#[cfg(test)]
+#[path = "misbehavior/tests.rs"]
+pub(crate) mod tests;

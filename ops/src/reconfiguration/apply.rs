@@ -1,0 +1,261 @@
+//! Applies a reconfiguration, which takes the cluster to its next epoch.
+//!
+//! # Specification
+//!
+//! 1. Unless departing members are still [needed](super::replica_check), the change is sent to all servers of the next
+//!    epoch.
+//! 2. Those servers generate new key shares among themselves ([`super::resharing`]).
+//! 3. The current servers sign the next view and its start time, and `q` of their signature shares form its token.
+//!    After a loss of quorum the new servers sign it, and the approved change sets the start time
+//!    ([`super::view_signing`]).
+//! 4. All servers are notified: the new ones start, and the old ones refer exchanges created from then on to them.
+//!
+//! The command can be rerun from any machine until it completes: the transcript is stored next to the change file, and
+//! servers repeat their answers. Once one server has signed, the servers complete the change on their own
+//! ([`fairpost_node::reconfiguration::change_driver`]).
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use ed25519_dalek::SigningKey;
+use fairpost_api::v1::{BeginEpochRequest, CancelChangeRequest, NodeStatus};
+use fairpost_node::reconfiguration::epoch_files::ConfirmedView;
+use fairpost_node::reconfiguration::view_signatures;
+use fairpost_proto::config_change::{self, ApprovedChange, Change};
+use fairpost_proto::epoch;
+use fairpost_proto::ids::{Digest, Timestamp};
+use fairpost_proto::key_ceremony::{NewShares, NewSharesError, TranscriptError};
+use fairpost_proto::threshold_signing;
+use fairpost_proto::trust::{self, Trust};
+use futures::future::join_all;
+use tonic::{Code, Status};
+
+use super::replica_check;
+use super::resharing::reshare;
+use super::servers::{CONNECT_TIMEOUT, RETRY_INTERVAL, Server, connect, prepare, statuses, timed};
+use super::view_signing::{end, found, propose, signed};
+use crate::cluster;
+use crate::operator::{self, Operator};
+use crate::revocation;
+use crate::status::explain;
+
+/// Why a reconfiguration failed, or has not completed yet.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The change was not agreed to, or can't follow.
+    #[error(transparent)]
+    Change(#[from] config_change::Error),
+    /// A server can't be called.
+    #[error(transparent)]
+    Operator(#[from] operator::Error),
+    /// The log of the resharing does not hold.
+    #[error("{path}: {source}; move the file away to start over")]
+    Log { path: PathBuf, source: Box<TranscriptError> },
+    /// A file can't be read or written.
+    #[error("{path}: {source}")]
+    Io { path: PathBuf, source: std::io::Error },
+    /// It takes longer than one wanted to wait.
+    #[error("the reconfiguration is blocked: {0}; fix that and rerun this command")]
+    Waiting(String),
+    /// The servers have signed what comes of another change.
+    #[error(
+        "the current servers have already committed to another reconfiguration, change {found}: apply that one first"
+    )]
+    Other {
+        /// The other one.
+        found: Digest,
+    },
+    /// The trust file has the epoch to which the change leads.
+    #[error(
+        "epoch {epoch} has already started, through this reconfiguration or another: see `fairpostctl status`"
+    )]
+    Begun { epoch: u32 },
+    /// What a server was asked with has no new shares.
+    #[error(transparent)]
+    Shares(#[from] NewSharesError),
+    /// What the servers have signed makes no epoch.
+    #[error(transparent)]
+    Words(#[from] view_signatures::Error),
+    /// The servers' shares make no token.
+    #[error("can't combine the threshold signature on the new configuration: {0}")]
+    Token(#[from] threshold_signing::Error),
+    /// The next view does not follow.
+    #[error(transparent)]
+    Trust(#[from] trust::Error),
+    /// The servers don't say the same.
+    #[error(transparent)]
+    Start(#[from] epoch::Error),
+}
+
+/// How to go about it.
+pub struct Plan<'a> {
+    /// The cluster, as it is.
+    pub trust: &'a Trust,
+    pub change: &'a ApprovedChange,
+    /// Where the log of the resharing lies.
+    pub log: &'a Path,
+    /// How long to wait for servers.
+    pub timeout: Duration,
+    /// Whether members may leave although too few others hold the history.
+    pub force: bool,
+}
+
+/// A cluster in its next epoch.
+pub struct AppliedChange {
+    /// The new trust file's content.
+    pub trust: Trust,
+    /// From when on its servers decide.
+    pub from: Timestamp,
+}
+
+/// The members of the newest view, which know whether this change is past.
+fn connect_newest(trust: &Trust, change: &Change, operator: &Operator) -> Result<Vec<Server>, Error> {
+    change.check(trust)?;
+    connect(trust.view().members(), trust.view().epoch(), operator)
+}
+
+/// Applies the change. `tell` hears how far it is.
+///
+/// # Errors
+///
+/// Why there is no next epoch, or none yet. The old one serves on.
+pub async fn apply(
+    plan: &Plan<'_>,
+    operator: &Operator,
+    key: &SigningKey,
+    mut tell: impl FnMut(&str),
+) -> Result<AppliedChange, Error> {
+    let change = plan.change.agreed(plan.trust)?;
+    let (lost, epoch) = (change.loss().is_some(), change.epoch());
+    if epoch <= plan.trust.view().epoch() {
+        return Err(Error::Begun { epoch });
+    }
+    let before = if lost { &[][..] } else { plan.trust.view().members() };
+    let (old, new) =
+        (connect(before, epoch - 1, operator)?, connect(change.next().members(), epoch, operator)?);
+    if let Some(applied) = Box::pin(applied_before(plan, &new)).await? {
+        return Ok(applied);
+    }
+    // Read now: this operator may have no rights afterwards.
+    let revocations =
+        if lost { Ok(Vec::new()) } else { Box::pin(revocation::list(plan.trust.view(), operator)).await };
+    let known = Box::pin(signed(plan, &old)).await?;
+    let ConfirmedView { trust, starts, from } = if let Some(request) = known {
+        tell("the current servers have already started signing the new configuration");
+        prepare(plan, &old, &new).await;
+        Box::pin(end(plan, &old, request, key)).await?
+    } else {
+        Box::pin(replica_check::wait(plan, operator, &mut tell)).await?;
+        let shares = Box::pin(make_shares(plan, operator, key, &mut tell)).await?;
+        if lost {
+            tell("the new servers are signing the new configuration");
+            ConfirmedView::new(Box::pin(found(plan, &new, &shares)).await?, plan.change.to_bytes())?
+        } else {
+            tell("the current servers are signing the new configuration");
+            let request = Box::pin(propose(plan, &old, &shares, key)).await?;
+            Box::pin(end(plan, &old, request, key)).await?
+        }
+    };
+    tell(&format!("epoch {} begins at {from}", trust.view().epoch()));
+    Box::pin(begin(plan, &old, &new, &trust, &starts)).await?;
+    Box::pin(revocation::carry_over(
+        revocations.unwrap_or_default(),
+        plan.trust.view(),
+        trust.view(),
+        operator,
+        tell,
+    ))
+    .await;
+    Ok(AppliedChange { trust, from })
+}
+
+/// The result, if the change's epoch runs already: the epoch before may have retired since.
+async fn applied_before(plan: &Plan<'_>, new: &[Server]) -> Result<Option<AppliedChange>, Error> {
+    let (change, trust) =
+        (plan.change.change(), cluster::newest_trust(plan.trust.clone(), CONNECT_TIMEOUT).await);
+    if trust.view().epoch() < change.epoch() {
+        return Ok(None);
+    }
+    if trust.view().epoch() > change.epoch() || !change.leads_to(&trust) {
+        return Err(Error::Begun { epoch: change.epoch() });
+    }
+    let ready = statuses(new).await.into_iter().flatten().filter(|status| status.ready);
+    let mut times: Vec<_> =
+        ready.filter_map(|status| Timestamp::from_millis(status.epoch_from_millis?)).collect();
+    times.sort_unstable();
+    let from = times.get(times.len() / 2).filter(|_| times.len() >= trust.view().quorum().q());
+    Ok(from.copied().map(|from| AppliedChange { trust, from }))
+}
+
+/// Has the servers of the next epoch started, and make their shares. Nothing has begun by that: it can be left so.
+///
+/// # Errors
+///
+/// As [`apply`].
+pub async fn make_shares(
+    plan: &Plan<'_>,
+    operator: &Operator,
+    key: &SigningKey,
+    mut tell: impl FnMut(&str),
+) -> Result<NewShares, Error> {
+    let change = plan.change.agreed(plan.trust)?;
+    let before = if change.loss().is_some() { &[][..] } else { plan.trust.view().members() };
+    let new = connect(change.next().members(), change.epoch(), operator)?;
+    prepare(plan, &connect(before, change.epoch() - 1, operator)?, &new).await;
+    tell("the new servers are generating their key shares");
+    Box::pin(reshare(plan, key, &new, &mut tell)).await
+}
+
+/// Has the servers of this epoch never sign the next view by this change. Gives for each of them whether that is too late, or why it does not answer.
+///
+/// # Errors
+///
+/// If the change is none of this cluster, or a server can't be called.
+pub async fn cancel(
+    trust: &Trust,
+    change: &Change,
+    operator: &Operator,
+) -> Result<Vec<(String, Result<bool, String>)>, Error> {
+    let servers = connect_newest(trust, change, operator)?;
+    let told = servers.into_iter().map(|Server { name, mut epochs, .. }| async move {
+        let request = CancelChangeRequest { change: change.digest().as_bytes().to_vec() };
+        let said = epochs.cancel_change(timed(request)).await;
+        (name, said.map(|said| said.into_inner().signed).map_err(|status| explain(&status)))
+    });
+    Ok(join_all(told).await)
+}
+
+/// Tells all servers of the next epoch, and waits until enough of its own have begun.
+async fn begin(
+    plan: &Plan<'_>,
+    old: &[Server],
+    new: &[Server],
+    trust: &Trust,
+    starts: &[u8],
+) -> Result<(), Error> {
+    let request = BeginEpochRequest { trust: trust.to_bytes(), starts: starts.to_vec() };
+    let tell = |server: &Server| {
+        let (mut client, request) = (server.epochs.clone(), request.clone());
+        async move { client.begin_epoch(timed(request)).await }
+    };
+    let (begun, needed) = (Instant::now(), trust.view().quorum().q());
+    loop {
+        join_all(old.iter().chain(new).map(tell)).await;
+        let said = statuses(new).await;
+        // An operator whom the change removes is refused as soon as it has begun.
+        let is_ready = |said: &&Result<NodeStatus, Status>| match said {
+            Ok(status) => status.ready,
+            Err(status) => status.code() == Code::PermissionDenied,
+        };
+        let ready = said.iter().filter(is_ready).count();
+        if ready >= needed {
+            return Ok(());
+        }
+        if begun.elapsed() > plan.timeout {
+            return Err(Error::Waiting(format!(
+                "{ready} servers of the next epoch are ready, but {needed} are required"
+            )));
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}

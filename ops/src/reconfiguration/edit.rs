@@ -1,0 +1,148 @@
+//! Builds a change from edits to the current configuration.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use fairpost_api::tls::ChannelOptions;
+use fairpost_api::v1::GetNextCardRequest;
+use fairpost_api::v1::epochs_client::EpochsClient;
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::cluster_view::Member;
+use fairpost_proto::config_change::{ApprovedChange, Change};
+use fairpost_proto::ids::Timestamp;
+use fairpost_proto::node_identity_card;
+use fairpost_proto::quorum::Quorum;
+use fairpost_proto::trust::Trust;
+use futures::future::join_all;
+use tonic::Request;
+
+use super::Error;
+use crate::cluster_proposal::{self, read_anchors, read_public_key};
+use crate::node::read_card;
+use crate::operator::Operator;
+use crate::status::explain;
+
+/// How long a server may take for its card.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// One edit to the cluster's configuration.
+#[derive(Clone, Debug)]
+pub enum ConfigEdit {
+    /// The same members get new shares.
+    Refresh,
+    /// The server with this card takes the place of this member.
+    Replace(String, PathBuf),
+    /// The servers with these cards are members as well.
+    Add(Vec<PathBuf>),
+    /// These are members no more.
+    Remove(Vec<String>),
+    /// The operator with this public key, PEM, is one as well.
+    AddOperator(PathBuf),
+    /// The operator whose key has this id is one no more.
+    RemoveOperator(String),
+    /// The authority with this certificate certifies people as well.
+    AddAuthority(PathBuf),
+    /// The one with this certificate does no more.
+    RemoveAuthority(PathBuf),
+}
+
+/// How many may be compromised, and how many operators agree; none: as many as so many servers stand, and as before.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Thresholds {
+    /// Compromised servers.
+    pub faults: Option<usize>,
+    /// Operators.
+    pub agreeing: Option<u64>,
+}
+
+/// Makes the change of the cluster's newest view that differs so, which nobody has approved yet. Members that stay say where their next servers will be.
+///
+/// # Errors
+///
+/// If one of them does not answer, a file is not what it should be, or the change may not follow.
+pub async fn edit(
+    trust: &Trust,
+    operator: &Operator,
+    edit: &ConfigEdit,
+    numbers: Thresholds,
+    until: Timestamp,
+) -> Result<ApprovedChange, Error> {
+    let mut draft = trust.view().constitution().draft();
+    // No change may lower the level, which can have been raised since the view was signed.
+    draft.parameters.feature_level = crate::cluster::level(trust.view(), Duration::from_secs(3)).await;
+    let card = |path: &PathBuf| read_card(path).map_err(cluster_proposal::Error::from);
+    let place = |members: &[Member], name: &String| {
+        let names = || members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
+        let found = members.iter().position(|member| member.name == *name);
+        found.ok_or_else(|| Error::NoMember { name: name.clone(), members: names() })
+    };
+    // Those of the next epoch, and for whom a card was given.
+    let mut members: Vec<(Member, bool)> =
+        draft.members.iter().map(|member| (member.clone(), false)).collect();
+    match edit {
+        ConfigEdit::Refresh => {}
+        ConfigEdit::Replace(name, path) => {
+            let place = place(&draft.members, name)?;
+            if let Some(member) = members.get_mut(place) {
+                *member = (card(path)?, true);
+            }
+        }
+        ConfigEdit::Add(paths) => {
+            for path in paths {
+                members.push((card(path)?, true));
+            }
+        }
+        ConfigEdit::Remove(names) => {
+            for name in names {
+                place(&draft.members, name)?;
+            }
+            members.retain(|(member, _)| !names.contains(&member.name));
+        }
+        ConfigEdit::AddOperator(path) => draft.operators.push(read_public_key(path)?),
+        ConfigEdit::RemoveOperator(key) => {
+            let before = draft.operators.len();
+            draft.operators.retain(|operator| key_id(operator).to_string() != key.to_ascii_lowercase());
+            if draft.operators.len() == before {
+                return Err(Error::NoOperator { key: key.clone() });
+            }
+            draft.agreeing = draft.agreeing.min(draft.operators.len() as u64);
+        }
+        ConfigEdit::AddAuthority(path) => draft.anchors.extend(read_anchors(path)?),
+        ConfigEdit::RemoveAuthority(path) => {
+            let gone = read_anchors(path)?;
+            let before = draft.anchors.len();
+            draft.anchors.retain(|anchor| !gone.iter().any(|gone| gone.der() == anchor.der()));
+            if draft.anchors.len() == before {
+                return Err(Error::NoAuthority { path: path.clone() });
+            }
+        }
+    }
+    let asked = members.into_iter().map(|(member, is_new)| async move {
+        if is_new { Ok(member) } else { next_card(operator, &member).await }
+    });
+    draft.members = join_all(asked).await.into_iter().collect::<Result<_, _>>()?;
+    draft.faults = numbers.faults.unwrap_or_else(|| match edit {
+        ConfigEdit::Add(_) | ConfigEdit::Remove(_) => Quorum::most_faults(draft.members.len()),
+        _ => draft.faults,
+    });
+    draft.agreeing = numbers.agreeing.unwrap_or(draft.agreeing);
+    Ok(ApprovedChange::new(Change::new(trust, draft, until)?))
+}
+
+/// The next server of a member that stays.
+async fn next_card(operator: &Operator, member: &Member) -> Result<Member, Error> {
+    let silent = |problem: String| Error::NoCard { name: member.name.clone(), problem };
+    let options = ChannelOptions { connect_timeout: PATIENCE, ..ChannelOptions::default() };
+    let channel = operator.channel(member, options).map_err(|error| silent(error.to_string()))?;
+    let mut request = Request::new(GetNextCardRequest {});
+    request.set_timeout(PATIENCE);
+    let card = EpochsClient::new(channel).get_next_card(request).await;
+    let card = card.map_err(|status| silent(explain(&status)))?.into_inner().card;
+    let next = node_identity_card::check(&card).map_err(|error| silent(error.to_string()))?;
+    // It speaks for itself alone.
+    if next.identity == member.identity {
+        Ok(next)
+    } else {
+        Err(silent("it returned the card of a different server".into()))
+    }
+}

@@ -1,0 +1,164 @@
+//! Reconfiguration: creating, approving and applying changes to the members, parameters or key shares.
+
+mod apply;
+mod cost;
+mod dry_run;
+mod edit;
+mod replica_check;
+mod resharing;
+mod servers;
+mod summary;
+mod view_signing;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use ed25519_dalek::SigningKey;
+use fairpost_node::keys::public_file;
+use fairpost_proto::armor;
+use fairpost_proto::config_change::{self, ApprovedChange, Change};
+use fairpost_proto::ids::Timestamp;
+use fairpost_proto::quorum::Quorum;
+use fairpost_proto::trust::Trust;
+
+pub use self::apply::{AppliedChange, Error as ApplyError, Plan, apply, cancel, make_shares};
+pub use self::dry_run::check;
+pub use self::edit::{ConfigEdit, Thresholds, edit};
+pub use self::summary::Summary;
+pub use self::view_signing::end_request;
+use crate::cluster_proposal::{self, read_anchors, read_public_key};
+use crate::node::read_card;
+
+/// Why a change can't be made, read or approved.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A file can't be read or written.
+    #[error("{path}: {source}")]
+    Io { path: PathBuf, source: std::io::Error },
+    /// A file is no change.
+    #[error("{path}: expected a change file: {problem}")]
+    File { path: PathBuf, problem: String },
+    /// There is no such member.
+    #[error("{name} is not a member; the members are {members}")]
+    NoMember {
+        /// The name that was given.
+        name: String,
+        /// The members' names.
+        members: String,
+    },
+    /// There is no such operator.
+    #[error("{key} is not an operator of this cluster")]
+    NoOperator {
+        /// The id that was given.
+        key: String,
+    },
+    /// There is no such authority.
+    #[error("{path} is not the certificate of a CA that this cluster trusts")]
+    NoAuthority {
+        /// The file that was given.
+        path: PathBuf,
+    },
+    /// A member does not say where its next server will be.
+    #[error(
+        "can't get the server card (its public key and address) of {name} for the next epoch: {problem}. Start that \
+         server, or replace it first"
+    )]
+    NoCard { name: String, problem: String },
+    /// A card, a key or a certificate is none.
+    #[error(transparent)]
+    Part(#[from] cluster_proposal::Error),
+    /// The change may not be made so.
+    #[error(transparent)]
+    Change(#[from] config_change::Error),
+}
+
+/// What is to be otherwise. What is left empty stays as it is.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// The cards of all servers of the next epoch.
+    pub cards: Vec<PathBuf>,
+    /// How many of them may be compromised; none: as many as so many servers stand.
+    pub faults: Option<usize>,
+    /// The public keys of all operators, PEM.
+    pub operators: Vec<PathBuf>,
+    /// How many of these must agree.
+    pub agreeing: Option<u64>,
+    /// The certificates of all authorities.
+    pub anchors: Vec<PathBuf>,
+    /// Until when a server of this epoch can have run, where too few are left.
+    pub loss: Option<Timestamp>,
+}
+
+/// Makes a change of the newest view of a cluster at this level, which nobody has approved yet.
+///
+/// # Errors
+///
+/// If a file is not what it should be, or the change may not follow.
+pub fn new(trust: &Trust, level: u16, options: &Options, until: Timestamp) -> Result<ApprovedChange, Error> {
+    let mut draft = trust.view().constitution().draft();
+    draft.parameters.feature_level = level;
+    let members = options.cards.iter().map(|path| read_card(path)).collect::<Result<Vec<_>, _>>();
+    draft.members = members.map_err(cluster_proposal::Error::from)?;
+    draft.faults = options.faults.unwrap_or_else(|| Quorum::most_faults(draft.members.len()));
+    if !options.operators.is_empty() {
+        let keys = options.operators.iter().map(|path| read_public_key(path));
+        draft.operators = keys.collect::<Result<_, _>>()?;
+        draft.agreeing = draft.operators.len() as u64 / 2 + 1;
+    }
+    draft.agreeing = options.agreeing.unwrap_or(draft.agreeing);
+    if !options.anchors.is_empty() {
+        let anchors = options.anchors.iter().map(|path| read_anchors(path)).collect::<Result<Vec<_>, _>>()?;
+        draft.anchors = anchors.concat();
+    }
+    let change = match options.loss {
+        None => Change::new(trust, draft, until),
+        Some(loss) => Change::after_loss(trust, draft, until, loss),
+    };
+    Ok(ApprovedChange::new(change?))
+}
+
+/// Reads a change with its approvals.
+///
+/// # Errors
+///
+/// If the file is none.
+pub fn read(path: &Path) -> Result<ApprovedChange, Error> {
+    let bytes = fs::read(path).map_err(|source| Error::Io { path: path.to_owned(), source })?;
+    let wrong = |problem: String| Error::File { path: path.to_owned(), problem };
+    let bytes =
+        armor::decode(armor::CHANGE, &armor::text(&bytes)).map_err(|error| wrong(error.to_string()))?;
+    ApprovedChange::parse(&bytes).map_err(|error| wrong(error.to_string()))
+}
+
+/// The file's text.
+pub fn text(approved: &ApprovedChange) -> String {
+    armor::encode(armor::CHANGE, &approved.to_bytes())
+}
+
+/// Adds an operator's approval to the file.
+///
+/// # Errors
+///
+/// If this operator is not asked, or the file can't be written.
+pub fn approve(path: &Path, trust: &Trust, operator: &SigningKey) -> Result<ApprovedChange, Error> {
+    let mut approved = read(path)?;
+    approved.approve(trust, operator)?;
+    let io = |source| Error::Io { path: path.to_owned(), source };
+    public_file::write(path, text(&approved).as_bytes()).map_err(io)?;
+    Ok(approved)
+}
+
+/// The approvals of several copies of one change, together.
+///
+/// # Errors
+///
+/// If they are of different ones.
+pub fn merge(paths: &[PathBuf]) -> Result<ApprovedChange, Error> {
+    let mut copies = paths.iter().map(|path| read(path));
+    let nothing = || Error::File { path: PathBuf::new(), problem: "no file was specified".into() };
+    let mut merged = copies.next().ok_or_else(nothing)??;
+    for copy in copies {
+        merged.merge(copy?)?;
+    }
+    Ok(merged)
+}

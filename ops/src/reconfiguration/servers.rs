@@ -1,0 +1,73 @@
+//! Connections to the servers that take part in a reconfiguration.
+
+use std::time::Duration;
+
+use fairpost_api::limits;
+use fairpost_api::tls::ChannelOptions;
+use fairpost_api::v1::admin_client::AdminClient;
+use fairpost_api::v1::epochs_client::EpochsClient;
+use fairpost_api::v1::{GetNodeStatusRequest, NodeStatus, PrepareEpochRequest};
+use fairpost_node::members::{EpochChannel, for_epoch};
+use fairpost_proto::cluster_view::Member;
+use futures::future::join_all;
+use tonic::{Request, Status};
+
+use super::apply::{Error, Plan};
+use crate::operator::Operator;
+
+/// How long one server may take for its part.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long to wait for a machine that may be gone.
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long to wait before servers are asked again that had nothing to say.
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(300);
+
+pub(super) struct Server {
+    pub(super) name: String,
+    pub(super) epochs: EpochsClient<EpochChannel>,
+    admin: AdminClient<EpochChannel>,
+}
+
+pub(super) fn connect(members: &[Member], epoch: u32, operator: &Operator) -> Result<Vec<Server>, Error> {
+    let options = ChannelOptions { connect_timeout: CONNECT_TIMEOUT, ..ChannelOptions::default() };
+    let server = |member: &Member| {
+        let channel = for_epoch(operator.channel(member, options)?, epoch);
+        let epochs = EpochsClient::new(channel.clone())
+            .max_decoding_message_size(limits::CONSENSUS)
+            .max_encoding_message_size(limits::CONSENSUS);
+        Ok(Server { name: member.name.clone(), epochs, admin: AdminClient::new(channel) })
+    };
+    members.iter().map(server).collect()
+}
+
+pub(super) fn timed<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.set_timeout(REQUEST_TIMEOUT);
+    request
+}
+
+/// Has the servers of the next epoch started. Whoever does not do it now is named as missing later.
+pub(super) async fn prepare(plan: &Plan<'_>, old: &[Server], new: &[Server]) {
+    let change = plan.change.to_bytes();
+    let told = old.iter().chain(new).map(|server| {
+        let (mut client, change) = (server.epochs.clone(), change.clone());
+        async move { client.prepare_epoch(timed(PrepareEpochRequest { change })).await }
+    });
+    join_all(told).await;
+}
+
+/// How each of these servers is.
+pub(super) async fn statuses(servers: &[Server]) -> Vec<Result<NodeStatus, Status>> {
+    let asked = servers.iter().map(|server| {
+        let mut admin = server.admin.clone();
+        async move {
+            let said = admin.get_node_status(timed(GetNodeStatusRequest {})).await;
+            said.map(tonic::Response::into_inner)
+        }
+    });
+    join_all(asked).await
+}
+
+pub(super) fn why(status: &Status) -> String {
+    format!("is not participating: {}", status.message())
+}

@@ -1,0 +1,175 @@
+//! Summarizes a change for the operators who approve it.
+
+mod differences;
+
+use std::fmt::Write as _;
+
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::cluster_view::{self, View};
+use fairpost_proto::config_change::ApprovedChange;
+use fairpost_proto::trust::Trust;
+use serde::Serialize;
+
+use self::differences::{Difference, differences};
+use super::Error;
+
+/// A change beside the view before it. Serialised, this is the JSON form of `fairpostctl change show`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Summary {
+    version: u32,
+    change: String,
+    cluster: String,
+    name: String,
+    epoch: u32,
+    /// Until when it may be applied.
+    until: String,
+    /// After a loss: what was sealed until then, and has no verdict, never gets one.
+    frozen_until: Option<String>,
+    quorum: usize,
+    faults: usize,
+    members: Vec<Member>,
+    leaves: Vec<Member>,
+    /// The operators who are asked, and how many of them must approve.
+    approvals: Vec<Approval>,
+    approvals_needed: u64,
+    /// The operators from then on.
+    operators: Vec<Operator>,
+    authorities: Vec<Authority>,
+    /// All that differs from the view before.
+    differences: Vec<Difference>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Member {
+    name: String,
+    address: String,
+    /// Id of its key.
+    identity: String,
+    is_new: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Approval {
+    operator: String,
+    approved: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Operator {
+    operator: String,
+    is_new: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Authority {
+    subject: String,
+    is_new: bool,
+}
+
+/// These members, and which of them are not among the others.
+fn members(all: &[cluster_view::Member], others: &[cluster_view::Member]) -> Vec<Member> {
+    let is_new =
+        |member: &cluster_view::Member| !others.iter().any(|other| other.key_id() == member.key_id());
+    let member = |member: &cluster_view::Member| Member {
+        name: member.name.clone(),
+        address: member.address.clone(),
+        identity: member.key_id().to_string(),
+        is_new: is_new(member),
+    };
+    all.iter().map(member).collect()
+}
+
+impl Summary {
+    /// Of this change of the cluster.
+    ///
+    /// # Errors
+    ///
+    /// If it is none of this cluster.
+    pub fn new(approved: &ApprovedChange, trust: &Trust) -> Result<Self, Error> {
+        let change = approved.change();
+        let before: &View = change.check(trust)?;
+        let (next, quorum, asked) = (change.next(), change.next().quorum(), before.constitution());
+        let approvers: Vec<_> = approved.approvers().collect();
+        let stays = |member: &&cluster_view::Member| {
+            next.members().iter().any(|next| next.key_id() == member.key_id())
+        };
+        let leaves: Vec<_> = before.members().iter().filter(|member| !stays(member)).cloned().collect();
+        let approval =
+            |key| Approval { operator: key_id(key).to_string(), approved: approvers.contains(&key_id(key)) };
+        let operator =
+            |key| Operator { operator: key_id(key).to_string(), is_new: !asked.operators.contains(key) };
+        let authorities = next.draft().anchors.iter().map(|anchor| Authority {
+            subject: anchor.subject().to_string(),
+            is_new: !before.anchors().iter().any(|known| known.der() == anchor.der()),
+        });
+        Ok(Self {
+            version: 1,
+            change: change.digest().to_string(),
+            cluster: change.cluster().to_string(),
+            name: next.name().to_string(),
+            epoch: change.epoch(),
+            until: change.until().to_string(),
+            frozen_until: change.frozen_until(trust)?.map(|until| until.to_string()),
+            quorum: quorum.q(),
+            faults: quorum.f(),
+            members: members(next.members(), before.members()),
+            leaves: members(&leaves, before.members()),
+            approvals: asked.operators.iter().map(approval).collect(),
+            approvals_needed: asked.agreeing,
+            operators: next.draft().operators.iter().map(operator).collect(),
+            authorities: authorities.collect(),
+            differences: differences(before, change),
+        })
+    }
+
+    /// For people.
+    pub fn table(&self) -> String {
+        let mut text = String::new();
+        let mut line = |what: &str, value: String| {
+            // Writing to a string does not fail.
+            let _ = writeln!(text, "{what:<12}{value}");
+        };
+        let mark = |is_new: bool| if is_new { "  new" } else { "" };
+        line("change", self.change.clone());
+        line("cluster", format!("{} {}", self.name, self.cluster));
+        line("epoch", format!("{}, if it is applied by {}", self.epoch, self.until));
+        if let Some(frozen) = &self.frozen_until {
+            let before = self.epoch.saturating_sub(1);
+            line(
+                "loss",
+                format!(
+                    "mails sealed up to {frozen} that have no verdict will never get one. No server of epoch {before} \
+                     may run again"
+                ),
+            );
+        }
+        let (quorum, all, faults) = (self.quorum, self.members.len(), self.faults);
+        line("quorum", format!("{quorum} of {all}; {faults} may be compromised"));
+        for (what, members) in [("member", &self.members), ("leaves", &self.leaves)] {
+            for Member { name, address, identity, is_new } in members {
+                line(what, format!("{name:<12}{address:<28}{identity}{}", mark(*is_new)));
+            }
+        }
+        let there = self.approvals.iter().filter(|approval| approval.approved).count();
+        line("approvals", format!("{there} of {} required", self.approvals_needed));
+        for Approval { operator, approved } in &self.approvals {
+            line("approves", format!("{operator}{}", if *approved { "  has approved" } else { "" }));
+        }
+        for Operator { operator, .. } in self.operators.iter().filter(|operator| operator.is_new) {
+            line("operator", format!("{operator}  new"));
+        }
+        for Authority { subject, is_new } in &self.authorities {
+            line("anchor", format!("{subject}{}", mark(*is_new)));
+        }
+        for difference in &self.differences {
+            line("differs", difference.line());
+        }
+        if self.differences.is_empty() {
+            line(
+                "differs",
+                "no difference from the current configuration: only the key shares are refreshed".to_owned(),
+            );
+        }
+        text
+    }
+}

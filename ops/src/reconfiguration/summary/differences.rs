@@ -1,0 +1,191 @@
+//! Every difference between a view and the one that a change proposes.
+
+use std::collections::BTreeMap;
+
+use ed25519_dalek::VerifyingKey;
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::cluster_proposal::Draft;
+use fairpost_proto::cluster_view::{Member, Parameters, View};
+use fairpost_proto::config_change::Change;
+use fairpost_proto::ids::Digest;
+use fairpost_proto::quorum::Quorum;
+use serde::Serialize;
+
+/// One value that a change sets, adds or removes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct Difference {
+    /// The kind of value, such as `agreeing` or `operator`.
+    what: &'static str,
+    /// Null if it is added.
+    before: Option<String>,
+    /// Null if it is removed.
+    after: Option<String>,
+}
+
+impl Difference {
+    /// For people.
+    pub(super) fn line(&self) -> String {
+        let what = self.what;
+        match (&self.before, &self.after) {
+            (Some(before), Some(after)) => format!("{what} {before} -> {after}"),
+            (Some(before), None) => format!("{what} {before} leaves"),
+            (None, after) => format!("{what} {} is new", after.as_deref().unwrap_or_default()),
+        }
+    }
+}
+
+/// What `change` makes different from `view`.
+pub(super) fn differences(view: &View, change: &Change) -> Vec<Difference> {
+    let before = values(&view.constitution().draft(), view.quorum());
+    let after = values(change.next().draft(), change.next().quorum());
+    let mut differences = Vec::new();
+    for ((what, before), (_, mut after)) in before.into_iter().zip(after) {
+        for (key, before) in before {
+            differences.push(Difference { what, before: Some(before), after: after.remove(&key) });
+        }
+        differences.extend(after.into_values().map(|after| Difference {
+            what,
+            before: None,
+            after: Some(after),
+        }));
+    }
+    differences.retain(|difference| difference.before != difference.after);
+    let loss =
+        change.loss().map(|time| Difference { what: "loss", before: None, after: Some(time.to_string()) });
+    differences.extend(loss);
+    differences
+}
+
+/// Values of one kind as they are shown, by what identifies each across views.
+type Values = BTreeMap<String, String>;
+
+/// All that a view says. The patterns are exhaustive, so that a new field can't be left out.
+fn values(draft: &Draft, quorum: Quorum) -> [(&'static str, Values); 13] {
+    let Draft { members, faults, operators, agreeing, anchors, auditors, parameters } = draft;
+    let Parameters { skew, grace, shortest_lifetime, longest_lifetime, feature_level, retention } =
+        parameters;
+    let one = |value: &dyn ToString| Values::from([(String::new(), value.to_string())]);
+    let keys = |keys: &[VerifyingKey]| {
+        keys.iter().map(|key| (key_id(key).to_string(), key_id(key).to_string())).collect()
+    };
+    let members = members.iter().map(|Member { name, address, identity }| {
+        let key = key_id(identity).to_string();
+        (key.clone(), format!("{name} at {address} (key {key})"))
+    });
+    // Two CAs may have the same subject.
+    let anchors = anchors.iter().map(|anchor| {
+        let digest = Digest::of(anchor.der()).to_string();
+        (digest.clone(), format!("{} (SHA-256 {digest})", anchor.subject()))
+    });
+    [
+        ("member", members.collect()),
+        ("faults", one(faults)),
+        ("quorum", one(&format!("{} of {}", quorum.q(), quorum.n()))),
+        ("operator", keys(operators)),
+        ("agreeing", one(agreeing)),
+        ("authority", anchors.collect()),
+        ("auditor", keys(auditors)),
+        ("skew", one(skew)),
+        ("grace", one(grace)),
+        ("shortest_lifetime", one(shortest_lifetime)),
+        ("longest_lifetime", one(longest_lifetime)),
+        ("retention", one(retention)),
+        ("level", one(feature_level)),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use ed25519_dalek::SigningKey;
+    use fairpost_proto::cert_chain::Anchor;
+    use fairpost_proto::cluster_view::ClusterConfig;
+    use fairpost_proto::config_change::ApprovedChange;
+    use fairpost_proto::ids::{Span, Timestamp};
+    use fairpost_proto::threshold_signing;
+    use fairpost_proto::trust::Trust;
+
+    use super::*;
+    use crate::misbehavior::tests::dealt;
+    use crate::reconfiguration::Summary;
+
+    fn key(number: u8) -> VerifyingKey {
+        SigningKey::from_bytes(&[number; 32]).verifying_key()
+    }
+
+    /// CAs that differ in nothing but their keys.
+    fn authority() -> Anchor {
+        let folder = tempfile::tempdir().unwrap();
+        Anchor::parse(fairpost::ca::init(&folder.path().join("ca"), "CA", fairpost::now()).unwrap()).unwrap()
+    }
+
+    fn trust() -> Trust {
+        let (plain, shares) = dealt("demo");
+        let body = ClusterConfig {
+            operators: vec![key(101), key(102), key(103)],
+            agreeing: 2,
+            anchors: vec![authority(), authority()],
+            auditors: vec![key(111)],
+            ..plain.view().constitution().clone()
+        };
+        let view = View::genesis("demo", body).unwrap();
+        let shares: Vec<_> =
+            (0..).zip(&shares).map(|(index, share)| (index, share.sign(&view.message()))).collect();
+        Trust::new(view, threshold_signing::combine(3, &shares).unwrap()).unwrap()
+    }
+
+    fn longer(span: &mut Span) {
+        *span = Span::from_millis(span.millis() + 1000);
+    }
+
+    #[test]
+    fn every_changed_field_is_shown() {
+        type Edit = fn(&mut Draft);
+        let edits: [(&str, Edit); 20] = [
+            ("no difference", |_| {}),
+            ("-> n1 at elsewhere:1", |draft| draft.members[0].address = "elsewhere:1".into()),
+            ("-> n9 at", |draft| draft.members[3].name = "n9".into()),
+            ("member n4 at", |draft| draft.members[3].identity = key(50)),
+            ("quorum 3 of 4 -> 4 of 5", |draft| {
+                draft.members.push(Member {
+                    name: "n5".into(),
+                    address: "there:1".into(),
+                    identity: key(51),
+                });
+            }),
+            ("faults 1 -> 0", |draft| draft.faults = 0),
+            (" is new", |draft| draft.operators.push(key(104))),
+            (" leaves", |draft| _ = draft.operators.pop()),
+            ("agreeing 2 -> 1", |draft| draft.agreeing = 1),
+            ("authority CN=CA", |draft| draft.anchors.push(authority())),
+            (" leaves", |draft| _ = draft.anchors.remove(0)),
+            (" leaves", |draft| _ = draft.anchors.remove(1)),
+            ("auditor ", |draft| draft.auditors.push(key(112))),
+            (" leaves", |draft| draft.auditors.clear()),
+            ("skew ", |draft| draft.parameters.skew = Span::from_millis(10_001)),
+            ("grace ", |draft| longer(&mut draft.parameters.grace)),
+            ("shortest_lifetime ", |draft| longer(&mut draft.parameters.shortest_lifetime)),
+            ("longest_lifetime ", |draft| draft.parameters.longest_lifetime = Span::from_seconds(3600)),
+            ("retention ", |draft| longer(&mut draft.parameters.retention)),
+            ("level 1 -> 2", |draft| draft.parameters.feature_level = 2),
+        ];
+        let (trust, until) = (trust(), Timestamp::from_seconds(2_000_000_000).unwrap());
+        let changes = edits.map(|(words, edit)| {
+            let mut draft = trust.view().constitution().draft();
+            edit(&mut draft);
+            (words, Change::new(&trust, draft, until).unwrap())
+        });
+        let loss =
+            Change::after_loss(&trust, trust.view().constitution().draft(), until, fairpost::now()).unwrap();
+        let (mut tables, mut documents) = (BTreeSet::new(), BTreeSet::new());
+        for (words, change) in changes.into_iter().chain([("loss ", loss)]) {
+            let summary = Summary::new(&ApprovedChange::new(change), &trust).unwrap();
+            let table = summary.table();
+            let table: String = table.lines().filter(|line| line.starts_with("differs")).collect();
+            assert!(table.contains(words), "{words:?} is not in {table:?}");
+            let json = serde_json::to_value(&summary).unwrap()["differences"].to_string();
+            assert!(tables.insert(table) && documents.insert(json), "{words:?} looks like another change");
+        }
+    }
+}

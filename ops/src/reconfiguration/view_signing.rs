@@ -1,0 +1,234 @@
+//! Collects the signatures on the next epoch's view (its configuration) and start time.
+
+use ed25519_dalek::SigningKey;
+use fairpost_api::v1::{EndEpochRequest, EndEpochResponse, ShareState};
+use fairpost_node::reconfiguration::epoch_files::ConfirmedView;
+use fairpost_node::reconfiguration::sign_next_view;
+use fairpost_node::reconfiguration::view_signatures::{self, ViewSignature};
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::config_change::{self, ApprovedChange};
+use fairpost_proto::cose::Signed;
+use fairpost_proto::epoch;
+use fairpost_proto::feature_level::Level;
+use fairpost_proto::ids::{Digest, Timestamp};
+use fairpost_proto::key_ceremony::NewShares;
+use fairpost_proto::threshold_signing::{SignatureShare, combine};
+use fairpost_proto::trust::Trust;
+use futures::future::join_all;
+use tonic::{Code, Status};
+
+use super::apply::{Error, Plan};
+use super::servers::{Server, statuses, timed, why};
+use crate::operator;
+
+/// What the servers of this epoch were asked when they signed, as most of them say; none if none has signed.
+pub(super) async fn signed(plan: &Plan<'_>, servers: &[Server]) -> Result<Option<EndEpochRequest>, Error> {
+    let asked = servers.iter().map(|server| {
+        let mut client = server.epochs.clone();
+        async move { client.end_epoch(timed(EndEpochRequest::default())).await }
+    });
+    let (mut alike, mut others) = (Vec::<(EndEpochRequest, usize)>::new(), Vec::new());
+    for asked in join_all(asked).await.into_iter().filter_map(|said| said.ok()?.into_inner().asked) {
+        let (Ok(change), Ok(shares)) =
+            (ApprovedChange::parse(&asked.change), NewShares::parse(&asked.new_shares))
+        else {
+            continue;
+        };
+        if change.change().digest() != plan.change.change().digest() {
+            others.push(change.change().digest());
+        } else if shares.check(change.change(), plan.trust).is_ok() {
+            match alike.iter_mut().find(|(known, _)| *known == asked) {
+                Some((_, count)) => *count += 1,
+                None => alike.push((asked, 1)),
+            }
+        }
+    }
+    let most = alike.into_iter().max_by_key(|(_, count)| *count).map(|(asked, _)| asked);
+    match others.first() {
+        // One alone may lie.
+        Some(found) if most.is_none() && others.len() > plan.trust.view().quorum().f() => {
+            Err(Error::Other { found: *found })
+        }
+        _ => Ok(most),
+    }
+}
+
+/// Has the epoch end: gives the next one, as a quorum says.
+pub(super) async fn end(
+    plan: &Plan<'_>,
+    servers: &[Server],
+    request: EndEpochRequest,
+    key: &SigningKey,
+) -> Result<ConfirmedView, Error> {
+    let needed = plan.trust.view().quorum().q();
+    let all: Vec<(u16, &Server)> = (0..).zip(servers).collect();
+    let mut said = ask(plan.trust.view(), &all, request.clone()).await;
+    if let Some(begun) = view_signatures::agreed(plan.trust, &said.words)? {
+        return Ok(begun);
+    }
+    // Somebody has signed long ago, and the others have decided more since.
+    if plan.change.change().next().draft().parameters.feature_level >= Level::FOURTH.get() {
+        let from = sign_next_view::next_start(operator::now(), plan.trust.view().parameters().skew);
+        said = ask(plan.trust.view(), &all, EndEpochRequest { from_millis: from.millis(), ..request }).await;
+        if let Some(begun) = view_signatures::agreed(plan.trust, &said.words)? {
+            return Ok(begun);
+        }
+    } else if said.refuse.len() >= needed {
+        // Below level 4 it signs no other start, so they have to be enough without it.
+        let shares = NewShares::parse(&request.new_shares)?;
+        let proposed = propose(plan, servers, &shares, key).await?;
+        said = ask(plan.trust.view(), &said.refuse, proposed).await;
+        if let Some(begun) = view_signatures::agreed(plan.trust, &said.words)? {
+            return Ok(begun);
+        }
+    }
+    let needed = format!("{needed} current servers must sign the new configuration");
+    Err(Error::Waiting([vec![needed], said.problems].concat().join("; ")))
+}
+
+/// The servers' responses to a request to end their epoch.
+#[derive(Default)]
+struct SigningResponses<'s> {
+    words: Vec<ViewSignature>,
+    /// Those that have signed nothing, and don't sign this.
+    refuse: Vec<(u16, &'s Server)>,
+    problems: Vec<String>,
+}
+
+/// Asks these servers to end their epoch so. What the first that answers has signed, the others are asked for: also where two operators do this at a time.
+async fn ask<'s>(
+    view: &View,
+    servers: &[(u16, &'s Server)],
+    mut request: EndEpochRequest,
+) -> SigningResponses<'s> {
+    let (mut said, mut servers) = (SigningResponses::default(), servers.iter());
+    let mut take = |(member, server): (u16, &'s Server), answer: Result<EndEpochResponse, Status>| {
+        let answer = match answer {
+            Ok(answer) => answer,
+            Err(status) => {
+                if status.code() == Code::FailedPrecondition {
+                    said.refuse.push((member, server));
+                }
+                said.problems.push(format!("{} {}", server.name, why(&status)));
+                return None;
+            }
+        };
+        match ViewSignature::read(view, member, &answer) {
+            Ok(word) => said.words.push(word),
+            Err(error) => {
+                said.problems.push(format!("{} says {error}", server.name));
+                return None;
+            }
+        }
+        answer.asked
+    };
+    let call = async |server: &Server, request: EndEpochRequest| {
+        let answer = server.epochs.clone().end_epoch(timed(request)).await;
+        answer.map(tonic::Response::into_inner)
+    };
+    for (member, server) in servers.by_ref() {
+        let answer = call(server, request.clone()).await;
+        if let Some(signed) = take((*member, *server), answer) {
+            request = signed;
+            break;
+        }
+    }
+    let others: Vec<_> = servers.collect();
+    let answers = join_all(others.iter().map(|(_, server)| call(server, request.clone()))).await;
+    for ((member, server), answer) in others.into_iter().zip(answers) {
+        take((*member, *server), answer);
+    }
+    said
+}
+
+/// After a loss: has the servers of the next epoch give its view the token.
+pub(super) async fn found(plan: &Plan<'_>, servers: &[Server], shares: &NewShares) -> Result<Trust, Error> {
+    let (change, commitment) = (plan.change.change(), shares.commitment());
+    let view = change.view_after_loss(plan.trust, commitment.clone())?;
+    let request = EndEpochRequest { new_shares: shares.to_bytes(), ..EndEpochRequest::default() };
+    let asked = (0..).zip(servers).map(|(member, server): (u16, _)| {
+        let (mut client, request, view) = (server.epochs.clone(), timed(request.clone()), &view);
+        async move {
+            let said = client.end_epoch(request).await;
+            let said = said.map_err(|status| format!("{} {}", server.name, why(&status)))?.into_inner();
+            let share = SignatureShare::parse(&said.share).map_err(|error| error.to_string());
+            let share = share.and_then(|share| {
+                let held = commitment.share_key(member).verify(&view.message(), &share);
+                held.map(|()| (member, share)).map_err(|error| error.to_string())
+            });
+            share.map_err(|problem| format!("{} says {problem}", server.name))
+        }
+    });
+    let (mut given, mut problems) = (Vec::new(), Vec::new());
+    for said in join_all(asked).await {
+        match said {
+            Ok(share) => given.push(share),
+            Err(problem) => problems.push(problem),
+        }
+    }
+    let needed = change.next().quorum().q();
+    if given.len() < needed {
+        problems.insert(0, format!("{needed} servers of the next epoch are required"));
+        return Err(Error::Waiting(problems.join("; ")));
+    }
+    let mut trust = plan.trust.clone();
+    trust.extend(view.clone(), combine(needed, &given)?)?;
+    Ok(trust)
+}
+
+/// What to ask the servers for: the next view behind the log as it is now, and the earliest time that all can keep.
+///
+/// # Errors
+///
+/// If fewer are there than have to sign: those that did would wait for the others, and decide nothing that is sealed later.
+pub(super) async fn propose(
+    plan: &Plan<'_>,
+    servers: &[Server],
+    shares: &NewShares,
+    key: &SigningKey,
+) -> Result<EndEpochRequest, Error> {
+    let (mut there, mut problems) = (Vec::new(), Vec::new());
+    for (server, said) in servers.iter().zip(statuses(servers).await) {
+        match said {
+            Ok(status) if status.share() == ShareState::Working => there.push(status),
+            Ok(_) => problems.push(format!("the key share of {} is unavailable", server.name)),
+            Err(status) => problems.push(format!("{} {}", server.name, why(&status))),
+        }
+    }
+    let needed = plan.trust.view().quorum().q();
+    if there.len() < needed {
+        problems.insert(0, format!("{needed} current servers must sign, but only {} can", there.len()));
+        return Err(Error::Waiting(problems.join("; ")));
+    }
+    let log = there.into_iter().max_by_key(|status| status.evidence_log_size).unwrap_or_default();
+    let from = sign_next_view::next_start(operator::now(), plan.trust.view().parameters().skew);
+    let root = Digest::from_slice(&log.evidence_log_root);
+    let root = root
+        .ok_or_else(|| Error::Waiting("a server did not report the root hash of its evidence log".into()))?;
+    Ok(end_request((plan.trust, plan.change), shares, (log.evidence_log_size, root), from, key)?)
+}
+
+/// This operator's request for the next view after a log of this size and root, and for its start.
+///
+/// # Errors
+///
+/// If the change makes no view with these shares.
+pub fn end_request(
+    (trust, change): (&Trust, &ApprovedChange),
+    shares: &NewShares,
+    (log_size, log_root): (u64, Digest),
+    from: Timestamp,
+    key: &SigningKey,
+) -> Result<EndEpochRequest, config_change::Error> {
+    let view = change.change().view(trust, shares.commitment().clone(), log_size, log_root)?;
+    let start = Signed::sign(epoch::EpochStart::new(&view, from), key_id(&key.verifying_key()), key);
+    Ok(EndEpochRequest {
+        change: change.to_bytes(),
+        new_shares: shares.to_bytes(),
+        log_size,
+        log_root: log_root.as_bytes().to_vec(),
+        from_millis: from.millis(),
+        operator_start: start.bytes().to_vec(),
+    })
+}

@@ -1,0 +1,270 @@
+//! X.509 validation of senders' and recipients' certificate chains.
+//!
+//! # Specification
+//!
+//! X.509 version 3 (RFC 5280) with Ed25519 keys (RFC 8410). A [`Chain`] is one to four certificates of at most 4096
+//! bytes each: first the signer's, then each one's issuer (RFC 9360, `x5chain`); the trust anchor may be left out.
+//! [`Chain::parse`] refuses what is not DER, trailing bytes, an extension that appears twice or that is critical and
+//! unknown, an issuer that is not the next certificate's subject, and a key of the signer that is not Ed25519, not
+//! canonical or of small order.
+//!
+//! Fields that are not evaluated may be malformed, and a FALSE that DER omits may be written out: CAs do so.
+//! docs/protocol.md lists what other judges have to accept.
+//!
+//! [`Chain::verify`] accepts that the key belongs to an address, at a given time, if
+//!
+//! - the signer's certificate has an rfc822Name in its SubjectAltName that equals the address, but for the case of
+//!   ASCII letters. It may have others: one certificate can serve all addresses of a person. The subject's name is not
+//!   read;
+//! - all certificates are valid at that time, which counts in whole seconds, the last one included;
+//! - the signer's certificate is no CA's, and is for digitalSignature or nonRepudiation if it has KeyUsage;
+//! - all other certificates are CAs', with keyCertSign if they have KeyUsage;
+//! - each certificate that has ExtendedKeyUsage allows emailProtection, or all. It may be missing, since CAs of a
+//!   company's own often leave it out;
+//! - signatures (Ed25519, ECDSA with P-256 or P-384, or RSA), path lengths and name constraints lead to one of the
+//!   anchors, as RFC 5280 §6 has it. Constraints are evaluated on mail addresses, DNS names, IP addresses and directory
+//!   names;
+//! - every certificate is on that path, in its place: each one's key signed the one before it, and the anchor signed
+//!   the last, or is the last. Else a signer could add certificates of its own making, over which judges differ;
+//! - and that anchor is valid at that time itself.
+//!
+//! Those are the rules of the newest [`Level`]. The first one's are narrower, and are in the module `feature_level1`.
+//!
+//! Revocation is not checked here: that is for the servers' log ([`crate::revocation`]).
+//!
+//! # Relies on
+//!
+//! rustls-webpki for signatures, and at the first level for the path. It knows no constraints on mail addresses, and
+//! x509-cert no long object identifiers: so a certificate's fields are read here, as far as they are needed.
+//!
+//! # Guarantees
+//!
+//! - For any input, the answer is a chain or an [`Error`] (tests `mutated_certificates_never_panic`,
+//!   `random_bytes_never_panic`).
+//! - No bit of a certificate that verified can be changed ([`Chain::verify`]; test `no_changed_bit_convinces`).
+//! - What verifies at the first level verifies at the newest ([`Chain::verify_at`]; tests
+//!   `later_levels_take_all_of_the_first`, `no_signed_certificate_loses_by_a_later_level`).
+//! - A key in a [`Chain`] is Ed25519 in its canonical encoding, so that [`key_id`] names it ([`Key::from_bytes`];
+//!   vectors `chain/chains.json`).
+//! - Attributes of names that are in another order than DER's cost no more than others (test
+//!   `attributes_in_reverse_are_read_as_fast_as_in_order`).
+//! - A forger's CAs that have the anchor's name cost hardly more than the forged certificate alone ([`Chain::verify`];
+//!   test `an_anchors_namesakes_cost_little`).
+//! - Every rule above has a certificate that breaks it, and no other (vectors `chain/`).
+
+mod anchor;
+mod certificate;
+mod constraints;
+mod crl;
+mod der;
+mod error;
+mod feature_level1;
+mod fields;
+mod key;
+mod names;
+mod path;
+mod signature;
+#[cfg(test)]
+mod tests;
+
+use core::fmt;
+use std::sync::{Arc, LazyLock, Mutex, OnceLock};
+
+pub use anchor::Anchor;
+pub use crl::CrlError;
+pub use error::Error;
+use hashlink::LruCache;
+pub use key::{Key, key_id};
+
+use crate::feature_level::Level;
+use crate::ids::{Digest, Timestamp};
+use crate::verify_cache::{self, VerifiedCertificatePath, VerifyCache};
+use certificate::{Certificate, Role};
+use fields::Fields;
+
+/// The certificates of a signer, well-formed. Whether to trust them is for [`Chain::verify`] to say.
+#[derive(Clone)]
+pub struct Chain(Arc<Parsed>);
+
+struct Parsed {
+    certificates: Vec<Vec<u8>>,
+    digest: Digest,
+    key: Key,
+    parsed: Vec<Certificate>,
+    /// What the first level reads of the certificates, or why it refuses them, once somebody has asked.
+    first: OnceLock<Result<Vec<feature_level1::Certificate>, Error>>,
+}
+
+/// How many parsed chains are cached.
+const REMEMBERED: usize = 1024;
+/// A longer chain is not remembered, in bytes.
+const REMEMBERED_BYTES: usize = 4096;
+
+/// Chains that were parsed lately, by their certificates: a person's certificate comes with everything that the person
+/// signs, and what it parses to follows from its bytes alone.
+static PARSED: LazyLock<Mutex<LruCache<Vec<Vec<u8>>, Chain>>> =
+    LazyLock::new(|| Mutex::new(LruCache::new(REMEMBERED)));
+
+impl Chain {
+    /// How many certificates a chain may have.
+    pub const MAX_CERTIFICATES: usize = 4;
+    /// How many bytes a certificate may have.
+    pub const MAX_BYTES: usize = 4096;
+
+    /// Parses the signer's certificate and its issuers', each in DER.
+    pub fn parse(certificates: Vec<Vec<u8>>) -> Result<Self, Error> {
+        if certificates.iter().map(Vec::len).sum::<usize>() > REMEMBERED_BYTES {
+            return Self::parse_anew(certificates);
+        }
+        if let Some(chain) = verify_cache::locked(&PARSED).get(&certificates).cloned() {
+            return Ok(chain);
+        }
+        let chain = Self::parse_anew(certificates.clone())?;
+        verify_cache::locked(&PARSED).insert(certificates, chain.clone());
+        Ok(chain)
+    }
+
+    fn parse_anew(certificates: Vec<Vec<u8>>) -> Result<Self, Error> {
+        let (most, found) = (Self::MAX_CERTIFICATES, certificates.len());
+        if found > most {
+            return Err(Error::TooMany { most, found });
+        }
+        let mut parsed: Vec<Certificate> = Vec::with_capacity(found);
+        for (place, der) in certificates.iter().enumerate() {
+            let certificate = Certificate::parse(der, place)?;
+            if let Some(before) = parsed.last().filter(|before| before.issuer != certificate.subject) {
+                let (expected, found) = (before.issuer_text(), certificate.subject_text());
+                return Err(Error::Order { place, expected, found });
+            }
+            parsed.push(certificate);
+        }
+        let leaf = certificates.first().ok_or(Error::Empty)?;
+        let malformed = |problem: der::Error| Error::Der { place: 0, problem: problem.to_string() };
+        let key = Key::from_spki(Fields::read(leaf).map_err(malformed)?.spki)?;
+        let digest = digest(&certificates);
+        Ok(Self(Arc::new(Parsed { certificates, digest, key, parsed, first: OnceLock::new() })))
+    }
+
+    /// The certificates as they came: the signer's, then each one's issuer's.
+    pub fn certificates(&self) -> &[Vec<u8>] {
+        &self.0.certificates
+    }
+
+    /// The signer's key.
+    pub fn leaf_key(&self) -> &Key {
+        &self.0.key
+    }
+
+    /// From when on all certificates of the chain are valid.
+    pub fn not_before(&self) -> Timestamp {
+        self.0.parsed.iter().map(|certificate| certificate.not_before).max().unwrap_or(Timestamp::MAX)
+    }
+
+    /// Until when all certificates of the chain are valid: the first end among them.
+    pub fn not_after(&self) -> Timestamp {
+        self.0.parsed.iter().map(|certificate| certificate.not_after).min().unwrap_or(Timestamp::EPOCH)
+    }
+
+    /// That one of `anchors` vouches, at `at`, for the signer's key being that of `address`: by the newest rules.
+    pub fn verify(&self, anchors: &[Anchor], address: &str, at: Timestamp) -> Result<(), Error> {
+        self.verify_at(Level::NEWEST, anchors, address, at)
+    }
+
+    /// As [`Chain::verify`], by the rules of a cluster's level.
+    pub fn verify_at(
+        &self,
+        level: Level,
+        anchors: &[Anchor],
+        address: &str,
+        at: Timestamp,
+    ) -> Result<(), Error> {
+        self.check(level, address, at)?;
+        self.find_path(level, anchors, at).map(drop)
+    }
+
+    /// As [`Chain::verify`], where a path that `memo` knows is not searched for again. `memo` is for these anchors.
+    pub(crate) fn verify_once(
+        &self,
+        anchors: &[Anchor],
+        memo: &VerifyCache,
+        address: &str,
+        at: Timestamp,
+    ) -> Result<(), Error> {
+        self.verify_once_at(Level::NEWEST, anchors, memo, address, at)
+    }
+
+    /// As [`Chain::verify_once`], by the rules of a cluster's level.
+    pub(crate) fn verify_once_at(
+        &self,
+        level: Level,
+        anchors: &[Anchor],
+        memo: &VerifyCache,
+        address: &str,
+        at: Timestamp,
+    ) -> Result<(), Error> {
+        self.check(level, address, at)?;
+        let certificates = self.0.digest;
+        // The path's signatures hold at any time; its anchor's validity depends on the time.
+        let holds = |path: VerifiedCertificatePath| {
+            anchors.get(path.anchor).is_some_and(|anchor| anchor.check(path.between, at).is_ok())
+        };
+        if !memo.path(level, certificates).is_some_and(holds) {
+            memo.leads(level, certificates, self.find_path(level, anchors, at)?);
+        }
+        Ok(())
+    }
+
+    /// That a cluster of this level can read the certificates at all.
+    pub(crate) fn check_form(&self, level: Level) -> Result<(), Error> {
+        if level == Level::FIRST { self.first().map(drop) } else { Ok(()) }
+    }
+
+    fn check(&self, level: Level, address: &str, at: Timestamp) -> Result<(), Error> {
+        self.check_form(level)?;
+        for (place, certificate) in self.0.parsed.iter().enumerate() {
+            if place == 0 {
+                certificate.check_address(level, address)?;
+            }
+            certificate.check_time(place, at)?;
+            certificate.check_role(level, place, if place == 0 { Role::Signer } else { Role::Issuer })?;
+        }
+        Ok(())
+    }
+
+    /// The first anchor to which all certificates lead, each in its place.
+    fn find_path(
+        &self,
+        level: Level,
+        anchors: &[Anchor],
+        at: Timestamp,
+    ) -> Result<VerifiedCertificatePath, Error> {
+        let certificates = &self.0.certificates;
+        if level == Level::FIRST {
+            feature_level1::find_path(certificates, self.first()?, anchors, at)
+        } else {
+            path::find(certificates, &self.0.parsed, anchors, at)
+        }
+    }
+
+    fn first(&self) -> Result<&[feature_level1::Certificate], Error> {
+        let read = self.0.first.get_or_init(|| feature_level1::parse(&self.0.certificates));
+        read.as_deref().map_err(Clone::clone)
+    }
+}
+
+/// SHA-256 of the certificates, each behind its length.
+fn digest(certificates: &[Vec<u8>]) -> Digest {
+    let lengths: Vec<[u8; 8]> = certificates.iter().map(|der| (der.len() as u64).to_be_bytes()).collect();
+    let parts = lengths.iter().zip(certificates);
+    Digest::of_parts(&parts.flat_map(|(length, der)| [&length[..], der.as_slice()]).collect::<Vec<_>>())
+}
+
+impl fmt::Debug for Chain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let count = self.0.certificates.len();
+        f.debug_struct("Chain")
+            .field("key", &self.0.key)
+            .field("certificates", &count)
+            .finish_non_exhaustive()
+    }
+}

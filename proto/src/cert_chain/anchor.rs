@@ -1,0 +1,119 @@
+//! Trust anchors: the CAs that a cluster trusts.
+
+use core::fmt;
+use std::sync::OnceLock;
+
+use super::certificate::{Certificate, Role};
+use super::fields::Fields;
+use super::{Error, Key, feature_level1, signature};
+use crate::feature_level::Level;
+use crate::ids::Timestamp;
+
+/// The certificate of a CA that is trusted because a view names it.
+///
+/// It is a CA's, with keyCertSign if it has KeyUsage and emailProtection if it has ExtendedKeyUsage, and its key is one
+/// that can sign certificates here. If it names itself as its issuer, it signed itself; a CA that another one issued
+/// may be an anchor too.
+#[derive(Clone)]
+pub struct Anchor {
+    der: Vec<u8>,
+    subject: String,
+    certificate: Certificate,
+    /// What the first level reads of it, once somebody has asked.
+    first: OnceLock<Option<feature_level1::Anchor>>,
+}
+
+impl Anchor {
+    /// Parses an anchor's certificate: DER, at most [`super::Chain::MAX_BYTES`] bytes. In errors, its place is 0.
+    pub fn parse(der: Vec<u8>) -> Result<Self, Error> {
+        let certificate = Certificate::parse(&der, 0)?;
+        certificate.check_role(Level::NEWEST, 0, Role::Issuer)?;
+        let subject = certificate.subject_text();
+        let malformed = |problem: super::der::Error| Error::Der { place: 0, problem: problem.to_string() };
+        let fields = Fields::read(&der).map_err(malformed)?;
+        signature::check_key(&fields)?;
+        if certificate.subject == certificate.issuer && signature::is_known(&fields) {
+            // That shows that it came whole.
+            signature::check(&fields, &fields)
+                .map_err(|problem| Error::SelfSignature { anchor: subject.clone(), problem })?;
+        }
+        Ok(Self { der, subject, certificate, first: OnceLock::new() })
+    }
+
+    /// The certificate as it came.
+    pub fn der(&self) -> &[u8] {
+        &self.der
+    }
+
+    /// The CA's name (RFC 4514).
+    pub fn subject(&self) -> &str {
+        &self.subject
+    }
+
+    /// From when on it is valid.
+    pub const fn not_before(&self) -> Timestamp {
+        self.certificate.not_before
+    }
+
+    /// Until when it is valid.
+    pub const fn not_after(&self) -> Timestamp {
+        self.certificate.not_after
+    }
+
+    /// The lowest level at which a cluster accepts this anchor. Servers that don't support that level reject a view
+    /// with it.
+    pub fn level(&self) -> Level {
+        if self.first().is_some() { Level::FIRST } else { Level::SECOND }
+    }
+
+    /// Whether its key signed this certificate, DER.
+    pub fn has_issued(&self, certificate: &[u8]) -> bool {
+        let (Ok(certificate), Ok(own)) = (Fields::read(certificate), Fields::read(&self.der)) else {
+            return false;
+        };
+        signature::check(&certificate, &own).is_ok()
+    }
+
+    /// Its key, if that is Ed25519.
+    pub fn ed25519_key(&self) -> Option<Key> {
+        Key::from_spki(Fields::read(&self.der).ok()?.spki).ok()
+    }
+
+    pub(super) const fn certificate(&self) -> &Certificate {
+        &self.certificate
+    }
+
+    /// What the first level reads of it, if it takes it.
+    pub(super) fn first(&self) -> Option<&feature_level1::Anchor> {
+        let read = || {
+            self.certificate.check_role(Level::FIRST, 0, Role::Issuer).ok()?;
+            feature_level1::Anchor::parse(&self.der).ok()
+        };
+        self.first.get_or_init(read).as_ref()
+    }
+
+    /// That it is valid at `at`, and allows so many CAs between itself and a signer.
+    pub(super) fn check(&self, between: usize, at: Timestamp) -> Result<(), Error> {
+        let anchor = || self.subject.clone();
+        match self.certificate.check_time(0, at) {
+            Err(Error::NotYetValid { not_before, at, .. }) => {
+                return Err(Error::AnchorNotYetValid { anchor: anchor(), not_before, at });
+            }
+            Err(Error::Expired { not_after, at, .. }) => {
+                return Err(Error::AnchorExpired { anchor: anchor(), not_after, at });
+            }
+            other => other?,
+        }
+        let limit = self.certificate.constraints.as_ref().and_then(|limits| limits.path_len_constraint);
+        match limit.map(usize::from) {
+            Some(most) if between > most => Err(Error::PathLength { anchor: anchor(), most, found: between }),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl fmt::Debug for Anchor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Anchor").field("subject", &self.subject).finish_non_exhaustive()
+    }
+}

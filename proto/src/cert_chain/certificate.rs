@@ -1,0 +1,204 @@
+//! The checks on a single certificate.
+
+use std::collections::BTreeSet;
+
+use x509_cert::der::{Decode as _, Error as Malformed};
+use x509_cert::ext::pkix::{BasicConstraints, KeyUsage};
+use x509_cert::spki::ObjectIdentifier;
+use x509_cert::time::Time;
+
+use super::constraints::{ADDRESS, DNS, URI, X400};
+use super::der::{self, OBJECT_IDENTIFIER, sequence};
+use super::fields::{BASIC_CONSTRAINTS, Fields, KEY_USAGE, PURPOSES};
+use super::{Chain, Error, names};
+use crate::excerpt;
+use crate::feature_level::Level;
+use crate::ids::Timestamp;
+
+/// id-kp-emailProtection (RFC 5280 §4.2.1.12), as the content of an OBJECT IDENTIFIER.
+const EMAIL_PROTECTION: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x04];
+/// anyExtendedKeyUsage
+const ANY_PURPOSE: &[u8] = &[0x55, 0x1d, 37, 0];
+
+/// What a certificate is used for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    /// Its key signs evidence.
+    Signer,
+    /// Its key signs certificates.
+    Issuer,
+}
+
+/// What counts in a certificate by itself. Subject and issuer are as in [`Fields`].
+#[derive(Clone)]
+pub(super) struct Certificate {
+    pub(super) subject: Vec<u8>,
+    pub(super) issuer: Vec<u8>,
+    pub(super) not_before: Timestamp,
+    pub(super) not_after: Timestamp,
+    pub(super) constraints: Option<BasicConstraints>,
+    key_usage: Option<KeyUsage>,
+    purposes: Option<Vec<Vec<u8>>>,
+    addresses: Vec<String>,
+}
+
+impl Certificate {
+    /// Parses the DER of the certificate at `place`.
+    pub(super) fn parse(der: &[u8], place: usize) -> Result<Self, Error> {
+        let (most, found) = (Chain::MAX_BYTES, der.len());
+        if found > most {
+            return Err(Error::TooLarge { place, most, found });
+        }
+        let wrong = |problem: der::Error| Error::Der { place, problem: problem.to_string() };
+        let malformed = |problem: Malformed| Error::Der { place, problem: problem.to_string() };
+        let fields = Fields::read(der).map_err(wrong)?;
+        check_extensions(&fields, place)?;
+        let (not_before, not_after) = validity(fields.validity).map_err(wrong)?;
+        if not_before > not_after {
+            return Err(Error::Validity { place, not_before, not_after });
+        }
+        let constraints = fields.extension(BASIC_CONSTRAINTS).map(BasicConstraints::from_der);
+        let key_usage = fields.extension(KEY_USAGE).map(KeyUsage::from_der);
+        Ok(Self {
+            subject: fields.subject.to_vec(),
+            issuer: fields.issuer.to_vec(),
+            not_before,
+            not_after,
+            constraints: constraints.transpose().map_err(malformed)?,
+            key_usage: key_usage.transpose().map_err(malformed)?,
+            purposes: fields.extension(PURPOSES).map(purposes).transpose().map_err(wrong)?,
+            addresses: addresses(&fields).map_err(wrong)?,
+        })
+    }
+
+    /// Its subject, as text (RFC 4514).
+    pub(super) fn subject_text(&self) -> String {
+        names::text(&self.subject)
+    }
+
+    /// Its issuer, as text (RFC 4514).
+    pub(super) fn issuer_text(&self) -> String {
+        names::text(&self.issuer)
+    }
+
+    /// That it is for this address.
+    pub(super) fn check_address(&self, level: Level, expected: &str) -> Result<(), Error> {
+        let is_expected = |address: &String| match level {
+            Level::FIRST => address == expected,
+            _ => address.eq_ignore_ascii_case(expected),
+        };
+        if self.addresses.iter().any(is_expected) {
+            return Ok(());
+        }
+        Err(Error::Address { expected: expected.to_owned(), found: excerpt::list(&self.addresses) })
+    }
+
+    /// That it is valid at this time.
+    pub(super) fn check_time(&self, place: usize, at: Timestamp) -> Result<(), Error> {
+        let (not_before, not_after) = (self.not_before, self.not_after);
+        if at < not_before {
+            return Err(Error::NotYetValid { place, not_before, at });
+        }
+        if at.seconds() > not_after.seconds() {
+            return Err(Error::Expired { place, not_after, at });
+        }
+        Ok(())
+    }
+
+    /// That it may be used in this role.
+    pub(super) fn check_role(&self, level: Level, place: usize, role: Role) -> Result<(), Error> {
+        let is_authority = self.constraints.as_ref().is_some_and(|constraints| constraints.ca);
+        let (is_for_role, expected) = match role {
+            Role::Signer if is_authority => {
+                return Err(Error::SignerIsAuthority { subject: self.subject_text() });
+            }
+            Role::Issuer if !is_authority => {
+                return Err(Error::NotAuthority { place, subject: self.subject_text() });
+            }
+            Role::Signer => (
+                self.key_usage.map(|usage| usage.digital_signature() || usage.non_repudiation()),
+                "digitalSignature or nonRepudiation",
+            ),
+            Role::Issuer => (self.key_usage.map(|usage| usage.key_cert_sign()), "keyCertSign"),
+        };
+        // A key without KeyUsage is for everything (RFC 5280 §4.2.1.3).
+        let is_for_all = role == Role::Issuer || level > Level::FIRST;
+        if !is_for_role.unwrap_or(is_for_all) {
+            let found = match self.key_usage {
+                Some(usage) => format!("{:?}", usage.0.into_iter().collect::<Vec<_>>()),
+                None => "missing".to_owned(),
+            };
+            return Err(Error::KeyUsage { place, expected, found });
+        }
+        let is_for_mail = |purpose: &Vec<u8>| {
+            *purpose == EMAIL_PROTECTION || (level > Level::FIRST && *purpose == ANY_PURPOSE)
+        };
+        match &self.purposes {
+            Some(purposes) if !purposes.iter().any(is_for_mail) => {
+                let found: Vec<String> = purposes.iter().map(|purpose| oid_text(purpose)).collect();
+                let found = excerpt::list(&found);
+                Err(Error::Purpose { place, expected: "1.3.6.1.5.5.7.3.4 (emailProtection)", found })
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// X.509's times lie between 1970 and the end of 9999 here: the parser knows no others.
+pub(super) fn time(time: Time) -> Timestamp {
+    Timestamp::from_seconds(time.to_unix_duration().as_secs()).unwrap_or(Timestamp::MAX)
+}
+
+/// That no extension stands twice, and that all are known that have to be.
+fn check_extensions(fields: &Fields<'_>, place: usize) -> Result<(), Error> {
+    let mut seen = BTreeSet::new();
+    if let Some(twice) = fields.extensions.iter().find(|extension| !seen.insert(extension.oid)) {
+        return Err(Error::DuplicateExtension { place, oid: oid_text(twice.oid) });
+    }
+    if fields.extensions.iter().any(|extension| extension.is_in_the_way()) {
+        return Err(Error::Unsupported { place, problem: webpki::Error::UnsupportedCriticalExtension });
+    }
+    Ok(())
+}
+
+fn validity(content: &[u8]) -> Result<(Timestamp, Timestamp), der::Error> {
+    let times = der::Reader::new(content).all()?;
+    let read = |value: &der::Value<'_>| {
+        Time::from_der(value.whole).map(time).map_err(|_| der::Error::Value("a time value is invalid"))
+    };
+    match times.as_slice() {
+        [begin, end] => Ok((read(begin)?, read(end)?)),
+        _ => Err(der::Error::Value("its validity period does not consist of two times")),
+    }
+}
+
+fn purposes(content: &[u8]) -> Result<Vec<Vec<u8>>, der::Error> {
+    let purposes = sequence(content)?.all()?;
+    Ok(purposes
+        .into_iter()
+        .filter(|purpose| purpose.tag == OBJECT_IDENTIFIER)
+        .map(|purpose| purpose.content.to_vec())
+        .collect())
+}
+
+/// The mail addresses in SubjectAltName.
+fn addresses(fields: &Fields<'_>) -> Result<Vec<String>, der::Error> {
+    let mut addresses = vec![];
+    for name in fields.names()? {
+        if name.tag == X400 {
+            return Err(der::Error::Value("it has an x400Address"));
+        }
+        if [ADDRESS, DNS, URI].contains(&name.tag) && !name.content.is_ascii() {
+            return Err(der::Error::Value("a name in it is not ASCII"));
+        }
+        if name.tag == ADDRESS {
+            addresses.push(String::from_utf8_lossy(name.content).into_owned());
+        }
+    }
+    Ok(addresses)
+}
+
+/// An OBJECT IDENTIFIER in dots, if its parts are not too large for that.
+fn oid_text(oid: &[u8]) -> String {
+    ObjectIdentifier::from_bytes(oid).map_or_else(|_| format!("#{}", hex::encode(oid)), |oid| oid.to_string())
+}

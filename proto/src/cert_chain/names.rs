@@ -1,0 +1,183 @@
+//! Names of people and CAs (RFC 5280 §4.1.2.4), as they came: each is the DER of an RDNSequence.
+
+use x509_cert::attr::AttributeTypeAndValue;
+use x509_cert::der::asn1::Any;
+use x509_cert::der::{Decode as _, Tag};
+use x509_cert::name::Name;
+use x509_cert::spki::ObjectIdentifier;
+
+use super::der::{Error, OBJECT_IDENTIFIER, Reader, SET, Value, sequence};
+use super::feature_level1::{der_lengths, der_sets};
+use crate::excerpt;
+
+/// A name as text (RFC 4514), or its beginning.
+pub(super) fn text(name: &[u8]) -> String {
+    if der_lengths::check(name, 0, 0).is_ok()
+        && let Ok(name) = Name::from_der(&der_sets::sort(name))
+    {
+        return excerpt::start(&name);
+    }
+    let Ok(mut sets) = sets_of(name) else { return format!("#{}", hex::encode(shown_bytes(name))) };
+    sets.reverse();
+    let sets = sets.iter().map(|set| set.iter().map(Attribute::text).collect::<Vec<_>>().join("+"));
+    excerpt::plain(&sets.collect::<Vec<_>>().join(","))
+}
+
+/// Whether a name begins with another one, or is it: a directory's subtree (RFC 5280 §4.2.1.10).
+pub(super) fn is_within(name: &[u8], tree: &[u8]) -> Result<bool, Error> {
+    Ok(comparable(name)?.starts_with(&comparable(tree)?))
+}
+
+/// What is equal in each SET of equal names.
+fn comparable(name: &[u8]) -> Result<Vec<Vec<Comparable<'_>>>, Error> {
+    let sets = sets_of(name)?.into_iter().map(|set| {
+        let mut set: Vec<_> = set.iter().map(Attribute::comparable).collect();
+        set.sort_unstable();
+        set
+    });
+    Ok(sets.collect())
+}
+
+/// An attribute's type and value.
+struct Attribute<'a> {
+    oid: &'a [u8],
+    value: Value<'a>,
+}
+
+/// What is equal in equal attributes.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Comparable<'a> {
+    /// Texts compare without regard to their encoding, to the case of ASCII letters and to the number of spaces.
+    Text(&'a [u8], String),
+    Other(&'a [u8], &'a [u8]),
+}
+
+impl<'a> Attribute<'a> {
+    fn read(value: Value<'a>) -> Result<Self, Error> {
+        let mut parts = sequence(value.whole)?;
+        let oid = parts.expect(OBJECT_IDENTIFIER)?.content;
+        match parts.all()?.as_slice() {
+            [value] => Ok(Self { oid, value: *value }),
+            _ => Err(Error::Value("a name attribute does not have exactly one value")),
+        }
+    }
+
+    fn comparable(&self) -> Comparable<'a> {
+        match decode(self.value) {
+            Some(text) => {
+                let words: Vec<&str> = text.split_ascii_whitespace().collect();
+                Comparable::Text(self.oid, words.join(" ").to_ascii_lowercase())
+            }
+            None => Comparable::Other(self.oid, self.value.whole),
+        }
+    }
+
+    fn text(&self) -> String {
+        let oid = ObjectIdentifier::from_bytes(self.oid);
+        let value = decode(self.value).and_then(|text| Any::new(Tag::Utf8String, text.into_bytes()).ok());
+        match (oid, value) {
+            (Ok(oid), Some(value)) => AttributeTypeAndValue { oid, value }.to_string(),
+            _ => format!("#{}", hex::encode(shown_bytes(self.value.whole))),
+        }
+    }
+}
+
+/// The attributes in each SET of a name.
+fn sets_of(name: &[u8]) -> Result<Vec<Vec<Attribute<'_>>>, Error> {
+    let sets = sequence(name)?.all()?.into_iter().map(|set| {
+        if set.tag != SET {
+            return Err(Error::Missing(SET));
+        }
+        Reader::new(set.content).all()?.into_iter().map(Attribute::read).collect()
+    });
+    sets.collect()
+}
+
+/// The text in a value, if it is one.
+fn decode(value: Value<'_>) -> Option<String> {
+    let bytes = value.content;
+    match value.tag {
+        // UTF8String; NumericString, PrintableString, IA5String and VisibleString.
+        0x0c | 0x12 | 0x13 | 0x16 | 0x1a => String::from_utf8(bytes.to_vec()).ok(),
+        // TeletexString, which authorities write in Latin-1.
+        0x14 => Some(bytes.iter().copied().map(char::from).collect()),
+        // UniversalString
+        0x1c => {
+            let (characters, []) = bytes.as_chunks::<4>() else { return None };
+            characters.iter().map(|character| char::from_u32(u32::from_be_bytes(*character))).collect()
+        }
+        // BMPString
+        0x1e => {
+            let (units, []) = bytes.as_chunks::<2>() else { return None };
+            char::decode_utf16(units.iter().map(|unit| u16::from_be_bytes(*unit)))
+                .collect::<Result<_, _>>()
+                .ok()
+        }
+        _ => None,
+    }
+}
+
+fn shown_bytes(bytes: &[u8]) -> &[u8] {
+    bytes.get(..32).unwrap_or(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cert_chain::der::SEQUENCE;
+
+    fn value(tag: u8, content: &[u8]) -> Vec<u8> {
+        [&[tag, content.len() as u8], content].concat()
+    }
+
+    /// A SET with one attribute of type 2.5.4.N.
+    fn set(kind: u8, tag: u8, content: &[u8]) -> Vec<u8> {
+        let attribute = [value(OBJECT_IDENTIFIER, &[0x55, 4, kind]), value(tag, content)].concat();
+        value(SET, &value(SEQUENCE, &attribute))
+    }
+
+    fn name(sets: &[&[u8]]) -> Vec<u8> {
+        value(SEQUENCE, &sets.concat())
+    }
+
+    #[test]
+    fn texts_are_equal_in_any_encoding() {
+        let wide =
+            |text: &str| text.chars().flat_map(|char| u32::from(char).to_be_bytes()).collect::<Vec<_>>();
+        let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_be_bytes).collect::<Vec<_>>();
+        let tree = name(&[&set(10, 0x0c, "Müller & Co".as_bytes())]);
+        let within = |set: &[u8]| is_within(&name(&[set]), &tree);
+        for same in [
+            set(10, 0x0c, " MüLLER  & co ".as_bytes()),
+            set(10, 0x14, b"M\xfcller & Co"),
+            set(10, 0x1c, &wide("Müller & Co")),
+            set(10, 0x1e, &utf16("Müller & Co")),
+        ] {
+            assert_eq!(within(&same), Ok(true), "{same:02x?}");
+        }
+        for other in [set(10, 0x0c, "Müller".as_bytes()), set(11, 0x0c, "Müller & Co".as_bytes()), vec![]] {
+            assert_eq!(within(&other), Ok(false), "{other:02x?}");
+        }
+    }
+
+    #[test]
+    fn a_tree_is_the_beginning_of_a_name() {
+        let (country, company, person) =
+            (set(6, 0x13, b"DE"), set(10, 0x13, b"Acme"), set(3, 0x13, b"Alice"));
+        let (tree, alice) = (name(&[&country, &company]), name(&[&country, &company, &person]));
+        let within = |name: &[u8], tree: &[u8]| is_within(name, tree).unwrap();
+        assert!(within(&alice, &tree) && within(&tree, &tree) && within(&alice, &name(&[])));
+        assert!(!within(&tree, &alice) && !within(&name(&[&company, &country]), &tree));
+        assert!(is_within(&alice, &[SEQUENCE, 2, SET, 1]).is_err());
+    }
+
+    #[test]
+    fn names_are_shown_whatever_they_hold() {
+        assert_eq!(text(&name(&[&set(3, 0x0c, b"Root")])), "CN=Root");
+        assert_eq!(text(&name(&[&set(3, 0x1c, b"\0\0\0R\0\0\0\xf6")])), "CN=Rö");
+        let uuid = [value(OBJECT_IDENTIFIER, &[0x69, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f]), value(12, b"hi")];
+        let uuid = name(&[&value(SET, &value(SEQUENCE, &uuid.concat())), &set(3, 0x0c, b"Root")]);
+        assert_eq!(text(&uuid), "CN=Root,#0c026869");
+        assert_eq!(text(&[SET]), "#31");
+    }
+}

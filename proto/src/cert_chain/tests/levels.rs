@@ -1,0 +1,233 @@
+//! What one level makes of certificates, and the next.
+
+use ed25519_dalek::{Signer as _, SigningKey};
+use proptest::prelude::*;
+use proptest::sample::Index;
+
+use super::*;
+
+#[test]
+fn later_levels_take_all_of_the_first() {
+    for vector in CHAINS.iter() {
+        let later = judge(Level::NEWEST, byte_strings(vector, "chain"), vector).is_ok();
+        let is_new = || SECOND.iter().any(|other| other.valid() && is_same(other, vector));
+        assert_eq!(later, vector.valid() || is_new(), "{}", vector.name);
+    }
+    for vector in ANCHORS.iter().filter(|vector| vector.valid()) {
+        let anchor = Anchor::parse(vector.bytes("certificate")).unwrap();
+        assert_eq!(anchor.level(), Level::FIRST, "{}", vector.name);
+    }
+}
+
+#[test]
+fn the_first_level_takes_nothing_new() {
+    for vector in SECOND.iter() {
+        assert!(judge(Level::FIRST, byte_strings(vector, "chain"), vector).is_err(), "{}", vector.name);
+    }
+    for vector in SECOND_ANCHORS.iter().filter(|vector| vector.valid()) {
+        let anchor = Anchor::parse(vector.bytes("certificate")).unwrap();
+        assert_eq!(anchor.level(), Level::SECOND, "{}", vector.name);
+    }
+}
+
+#[test]
+fn a_path_is_remembered_for_its_level() {
+    let vector = SECOND.iter().find(|vector| vector.name == "mail-host").unwrap();
+    let (chain, anchors) = (Chain::parse(byte_strings(vector, "chain")).unwrap(), anchors(vector));
+    let memo = VerifyCache::default();
+    let judge = |level| chain.verify_once_at(level, &anchors, &memo, ALICE, time(vector, "at")).is_ok();
+    assert_eq!([Level::NEWEST, Level::FIRST, Level::NEWEST].map(judge), [true, false, true]);
+}
+
+fn is_same(one: &Vector, other: &Vector) -> bool {
+    ["chain", "anchors", "address", "at"].iter().all(|field| one.value(field) == other.value(field))
+}
+
+/// DER as a tree, so that a change leaves all lengths right.
+#[derive(Clone, Debug)]
+struct Node {
+    tag: u8,
+    content: Content,
+}
+
+#[derive(Clone, Debug)]
+enum Content {
+    Bytes(Vec<u8>),
+    Nodes(Vec<Node>),
+}
+
+impl Node {
+    fn read(bytes: &[u8]) -> Option<Vec<Self>> {
+        let values = der::Reader::new(bytes).all().ok()?;
+        Some(values.iter().map(|value| Self::of(value.tag, value.content)).collect())
+    }
+
+    fn of(tag: u8, bytes: &[u8]) -> Self {
+        // An extension holds DER in an OCTET STRING.
+        let is_open = tag & 0x20 != 0 || (tag == der::OCTET_STRING && bytes.len() > 1);
+        let nodes = Some(bytes).filter(|_| is_open).and_then(Self::read);
+        Self { tag, content: nodes.map_or_else(|| Content::Bytes(bytes.to_vec()), Content::Nodes) }
+    }
+
+    fn write(&self) -> Vec<u8> {
+        match &self.content {
+            Content::Bytes(bytes) => der(self.tag, bytes),
+            Content::Nodes(nodes) => der(self.tag, &write(nodes)),
+        }
+    }
+
+    fn count(&self) -> usize {
+        match &self.content {
+            Content::Bytes(_) => 1,
+            Content::Nodes(nodes) => 1 + nodes.iter().map(Self::count).sum::<usize>(),
+        }
+    }
+}
+
+fn write(nodes: &[Node]) -> Vec<u8> {
+    nodes.iter().flat_map(Node::write).collect()
+}
+
+/// The node at `place`, counted from the first on, each before those within it.
+fn find(nodes: &[Node], mut place: usize) -> Option<&Node> {
+    for node in nodes {
+        match &node.content {
+            _ if place == 0 => return Some(node),
+            Content::Nodes(inner) if place < node.count() => return find(inner, place - 1),
+            _ => place -= node.count(),
+        }
+    }
+    None
+}
+
+/// How to change one node.
+#[derive(Clone, Debug)]
+enum Edit {
+    Remove,
+    Repeat,
+    Tag(u8),
+    Byte(Index, u8),
+    Grow(Vec<u8>),
+    /// It takes the place of the next one, and that its own.
+    Swap,
+    /// A node of another certificate takes its place.
+    Replace(Index, Index),
+}
+
+impl Edit {
+    /// Changes the node that [`find`] gives for `place`.
+    fn apply(&self, nodes: &mut Vec<Node>, mut place: usize) {
+        for at in 0..nodes.len() {
+            let count = nodes[at].count();
+            if place == 0 {
+                return self.change(nodes, at);
+            }
+            if place < count {
+                let Content::Nodes(inner) = &mut nodes[at].content else { return };
+                return self.apply(inner, place - 1);
+            }
+            place -= count;
+        }
+    }
+
+    fn change(&self, nodes: &mut Vec<Node>, at: usize) {
+        match self {
+            Self::Remove => drop(nodes.remove(at)),
+            Self::Repeat => nodes.insert(at, nodes[at].clone()),
+            Self::Tag(tag) => nodes[at].tag = *tag,
+            Self::Swap if at + 1 < nodes.len() => nodes.swap(at, at + 1),
+            Self::Swap => {}
+            Self::Byte(index, value) => {
+                if let Content::Bytes(bytes) = &mut nodes[at].content
+                    && !bytes.is_empty()
+                {
+                    let place = index.index(bytes.len());
+                    bytes[place] = *value;
+                }
+            }
+            Self::Grow(more) => match &mut nodes[at].content {
+                Content::Bytes(bytes) => bytes.extend(more),
+                Content::Nodes(inner) => inner.push(Node { tag: 4, content: Content::Bytes(more.clone()) }),
+            },
+            Self::Replace(vector, node) => {
+                let certificates = byte_strings(vector.get(&CHAINS), "chain");
+                let Some(other) = certificates.first().and_then(|der| Node::read(der)) else { return };
+                let count = other.iter().map(Node::count).sum::<usize>().max(1);
+                if let Some(node) = find(&other, node.index(count)) {
+                    nodes[at] = node.clone();
+                }
+            }
+        }
+    }
+}
+
+fn edit() -> impl Strategy<Value = Edit> {
+    let (index, byte) = (any::<Index>, any::<u8>);
+    let tag = prop_oneof![
+        byte(),
+        prop::sample::select(&[1_u8, 2, 3, 5, 6, 0x0c, 0x13, 0x14, 0x16, 0x1e, 0x30, 0x31][..])
+    ];
+    prop_oneof![
+        Just(Edit::Remove),
+        Just(Edit::Repeat),
+        Just(Edit::Swap),
+        tag.prop_map(Edit::Tag),
+        (index(), byte()).prop_map(|(place, value)| Edit::Byte(place, value)),
+        prop::collection::vec(byte(), 1..4).prop_map(Edit::Grow),
+        (index(), index()).prop_map(|(vector, node)| Edit::Replace(vector, node)),
+    ]
+}
+
+/// The certificate, changed, and signed with the key in `issuer` if that is one of the vectors' own.
+fn sign_changed(certificate: &[u8], issuer: &[u8], edits: &[(Index, Edit)]) -> Option<Vec<u8>> {
+    let is_key = |key: &SigningKey| {
+        let key = key.verifying_key().to_bytes();
+        issuer.windows(key.len()).any(|bytes| bytes == key)
+    };
+    let key = (1..=10_u8).map(|seed| SigningKey::from_bytes(&[seed; 32])).find(is_key)?;
+    let mut certificate = Node::read(certificate)?;
+    let Content::Nodes(parts) = &mut certificate.first_mut()?.content else { return None };
+    let (signed, rest) = parts.split_first()?;
+    let mut signed = vec![signed.clone()];
+    for (place, edit) in edits {
+        // The first is what is signed as a whole.
+        let count = signed.iter().map(Node::count).sum::<usize>();
+        edit.apply(&mut signed, 1 + place.index(count.max(2) - 1));
+    }
+    let signed = write(&signed);
+    let signature = der(der::BIT_STRING, &[&[0], &key.sign(&signed).to_bytes()[..]].concat());
+    Some(der(der::SEQUENCE, &[signed, rest.first()?.write(), signature].concat()))
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(8192))]
+
+    #[test]
+    fn no_signed_certificate_loses_by_a_later_level(
+        choice in any::<Index>(), place in any::<Index>(), edits in prop::collection::vec((any::<Index>(), edit()), 1..4),
+    ) {
+        let vector = choice.get(&CHAINS);
+        let (mut certificates, mut anchors) = (byte_strings(vector, "chain"), byte_strings(vector, "anchors"));
+        prop_assume!(!certificates.is_empty() && !anchors.is_empty());
+        // The anchor may be the one that changes, too.
+        let place = place.index(certificates.len() + 1);
+        let issuer = certificates.get(place + 1).unwrap_or(&anchors[0]);
+        let changed = sign_changed(certificates.get(place).unwrap_or(&anchors[0]), issuer, &edits);
+        prop_assume!(changed.is_some());
+        let changed = changed.unwrap();
+        // Whatever level 1 reads, the others read as well.
+        if feature_level1::parse(std::slice::from_ref(&changed)).is_ok() {
+            prop_assert!(Certificate::parse(&changed, 0).err().is_none());
+        }
+        match certificates.get_mut(place) {
+            Some(certificate) => *certificate = changed,
+            None => anchors[0] = changed,
+        }
+        let Ok(anchors) = anchors.into_iter().map(Anchor::parse).collect::<Result<Vec<_>, _>>() else { return Ok(()) };
+        let Ok(chain) = Chain::parse(certificates) else { return Ok(()) };
+        let judge = |level| chain.verify_at(level, &anchors, vector.text("address"), time(vector, "at"));
+        if judge(Level::FIRST).is_ok() {
+            prop_assert_eq!(judge(Level::NEWEST), Ok(()));
+        }
+    }
+}

@@ -1,0 +1,557 @@
+//! Changes: the operators' signed request to reconfigure a cluster with other members or rules, or to refresh its
+//! members' key shares.
+//!
+//! # Specification
+//!
+//! A **change** names the [view](cluster_view) that it replaces, and describes the next one, as a
+//! [proposal](cluster_proposal): all but the commitment to the key. As many operators as the old view asks for sign the
+//! change's digest; where there are none, a quorum of its members does. The new members then get shares of the old key:
+//! [`crate::key_ceremony::Resharing`]. With their commitment the proposal becomes the next view.
+//!
+//! At least `q` old members stay, by their identity keys:
+//!
+//! - new shares are made from `q` old ones, which only old members that stay can deal;
+//! - whatever a quorum had on disk, an honest one of those who stay has: of `q` that hold it and `q` that stay at least
+//!   `2q − n ≥ f + 1` are the same.
+//!
+//! So of four servers one can go at a time. Replacing more takes several changes.
+//!
+//! Where too few servers are left that may sign, the change names the time of the **loss**: until when a server of the
+//! old view can have run. The new members then give the next view its token themselves, with their new shares. What was
+//! created up to two skews after the loss is decided by nobody any more ([`Change::frozen_until`]): the lost servers
+//! may have decided it, and nobody remembers.
+//!
+//! # Guarantees
+//!
+//! - What [`ApprovedChange::agreed`] gives was signed by enough distinct operators of the view that it ends (vectors
+//!   `change.json`; test `as_many_operators_agree_as_the_view_asks`).
+//! - A change is of one view of one cluster, and ends with it: it can't be replayed later (test
+//!   `a_change_is_good_for_one_view_only`).
+//! - Nothing that lost servers can have decided is decided again ([`Change::frozen_until`]; test
+//!   `what_was_lost_stays_undecided`).
+//! - Cluster and key stay the same: [`Change::view`] makes no view with another key (test
+//!   `the_next_view_has_the_same_cluster_and_key`).
+
+use std::collections::BTreeMap;
+
+use ed25519_dalek::SigningKey;
+
+use crate::cbor::{self, Map, Reader, Writer};
+use crate::cert_chain::key_id;
+use crate::cluster_proposal::{self, Draft, Proposal};
+use crate::cluster_view::{self, View};
+use crate::cose::{self, Payload, Signed};
+use crate::feature_level::Level;
+use crate::ids::{ClusterId, Digest, KeyId, Timestamp};
+use crate::threshold_signing::{Commitment, PublicKey};
+use crate::trust::Trust;
+use crate::{exchange_terms, merkle, upgrade, vote};
+
+const TAG: &str = "fairpost/change/v1";
+const APPROVED: &str = "fairpost/approved-change/v1";
+/// At least as many as a view has operators, or members.
+const MOST: u64 = 64;
+
+/// The largest change that is read at all, with its approvals.
+pub const MAX_BYTES: usize = cluster_view::MAX_BYTES + 32 * 1024;
+
+/// Why a change is rejected.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// It is larger than any that is read.
+    #[error("the change file has {found} bytes, the limit is {MAX_BYTES}")]
+    TooLarge {
+        /// Its size.
+        found: usize,
+    },
+    /// It is not the canonical CBOR that the format requires.
+    #[error("change: {0}")]
+    Cbor(#[from] cbor::Error),
+    /// The proposed next view is invalid.
+    #[error("change: {0}")]
+    Proposal(#[from] cluster_proposal::Error),
+    /// It is of another cluster.
+    #[error("the configuration change is for cluster {found}, but this cluster is {expected}")]
+    Cluster {
+        /// This cluster.
+        expected: ClusterId,
+        /// The one that it is of.
+        found: ClusterId,
+    },
+    /// It gives the cluster another name, which stays as it is.
+    #[error("the configuration change renames the cluster to {found:?}, but its name must stay {expected:?}")]
+    Name {
+        /// The cluster's name.
+        expected: String,
+        /// The name in the change.
+        found: String,
+    },
+    /// It replaces a view that this cluster never had.
+    #[error(
+        "the change replaces the configuration {found}, which is not this cluster's configuration in epoch {epoch}"
+    )]
+    View {
+        /// The epoch that it would end.
+        epoch: u32,
+        /// The view that it names.
+        found: Digest,
+    },
+    /// The view that it replaces is no longer, or not yet, the newest.
+    #[error(
+        "the configuration change leads to epoch {found}, but the next epoch is {expected}: propose a new change"
+    )]
+    Epoch {
+        /// The next epoch.
+        expected: u32,
+        /// The one that it leads to.
+        found: u32,
+    },
+    /// Too few old members stay.
+    #[error(
+        "only {found} of the old members stay after the change, but {needed} are required to transfer the key and the \
+         evidence: replace fewer at a time"
+    )]
+    Staying {
+        /// The old quorum.
+        needed: usize,
+        /// How many stay.
+        found: usize,
+    },
+    /// It is no longer valid.
+    #[error("the configuration change expired at {until}, and the time is {at}: propose a new one")]
+    Late {
+        /// Until when it was.
+        until: Timestamp,
+        /// When it was to count.
+        at: Timestamp,
+    },
+    /// It would downgrade the cluster to a lower level.
+    #[error(
+        "the configuration change is for feature level {found}, but the cluster is at level {least} already, and \
+         cannot be downgraded"
+    )]
+    Level {
+        /// The cluster's level.
+        least: Level,
+        /// The one in the change.
+        found: u16,
+    },
+    /// This program does not know the level.
+    #[error(
+        "the configuration change is for feature level {found}, but this program supports only up to {}: upgrade it",
+        Level::NEWEST
+    )]
+    Unknown {
+        /// The level.
+        found: u16,
+    },
+    /// The new shares are of another key.
+    #[error("the new shares belong to the public key {found}, but the cluster's key is {expected}")]
+    Key {
+        /// The cluster's key.
+        expected: PublicKey,
+        /// The other one.
+        found: PublicKey,
+    },
+    /// The change results in an invalid view.
+    #[error("change: {0}")]
+    Next(#[from] cluster_view::Error),
+    /// An approval is not well-formed, or its signature does not verify.
+    #[error("approval of a change: {0}")]
+    Cose(#[from] cose::Error),
+    /// An approval is for another change.
+    #[error("the approval is for change {found}, but this configuration change is {expected}")]
+    Other {
+        /// The digest of this change.
+        expected: Digest,
+        /// What was approved.
+        found: Digest,
+    },
+    /// The approvals are not in order, or one is there twice.
+    #[error("the approval of {found} does not come after that of {last}: approvals must be sorted by key")]
+    Order {
+        /// The one before.
+        last: KeyId,
+        /// The one out of place.
+        found: KeyId,
+    },
+    /// An approval is signed by an unauthorized key.
+    #[error(
+        "key {found} is not one of the {expected} keys that may approve a configuration change of this cluster"
+    )]
+    Stranger {
+        /// How many there are.
+        expected: usize,
+        /// Who signed.
+        found: KeyId,
+    },
+    /// Too few agreed.
+    #[error("the configuration change has only {found} approvals, but {expected} are required")]
+    TooFew {
+        /// The number that the view requires.
+        expected: usize,
+        /// As many as there are.
+        found: usize,
+    },
+}
+
+/// A well-formed change. [`Change::check`] verifies that it is a valid successor of a cluster's view.
+#[derive(Clone, Debug)]
+pub struct Change {
+    bytes: Vec<u8>,
+    digest: Digest,
+    cluster: ClusterId,
+    view: Digest,
+    epoch: u32,
+    until: Timestamp,
+    next: Proposal,
+    loss: Option<Timestamp>,
+}
+
+impl Change {
+    /// Creates a change from this cluster's newest view to `next`. It is valid until `until`, in whole seconds.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Change::check`].
+    pub fn new(trust: &Trust, next: Draft, until: Timestamp) -> Result<Self, Error> {
+        Self::make(trust, next, until, None)
+    }
+
+    /// Like [`Change::new`], for disaster recovery when too few servers are left. None of the servers has run after
+    /// `loss`, which is in whole seconds.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Change::check`].
+    pub fn after_loss(trust: &Trust, next: Draft, until: Timestamp, loss: Timestamp) -> Result<Self, Error> {
+        Self::make(trust, next, until, Some(loss))
+    }
+
+    fn make(trust: &Trust, next: Draft, until: Timestamp, loss: Option<Timestamp>) -> Result<Self, Error> {
+        let (view, next) = (trust.view(), Proposal::new(&name_of(trust), next)?);
+        let mut writer = Writer::new();
+        writer.map(7).uint(0).text(TAG).uint(1).bytes(view.cluster().as_bytes());
+        writer.uint(2).bytes(view.digest().as_bytes()).uint(3).uint(u64::from(view.epoch()) + 1);
+        writer.uint(4).uint(until.seconds()).uint(5).bytes(next.bytes());
+        match loss {
+            Some(loss) => writer.uint(6).uint(loss.seconds()),
+            None => writer.uint(6).null(),
+        };
+        let change = Self::parse(&writer.finish())?;
+        change.check(trust)?;
+        Ok(change)
+    }
+
+    /// Parses the canonical encoding of a change.
+    pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
+        let mut reader = start(bytes)?;
+        let mut map = reader.map()?;
+        map.tagged(&mut reader, TAG)?;
+        map.key(&mut reader, 1)?;
+        let cluster = ClusterId::new(reader.bytes32("the cluster id")?);
+        map.key(&mut reader, 2)?;
+        let view = Digest::new(reader.bytes32("the view's digest")?);
+        map.key(&mut reader, 3)?;
+        let epoch = match vote::read_epoch(&mut reader)? {
+            0 => {
+                let (what, expected, found) = ("the next epoch", "1 or more", 0.to_string());
+                return Err(cbor::Error::Value { what, expected, found }.into());
+            }
+            epoch => epoch,
+        };
+        map.key(&mut reader, 4)?;
+        let until = exchange_terms::read_seconds(&mut reader, "the end of the change")?;
+        map.key(&mut reader, 5)?;
+        let next = Proposal::parse(reader.bytes()?)?;
+        map.key(&mut reader, 6)?;
+        let loss = if reader.null() {
+            None
+        } else {
+            Some(exchange_terms::read_seconds(&mut reader, "the time of the loss")?)
+        };
+        map.finish(&reader)?;
+        reader.finish()?;
+        let digest = Digest::of_parts(&[TAG.as_bytes(), bytes]);
+        Ok(Self { bytes: bytes.to_vec(), digest, cluster, view, epoch, until, next, loss })
+    }
+
+    /// Its bytes.
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// SHA-256("fairpost/change/v1" ‖ change): what operators sign, and what everything in its resharing is bound to.
+    pub const fn digest(&self) -> Digest {
+        self.digest
+    }
+
+    /// The cluster.
+    pub const fn cluster(&self) -> ClusterId {
+        self.cluster
+    }
+
+    /// The epoch to which it leads.
+    pub const fn epoch(&self) -> u32 {
+        self.epoch
+    }
+
+    /// The last second in which it is valid.
+    pub const fn until(&self) -> Timestamp {
+        self.until
+    }
+
+    /// What the next view is to be, all but the commitment.
+    pub const fn next(&self) -> &Proposal {
+        &self.next
+    }
+
+    /// Until when servers of the old view can have run, where too few of them are left.
+    pub const fn loss(&self) -> Option<Timestamp> {
+        self.loss
+    }
+
+    /// After a loss: what was created up to then, nobody decides any more. The lost servers may have: no entry was more
+    /// than the skew ahead of their clocks, and no mail more than that ahead of its entry. The next epoch begins there.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Change::check`].
+    pub fn frozen_until(&self, trust: &Trust) -> Result<Option<Timestamp>, Error> {
+        let skew = self.check(trust)?.parameters().skew;
+        // What is created in a second belongs to one epoch.
+        let whole = |time: Timestamp| Timestamp::from_seconds(time.millis().div_ceil(1000)).unwrap_or(time);
+        Ok(self.loss.map(|loss| whole(loss.plus(skew).plus(skew))))
+    }
+
+    /// Checks the change, and returns the view that it replaces.
+    ///
+    /// # Errors
+    ///
+    /// If the cluster is another one or never had this view, or if too few old members stay.
+    pub fn check<'t>(&self, trust: &'t Trust) -> Result<&'t View, Error> {
+        let (expected, found) = (trust.cluster(), self.cluster);
+        if expected != found {
+            return Err(Error::Cluster { expected, found });
+        }
+        let (epoch, found) = (self.epoch - 1, self.view);
+        let view = trust.view_of(epoch).filter(|view| view.digest() == found);
+        let view = view.ok_or(Error::View { epoch, found })?;
+        let (expected, found) = (name_of(trust), self.next.name());
+        if expected != found {
+            return Err(Error::Name { expected, found: found.to_owned() });
+        }
+        let (needed, found) = (view.quorum().q(), self.staying(view).flatten().count());
+        if found < needed { Err(Error::Staying { needed, found }) } else { Ok(view) }
+    }
+
+    /// Checks that it can be applied at this time, in a cluster that has reached this level.
+    ///
+    /// # Errors
+    ///
+    /// If it has expired, was superseded by another change, or is for a level that can't follow.
+    pub fn check_now(&self, trust: &Trust, level: Level, at: Timestamp) -> Result<(), Error> {
+        let (expected, found) = (trust.view().epoch().saturating_add(1), self.epoch);
+        if expected != found {
+            return Err(Error::Epoch { expected, found });
+        }
+        if at.seconds() > self.until.seconds() {
+            return Err(Error::Late { until: self.until, at });
+        }
+        let found = self.next.draft().parameters.feature_level;
+        if found < level.get() {
+            return Err(Error::Level { least: level, found });
+        }
+        Level::new(found).map(drop).ok_or(Error::Unknown { found })
+    }
+
+    /// For each new member its index in the view before, if it was there with this identity key.
+    pub(crate) fn staying<'a>(&'a self, view: &'a View) -> impl Iterator<Item = Option<u16>> + 'a {
+        let members = self.next.members().iter();
+        members.map(|member| view.member_by_key(member.key_id()).map(|(index, _)| index))
+    }
+
+    /// The next view, with the commitment that the resharing made, behind a log of this size and root.
+    ///
+    /// # Errors
+    ///
+    /// If the change is not a valid successor, or the commitment is to another key.
+    pub fn view(
+        &self,
+        trust: &Trust,
+        commitment: Commitment,
+        log_size: u64,
+        log_root: Digest,
+    ) -> Result<View, Error> {
+        let before = self.check(trust)?;
+        let (expected, found) = (trust.public_key(), commitment.public_key());
+        if expected != found {
+            return Err(Error::Key { expected, found });
+        }
+        Ok(before.successor(self.next.draft().clone().with(commitment), log_size, log_root)?)
+    }
+
+    /// The next view after a loss, which is behind no log: nobody knows how far the last one went.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Change::view`].
+    pub fn view_after_loss(&self, trust: &Trust, commitment: Commitment) -> Result<View, Error> {
+        self.view(trust, commitment, 0, merkle::empty_root())
+    }
+
+    /// Whether the newest view of this trust is what comes of the change.
+    pub fn leads_to(&self, trust: &Trust) -> bool {
+        let view = trust.view();
+        let commitment = view.constitution().commitment.clone();
+        view.previous().is_some_and(|log| {
+            let expected = self.view(trust, commitment, log.log_size, log.log_root);
+            expected.is_ok_and(|expected| expected.digest() == view.digest())
+        })
+    }
+}
+
+/// The cluster's name, which its genesis has.
+fn name_of(trust: &Trust) -> String {
+    trust.view_of(0).and_then(View::cluster_name).unwrap_or_default()
+}
+
+fn start(bytes: &[u8]) -> Result<Reader<'_>, Error> {
+    let found = bytes.len();
+    if found > MAX_BYTES { Err(Error::TooLarge { found }) } else { Ok(Reader::new(bytes)) }
+}
+
+/// An operator agrees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ChangeApproval {
+    /// The change.
+    pub change: Digest,
+}
+
+impl Payload for ChangeApproval {
+    const TYP: &'static str = "application/vnd.fairpost.change-approval+cose";
+    const TAG: &'static str = "fairpost/change-approval/v1";
+    const KEYS: usize = 2;
+    type Signer = KeyId;
+
+    fn read(map: &mut Map, reader: &mut Reader<'_>) -> Result<Self, cose::Error> {
+        map.key(reader, 1)?;
+        Ok(Self { change: Digest::new(reader.bytes32("the change's digest")?) })
+    }
+
+    fn write(&self, writer: &mut Writer) {
+        writer.uint(1).bytes(self.change.as_bytes());
+    }
+}
+
+/// A change with approvals, perhaps not enough yet.
+#[derive(Clone, Debug)]
+pub struct ApprovedChange {
+    change: Change,
+    approvals: BTreeMap<KeyId, Signed<ChangeApproval>>,
+}
+
+impl ApprovedChange {
+    /// A change that nobody has approved yet.
+    pub const fn new(change: Change) -> Self {
+        Self { change, approvals: BTreeMap::new() }
+    }
+
+    /// Parses the canonical encoding. No signature is checked yet.
+    pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
+        let mut reader = start(bytes)?;
+        let mut map = reader.map()?;
+        map.tagged(&mut reader, APPROVED)?;
+        map.key(&mut reader, 1)?;
+        let mut approved = Self::new(Change::parse(reader.bytes()?)?);
+        map.key(&mut reader, 2)?;
+        for _ in 0..reader.array("the approvals", MOST)? {
+            let approval = Signed::<ChangeApproval>::parse(reader.bytes()?)?;
+            let (expected, found) = (approved.change.digest, approval.payload().change);
+            if expected != found {
+                return Err(Error::Other { expected, found });
+            }
+            let found = *approval.signer();
+            if let Some((last, _)) = approved.approvals.last_key_value().filter(|(last, _)| **last >= found) {
+                return Err(Error::Order { last: *last, found });
+            }
+            approved.approvals.insert(found, approval);
+        }
+        map.finish(&reader)?;
+        reader.finish()?;
+        Ok(approved)
+    }
+
+    /// Its one encoding.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut writer = Writer::new();
+        writer.map(3).uint(0).text(APPROVED).uint(1).bytes(&self.change.bytes);
+        writer.uint(2).array(self.approvals.len());
+        for approval in self.approvals.values() {
+            writer.bytes(approval.bytes());
+        }
+        writer.finish()
+    }
+
+    /// Adds an approval signed with this key.
+    ///
+    /// # Errors
+    ///
+    /// If the change is not a valid successor, or this key is not authorized to approve it.
+    pub fn approve(&mut self, trust: &Trust, key: &SigningKey) -> Result<(), Error> {
+        let (signers, _) = upgrade::signers(self.change.check(trust)?);
+        let (own, found) = (key.verifying_key(), key_id(&key.verifying_key()));
+        if !signers.contains(&own) {
+            return Err(Error::Stranger { expected: signers.len(), found });
+        }
+        let approval = ChangeApproval { change: self.change.digest };
+        self.approvals.insert(found, Signed::sign(approval, found, key));
+        Ok(())
+    }
+
+    /// Adds the approvals that another copy of the same change has.
+    ///
+    /// # Errors
+    ///
+    /// If they are of another change.
+    pub fn merge(&mut self, other: Self) -> Result<(), Error> {
+        let (expected, found) = (self.change.digest, other.change.digest);
+        if expected != found {
+            return Err(Error::Other { expected, found });
+        }
+        self.approvals.extend(other.approvals);
+        Ok(())
+    }
+
+    /// The change, whether or not enough approved.
+    pub const fn change(&self) -> &Change {
+        &self.change
+    }
+
+    /// The claimed signers of its approvals, unverified.
+    pub fn approvers(&self) -> impl Iterator<Item = KeyId> {
+        self.approvals.keys().copied()
+    }
+
+    /// Returns the change, if it is a valid successor of the view that it replaces, and has enough of the approvals
+    /// that this view requires. [`Change::check_now`] checks whether it can still be applied.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Change::check`]; and if a signature does not verify or is by an unauthorized key, or there are too
+    /// few.
+    pub fn agreed(&self, trust: &Trust) -> Result<&Change, Error> {
+        let (signers, expected) = upgrade::signers(self.change.check(trust)?);
+        for (found, approval) in &self.approvals {
+            let signer = signers.iter().find(|key| key_id(key) == *found);
+            let signer = signer.ok_or(Error::Stranger { expected: signers.len(), found: *found })?;
+            approval.verify(signer)?;
+        }
+        let found = self.approvals.len();
+        if found < expected { Err(Error::TooFew { expected, found }) } else { Ok(&self.change) }
+    }
+}
+
+#[cfg(test)]
+mod tests;

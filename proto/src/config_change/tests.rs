@@ -1,0 +1,243 @@
+//! Which changes a cluster takes, and from whom.
+
+use super::*;
+use crate::cluster_view::{Member, Parameters};
+use crate::epoch;
+use crate::threshold_signing::{KeyShare, combine, deal};
+use rand::SeedableRng as _;
+use rand_chacha::ChaCha20Rng;
+
+fn key(seed: u8) -> SigningKey {
+    SigningKey::from_bytes(&[seed; 32])
+}
+
+/// A member whose name and key come from its number.
+fn member(number: u8) -> Member {
+    Member {
+        name: format!("server-{number}"),
+        address: format!("server-{number}.example.net:7443"),
+        identity: key(number).verifying_key(),
+    }
+}
+
+/// The members with these numbers; operators are 41 to 43, of whom two must agree.
+fn draft(members: &[u8], faults: usize) -> Draft {
+    Draft {
+        members: members.iter().map(|number| member(*number)).collect(),
+        faults,
+        operators: [41, 42, 43].map(|seed| key(seed).verifying_key()).to_vec(),
+        agreeing: 2,
+        anchors: vec![],
+        auditors: vec![],
+        parameters: Parameters::default(),
+    }
+}
+
+/// A cluster and its shares.
+struct Cluster {
+    trust: Trust,
+    shares: Vec<KeyShare>,
+}
+
+impl Cluster {
+    fn new(name: &str, draft: Draft) -> Self {
+        let quorum = crate::quorum::Quorum::new(draft.members.len(), draft.faults).unwrap();
+        let (commitment, shares) = deal(quorum.q(), quorum.n(), &mut ChaCha20Rng::seed_from_u64(1)).unwrap();
+        let genesis = View::genesis(name, draft.with(commitment)).unwrap();
+        let token = sign(&shares, &genesis);
+        Self { trust: Trust::new(genesis, token).unwrap(), shares }
+    }
+
+    fn four() -> Self {
+        Self::new("four", draft(&[1, 2, 3, 4], 1))
+    }
+
+    fn change(&self, next: Draft) -> Result<Change, Error> {
+        Change::new(&self.trust, next, end())
+    }
+
+    /// The cluster after this change. The members stay, and so do their shares.
+    fn after(&self, change: &Change) -> Trust {
+        let commitment = self.trust.view().constitution().commitment.clone();
+        let view = change.view(&self.trust, commitment, 5, Digest::of(b"log")).unwrap();
+        let token = sign(&self.shares, &view);
+        let mut trust = self.trust.clone();
+        trust.extend(view, token).unwrap();
+        trust
+    }
+}
+
+fn sign(shares: &[KeyShare], view: &View) -> crate::threshold_signing::Token {
+    let shares: Vec<_> =
+        (0..).zip(shares).map(|(index, share)| (index, share.sign(&view.message()))).collect();
+    combine(view.quorum().q(), &shares).unwrap()
+}
+
+fn end() -> Timestamp {
+    Timestamp::from_seconds(1_800_000_000).unwrap()
+}
+
+fn approved(cluster: &Cluster, change: &Change, operators: &[u8]) -> ApprovedChange {
+    let mut approved = ApprovedChange::new(change.clone());
+    operators.iter().for_each(|seed| approved.approve(&cluster.trust, &key(*seed)).unwrap());
+    approved
+}
+
+#[test]
+fn as_many_operators_agree_as_the_view_asks() {
+    let cluster = Cluster::four();
+    // The next view's operators are others, and are not asked.
+    let next = Draft { operators: vec![key(44).verifying_key()], agreeing: 1, ..draft(&[1, 2, 3, 4], 1) };
+    let change = cluster.change(next).unwrap();
+    for operators in [&[][..], &[41], &[42, 42]] {
+        let error = approved(&cluster, &change, operators).agreed(&cluster.trust).unwrap_err();
+        assert!(matches!(error, Error::TooFew { expected: 2, found } if found < 2), "{error}");
+    }
+    for operators in [&[41, 42][..], &[43, 41], &[43, 42, 41]] {
+        let approved = approved(&cluster, &change, operators);
+        assert_eq!(approved.agreed(&cluster.trust).unwrap().digest(), change.digest());
+        assert_eq!(ApprovedChange::parse(&approved.to_bytes()).unwrap().to_bytes(), approved.to_bytes());
+    }
+    for stranger in [44, 1] {
+        let error = ApprovedChange::new(change.clone()).approve(&cluster.trust, &key(stranger)).unwrap_err();
+        assert!(matches!(error, Error::Stranger { expected: 3, .. }), "{error}");
+    }
+    // Copies that were sent around come together.
+    let mut one = approved(&cluster, &change, &[41]);
+    one.merge(approved(&cluster, &change, &[43])).unwrap();
+    one.agreed(&cluster.trust).unwrap();
+    assert_eq!(one.approvers().count(), 2);
+    let other = cluster.change(draft(&[1, 2, 3, 4], 1)).unwrap();
+    let error = one.merge(approved(&cluster, &other, &[42])).unwrap_err();
+    assert!(matches!(error, Error::Other { expected, .. } if expected == change.digest()), "{error}");
+}
+
+#[test]
+fn members_decide_where_there_are_no_operators() {
+    let cluster = Cluster::new("alone", Draft { operators: vec![], agreeing: 0, ..draft(&[1, 2, 3, 4], 1) });
+    let change = cluster.change(draft(&[1, 2, 3, 5], 1)).unwrap();
+    let error = approved(&cluster, &change, &[1, 4]).agreed(&cluster.trust).unwrap_err();
+    assert!(matches!(error, Error::TooFew { expected: 3, found: 2 }), "{error}");
+    approved(&cluster, &change, &[1, 4, 2]).agreed(&cluster.trust).unwrap();
+    let error = ApprovedChange::new(change).approve(&cluster.trust, &key(5)).unwrap_err();
+    assert!(matches!(error, Error::Stranger { expected: 4, .. }), "{error}");
+}
+
+#[test]
+fn a_quorum_of_the_old_members_stays() {
+    let four = Cluster::four();
+    for (members, faults) in [
+        (&[1, 2, 3, 4][..], 1),
+        (&[2, 3, 4, 5], 1),
+        (&[1, 2, 3, 4, 5, 6, 7], 2),
+        (&[1, 2, 4], 0),
+        (&[1, 3, 4, 8, 9], 1),
+    ] {
+        four.change(draft(members, faults)).unwrap();
+    }
+    for members in [&[1, 2, 5, 6][..], &[1, 2], &[5, 6, 7, 8]] {
+        let error = four.change(draft(members, 0)).unwrap_err();
+        assert!(matches!(error, Error::Staying { needed: 3, found } if found < 3), "{error}");
+    }
+    // A member is its key: one that takes over a name is another, and one with a new name is the same.
+    let with = |change: &dyn Fn(&mut Member)| {
+        let mut next = draft(&[1, 2, 3, 5], 1);
+        change(&mut next.members[0]);
+        four.change(next)
+    };
+    with(&|member| member.name = "server-0".into()).unwrap();
+    let error = with(&|member| member.identity = key(9).verifying_key()).unwrap_err();
+    assert!(matches!(error, Error::Staying { needed: 3, found: 2 }), "{error}");
+}
+
+#[test]
+fn a_change_is_good_for_one_view_only() {
+    let cluster = Cluster::four();
+    let change = cluster.change(draft(&[1, 2, 3, 4], 1)).unwrap();
+    let agreed = approved(&cluster, &change, &[41, 42]);
+    change.check_now(&cluster.trust, Level::FIRST, end()).unwrap();
+    let after = cluster.after(&change);
+    // Who looks back still finds it in order, but it begins nothing any more.
+    agreed.agreed(&after).unwrap();
+    let error = change.check_now(&after, Level::FIRST, end()).unwrap_err();
+    assert!(matches!(error, Error::Epoch { expected: 2, found: 1 }), "{error}");
+    let second = Change::new(&after, draft(&[1, 2, 3, 4], 1), end()).unwrap();
+    assert_eq!(second.epoch(), 2);
+    // Nor does one for a view that this cluster never had.
+    let error = second.check(&cluster.trust).unwrap_err();
+    assert!(matches!(error, Error::View { epoch: 1, .. }), "{error}");
+    let other = Cluster::new("other", draft(&[1, 2, 3, 4], 1));
+    let error = agreed.agreed(&other.trust).unwrap_err();
+    assert!(matches!(error, Error::Cluster { expected, .. } if expected == other.trust.cluster()), "{error}");
+}
+
+#[test]
+fn a_change_ends_at_its_time() {
+    let cluster = Cluster::four();
+    let change = cluster.change(draft(&[1, 2, 3, 4], 1)).unwrap();
+    assert_eq!(change.until(), end());
+    let at = |millis| change.check_now(&cluster.trust, Level::FIRST, Timestamp::from_millis(millis).unwrap());
+    at(end().millis() + 999).unwrap();
+    let error = at(end().millis() + 1000).unwrap_err();
+    assert!(matches!(error, Error::Late { until, .. } if until == end()), "{error}");
+}
+
+#[test]
+fn a_cluster_never_goes_back_to_a_lower_level() {
+    let cluster = Cluster::four();
+    let with = |feature_level, level| {
+        let parameters = Parameters { feature_level, ..Parameters::default() };
+        let change = cluster.change(Draft { parameters, ..draft(&[1, 2, 3, 4], 1) }).unwrap();
+        change.check_now(&cluster.trust, level, end())
+    };
+    with(1, Level::FIRST).unwrap();
+    with(2, Level::FIRST).unwrap();
+    let error = with(1, Level::NEWEST).unwrap_err();
+    assert!(matches!(error, Error::Level { found: 1, .. }), "{error}");
+    let error = with(99, Level::FIRST).unwrap_err();
+    assert!(matches!(error, Error::Unknown { found: 99 }), "{error}");
+}
+
+#[test]
+fn the_next_view_has_the_same_cluster_and_key() {
+    let cluster = Cluster::four();
+    let change = cluster.change(draft(&[2, 3, 4, 5], 1)).unwrap();
+    let commitment = cluster.trust.view().constitution().commitment.clone();
+    let view = change.view(&cluster.trust, commitment, 5, Digest::of(b"log")).unwrap();
+    assert_eq!((view.cluster(), view.epoch()), (cluster.trust.cluster(), 1));
+    assert_eq!(view.public_key(), cluster.trust.public_key());
+    assert_eq!(view.members(), change.next().members());
+    let (foreign, _) = deal(3, 4, &mut ChaCha20Rng::seed_from_u64(2)).unwrap();
+    let error = change.view(&cluster.trust, foreign, 5, Digest::of(b"log")).unwrap_err();
+    assert!(
+        matches!(error, Error::Key { expected, .. } if expected == cluster.trust.public_key()),
+        "{error}"
+    );
+}
+
+#[test]
+fn what_was_lost_stays_undecided() {
+    let cluster = Cluster::four();
+    let loss = Timestamp::from_seconds(1_700_000_000).unwrap();
+    let skew = cluster.trust.view().parameters().skew;
+    let change = Change::after_loss(&cluster.trust, draft(&[1, 2, 3, 4], 1), end(), loss).unwrap();
+    let frozen = change.frozen_until(&cluster.trust).unwrap().unwrap();
+    assert!(frozen >= loss.plus(skew).plus(skew) && frozen.millis().is_multiple_of(1000), "{frozen}");
+
+    // The new members give the view its token, behind no log.
+    let commitment = cluster.trust.view().constitution().commitment.clone();
+    let view = change.view_after_loss(&cluster.trust, commitment).unwrap();
+    let mut trust = cluster.trust.clone();
+    trust.extend(view.clone(), sign(&cluster.shares, &view)).unwrap();
+    let begins = |change: &Change, operators: &[u8]| {
+        epoch::begins(&trust, &approved(&cluster, change, operators).to_bytes())
+    };
+    assert_eq!(begins(&change, &[41, 42]).unwrap(), frozen);
+    assert!(matches!(begins(&change, &[41]), Err(epoch::Error::Change(_))));
+    // Without a loss it is for the old members to say, and another loss leads to another view.
+    let ordinary = cluster.change(draft(&[1, 2, 3, 4], 1)).unwrap();
+    assert_eq!(ordinary.frozen_until(&cluster.trust).unwrap(), None);
+    assert!(matches!(begins(&ordinary, &[41, 42]), Err(epoch::Error::NoLoss)));
+    let other = Change::after_loss(&cluster.trust, draft(&[1, 2, 3, 5], 1), end(), loss).unwrap();
+    assert!(matches!(begins(&other, &[41, 42]), Err(epoch::Error::NoLoss)));
+}

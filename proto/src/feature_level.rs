@@ -1,0 +1,55 @@
+//! Feature levels: the version of the rules that a cluster applies.
+//!
+//! All servers of a cluster must come to the same answer, also while some run an older version. So a rule that changes
+//! what is valid belongs to a level, and applies in a cluster from the entry that raises the cluster to it.
+//!
+//! # Guarantees
+//!
+//! Whatever is valid at a level is valid at all later ones ([`crate::cert_chain`]). So judges use the newest rules, and
+//! earlier proofs stay valid.
+
+use core::fmt;
+
+/// A set of rules, by its number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Level(u16);
+
+impl Level {
+    /// The rules that every cluster begins with.
+    pub const FIRST: Self = Self(1);
+    /// Certificates of ordinary CAs, revocations and eras.
+    pub const SECOND: Self = Self(2);
+    /// Members keep their address across a reconfiguration, and delete the databases of archived epochs.
+    pub const THIRD: Self = Self(3);
+    /// An epoch hands over by closings, at a cost that does not depend on what it has decided.
+    pub const FOURTH: Self = Self(4);
+    /// The newest rules that this version knows.
+    pub const NEWEST: Self = Self::FOURTH;
+
+    /// The level with this number; none if this version does not know it.
+    pub const fn new(number: u16) -> Option<Self> {
+        if Self::FIRST.0 <= number && number <= Self::NEWEST.0 { Some(Self(number)) } else { None }
+    }
+
+    /// Its number.
+    pub const fn get(self) -> u16 {
+        self.0
+    }
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_known_levels_can_be_made() {
+        let known = |number| Level::new(number).map(Level::get);
+        assert_eq!([0, 1, 2, 3, 4, 5].map(known), [None, Some(1), Some(2), Some(3), Some(4), None]);
+    }
+}

@@ -1,0 +1,292 @@
+//! What a ceremony produces: a fresh key, or new shares of the existing key. All that differs between the two is here.
+
+use ed25519_dalek::VerifyingKey;
+
+use super::attempt::LoggedDealing;
+use super::{Kind, MisbehaviorKind, Refusal};
+use crate::cluster_proposal::Proposal;
+use crate::cluster_view::View;
+use crate::config_change::{self, Change};
+use crate::ids::{Digest, KeyId};
+use crate::threshold_signing::{
+    self, Commitment, DealingCommitment, KeyShare, Message, PolynomialRow, PublicKey, SharePublicKey,
+    reshared_commitment, reshared_share, sum_of_commitments, sum_of_rows,
+};
+use crate::trust::Trust;
+use crate::upgrade;
+
+/// Who makes what.
+#[derive(Clone)]
+pub(super) struct Plan {
+    /// The members that get shares.
+    pub(super) proposal: Proposal,
+    /// Where their key is there already.
+    old: Option<Old>,
+}
+
+/// The shares that are dealt on.
+#[derive(Clone)]
+struct Old {
+    change: Digest,
+    view: View,
+    /// For each new member its index in the old view, if it was there.
+    holders: Vec<Option<u16>>,
+}
+
+/// What a member deals.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum DealtSecret {
+    /// What it has to.
+    Right,
+    /// [`nothing`].
+    Lost,
+    /// Something else.
+    Wrong,
+}
+
+/// What a member deals that has lost its old share: the number 1, so that all see it, and nobody waits for that member.
+fn nothing() -> Option<KeyShare> {
+    let mut one = [0; 32];
+    one[31] = 1;
+    KeyShare::from_bytes(&one).ok()
+}
+
+/// What the qualified dealings make.
+#[derive(Clone)]
+pub(super) enum KeyResult {
+    /// A genesis with a fresh key.
+    Genesis(Box<View>),
+    /// New shares of an old key: the commitment to them, and what they sign.
+    Shares(Commitment, Message),
+}
+
+impl Plan {
+    /// The key of a new cluster.
+    pub(super) const fn key(proposal: Proposal) -> Self {
+        Self { proposal, old: None }
+    }
+
+    /// New shares for the members after this change.
+    pub(super) fn shares(change: &Change, trust: &Trust) -> Result<Self, config_change::Error> {
+        let view = change.check(trust)?.clone();
+        let holders = change.staying(&view).collect();
+        Ok(Self {
+            proposal: change.next().clone(),
+            old: Some(Old { change: change.digest(), view, holders }),
+        })
+    }
+
+    /// What every message is bound to.
+    pub(super) fn digest(&self) -> Digest {
+        self.old.as_ref().map_or_else(|| self.proposal.digest(), |old| old.change)
+    }
+
+    /// That a message is about this.
+    pub(super) fn check(&self, found: Digest) -> Result<(), Refusal> {
+        let expected = self.digest();
+        match self.old {
+            _ if found == expected => Ok(()),
+            None => Err(Refusal::Proposal { expected, found }),
+            Some(_) => Err(Refusal::Change { expected, found }),
+        }
+    }
+
+    /// Who may let an attempt begin: an operator, or where none is, a member. In a resharing, of the old view.
+    pub(super) fn beginner(&self, found: KeyId) -> Result<VerifyingKey, Refusal> {
+        if let Some(old) = &self.old {
+            let (signers, _) = upgrade::signers(&old.view);
+            let signer = signers.into_iter().find(|key| crate::cert_chain::key_id(key) == found);
+            return signer.ok_or(Refusal::Beginner { found });
+        }
+        let operators = self.proposal.draft().operators.len();
+        let key = match operators {
+            0 => self.member_key(found),
+            _ => self.proposal.operator(found).copied(),
+        };
+        key.ok_or(Refusal::NoOperator { operators, found })
+    }
+
+    /// The identity key with this digest, if it is a member's.
+    fn member_key(&self, found: KeyId) -> Option<VerifyingKey> {
+        let (member, _) = self.proposal.member(self.proposal.index_of(found)?)?;
+        Some(member.identity)
+    }
+
+    /// Why no other attempt begins once the dealings that count are signed, and once all is done.
+    pub(super) const fn refuse_begin(&self, attempt: u32, done: bool) -> Refusal {
+        match (&self.old, done) {
+            (None, false) => Refusal::Fixed { attempt },
+            (None, true) => Refusal::Finished { attempt },
+            (Some(_), false) => Refusal::SharesFixed { attempt },
+            (Some(_), true) => Refusal::SharesMade { attempt },
+        }
+    }
+
+    /// How many members have to take part to the end: then `q` of them are honest, and have working shares.
+    pub(super) const fn needed_members(&self) -> usize {
+        self.proposal.quorum().q() + self.proposal.quorum().f()
+    }
+
+    /// How many dealings it takes at least. For a key `f + 1`: then one is an honest member's. Where nobody is expected
+    /// to be compromised, two: so that even there nobody holds the whole key. For new shares as many as old ones make a
+    /// token.
+    pub(super) fn least_dealings(&self) -> usize {
+        let quorum = self.proposal.quorum();
+        match &self.old {
+            None => (quorum.f() + 1).max(quorum.n().min(2)),
+            Some(old) => old.view.quorum().q(),
+        }
+    }
+
+    /// How many dealings are awaited of so many participants that may deal. For a key as many as come if `f` do not
+    /// deal. For new shares so many that enough are left if `f` old members deal wrongly or have lost their share, or
+    /// all there can be.
+    pub(super) fn wanted_dealings(&self, dealers: usize) -> usize {
+        match &self.old {
+            None => dealers - self.proposal.quorum().f(),
+            Some(old) => dealers.min(old.view.quorum().q() + old.view.quorum().f()),
+        }
+    }
+
+    /// Of the dealings that can count, in the log's order, those that do. Of old shares just as many as make a token.
+    pub(super) fn choose<T>(&self, mut clean: Vec<T>) -> Vec<T> {
+        if self.old.is_some() {
+            clean.truncate(self.least_dealings());
+        }
+        clean
+    }
+
+    /// Whether this member has something to deal: anybody has for a fresh key, and for new shares whoever should have
+    /// an old one.
+    pub(super) fn may_deal(&self, member: u16) -> bool {
+        self.old.as_ref().is_none_or(|old| old.index(member).is_some())
+    }
+
+    /// What this member deals: a fresh secret (none), its old share if it has it, or else [`nothing`].
+    pub(super) fn secret(&self, member: u16, share: Option<&KeyShare>) -> Option<KeyShare> {
+        let key = self.share_key(member)?;
+        let share = share.filter(|share| share.public_share() == key);
+        share.and_then(|share| KeyShare::from_bytes(&share.to_bytes()).ok()).or_else(nothing)
+    }
+
+    /// The public key of the old share of this member; none where a fresh key is made.
+    fn share_key(&self, member: u16) -> Option<SharePublicKey> {
+        let old = self.old.as_ref()?;
+        old.view.share_keys().get(usize::from(old.index(member)?)).copied()
+    }
+
+    /// Whether this member deals what it has to.
+    pub(super) fn constant(&self, member: u16, commitment: &DealingCommitment) -> DealtSecret {
+        match (self.share_key(member), commitment.constant()) {
+            (None, _) => DealtSecret::Right,
+            (Some(expected), found) if expected == found => DealtSecret::Right,
+            (_, found) if nothing().is_some_and(|nothing| nothing.public_share() == found) => {
+                DealtSecret::Lost
+            }
+            _ => DealtSecret::Wrong,
+        }
+    }
+
+    /// What these dealings make.
+    pub(super) fn make<'a>(
+        &self,
+        dealings: impl Iterator<Item = &'a LoggedDealing>,
+    ) -> Result<KeyResult, String> {
+        let dealings = dealings.map(|dealt| (dealt.dealer, &dealt.signed.payload().commitment));
+        let Some(old) = &self.old else {
+            let commitments: Vec<&DealingCommitment> = dealings.map(|(_, commitment)| commitment).collect();
+            let commitment = sum_of_commitments(&commitments).map_err(|error| error.to_string())?;
+            let genesis = self.proposal.genesis(commitment).map_err(|error| error.to_string())?;
+            return Ok(KeyResult::Genesis(Box::new(genesis)));
+        };
+        let dealings: Vec<_> =
+            dealings.filter_map(|(dealer, commitment)| Some((old.index(dealer)?, commitment))).collect();
+        let before = &old.view.constitution().commitment;
+        let commitment = reshared_commitment(before, &dealings).map_err(|error| error.to_string())?;
+        let message = ready(&old.view, old.change, &commitment);
+        Ok(KeyResult::Shares(commitment, message))
+    }
+
+    /// The share of the member whose rows of these dealers' dealings these are.
+    pub(super) fn share(
+        &self,
+        rows: Vec<(u16, PolynomialRow)>,
+    ) -> Result<KeyShare, threshold_signing::Error> {
+        match &self.old {
+            None => sum_of_rows(&rows.into_iter().map(|(_, row)| row).collect::<Vec<_>>()),
+            Some(old) => {
+                let rows: Vec<_> =
+                    rows.into_iter().filter_map(|(dealer, row)| Some((old.index(dealer)?, row))).collect();
+                reshared_share(&rows)
+            }
+        }
+    }
+
+    /// Whether members get new shares of a key that there is.
+    pub(super) const fn is_resharing(&self) -> bool {
+        self.old.is_some()
+    }
+
+    /// What a [`KeyShareProof`](super::KeyShareProof) is called here.
+    pub(super) const fn proof(&self) -> Kind {
+        if self.is_resharing() { Kind::Ready } else { Kind::Proof }
+    }
+}
+
+impl Old {
+    /// The old index of a new member.
+    fn index(&self, member: u16) -> Option<u16> {
+        self.holders.get(usize::from(member)).copied().flatten()
+    }
+}
+
+/// What the new shares with this commitment sign to show that they work.
+pub(super) fn ready(view: &View, change: Digest, commitment: &Commitment) -> Message {
+    Message::Ready { cluster: view.cluster(), change, commitment: Digest::of(&commitment.to_bytes()) }
+}
+
+impl KeyResult {
+    /// What a share signs to show that it works.
+    pub(super) fn message(&self) -> Message {
+        match self {
+            Self::Genesis(genesis) => genesis.message(),
+            Self::Shares(_, message) => *message,
+        }
+    }
+
+    /// By what a [`KeyShareProof`](super::KeyShareProof) names it: the cluster's id, or the digest of the commitment.
+    pub(super) fn digest(&self) -> Digest {
+        match self {
+            Self::Genesis(genesis) => Digest::new(*genesis.cluster().as_bytes()),
+            Self::Shares(commitment, _) => Digest::of(&commitment.to_bytes()),
+        }
+    }
+
+    /// The key under which this member's share verifies.
+    pub(super) fn share_key(&self, member: u16) -> Option<SharePublicKey> {
+        match self {
+            Self::Genesis(genesis) => genesis.share_keys().get(usize::from(member)).copied(),
+            Self::Shares(commitment, _) => Some(commitment.share_key(member)),
+        }
+    }
+
+    /// The cluster's key.
+    pub(super) fn public_key(&self) -> PublicKey {
+        match self {
+            Self::Genesis(genesis) => genesis.public_key(),
+            Self::Shares(commitment, _) => commitment.public_key(),
+        }
+    }
+
+    /// What convicts the author of a proof whose share is none.
+    pub(super) fn wrong_share(&self, proof: Vec<u8>) -> MisbehaviorKind {
+        match self {
+            Self::Genesis(genesis) => {
+                MisbehaviorKind::WrongShare { genesis: genesis.bytes().to_vec(), proof }
+            }
+            Self::Shares(commitment, _) => {
+                MisbehaviorKind::WrongNewShare { commitment: commitment.to_bytes(), proof }
+            }
+        }
+    }
+}

@@ -1,0 +1,451 @@
+//! Ceremonies in which members deal their old shares on, to the same members or to others.
+
+use std::collections::BTreeMap;
+
+use rand::seq::SliceRandom as _;
+
+use super::harness::{Weather, draft_of};
+use super::rogues::all_rogues;
+use super::*;
+use crate::cluster_view::View;
+use crate::config_change::{ApprovedChange, Change};
+use crate::ids::{ExchangeId, Timestamp};
+use crate::threshold_signing::{self, KeyShare, combine, deal};
+use crate::trust::Trust;
+
+/// A cluster with its key, whose members change.
+pub(super) struct OldKey {
+    pub(super) trust: Trust,
+    change: Change,
+    /// The old shares, by the members' new indices.
+    pub(super) shares: BTreeMap<u16, KeyShare>,
+    /// All of them, by the old ones.
+    all: Vec<KeyShare>,
+}
+
+/// Of how many members, and how many of those may be compromised.
+type Size = (u16, usize);
+
+impl OldKey {
+    /// A cluster that changes from one size to the other, while so many members stay. They are the last new ones, and the
+    /// first old ones.
+    fn new(before: Size, after: Size, staying: u16) -> Self {
+        let first = after.0 - staying;
+        let members = draft_of(first..first + before.0, before.1);
+        let quorum = crate::quorum::Quorum::new(members.members.len(), before.1).unwrap();
+        let mut rng = ChaCha20Rng::seed_from_u64(u64::from(before.0));
+        let (commitment, all) = deal(quorum.q(), quorum.n(), &mut rng).unwrap();
+        let genesis = View::genesis("test", members.with(commitment)).unwrap();
+        let token = token(&all, quorum.q(), &genesis.message());
+        let trust = Trust::new(genesis, token).unwrap();
+        let change = Change::new(&trust, draft(after.0, after.1), Timestamp::MAX).unwrap();
+        let again = |share: &KeyShare| KeyShare::from_bytes(&share.to_bytes()).unwrap();
+        let shares = (first..after.0).zip(all.iter().map(again)).collect();
+        Self { trust, change, shares, all }
+    }
+
+    fn start(&self) -> Resharing {
+        Resharing::new(&self.change, &self.trust).unwrap()
+    }
+
+    /// The trust in the cluster once the view with these new shares has its token, which old shares make.
+    fn after(&self, made: &NewShares) -> Trust {
+        let view = self.change.view(&self.trust, made.commitment().clone(), 7, Digest::of(b"log")).unwrap();
+        let token = token(&self.all, self.trust.view().quorum().q(), &view.message());
+        let mut trust = self.trust.clone();
+        trust.extend(view, token).unwrap();
+        trust
+    }
+
+    /// What must hold wherever a resharing ends with new shares.
+    pub(super) fn check_new_shares(&self, harness: &Harness) {
+        let made = outcome(harness).unwrap();
+        made.check(&self.change, &self.trust).unwrap();
+        assert_eq!(NewShares::parse(&made.to_bytes()).unwrap(), made);
+        let trust = self.after(&made);
+        let mut shares = Vec::new();
+        for member in harness.honest() {
+            let kept = harness.kept(member);
+            assert!(
+                kept.as_ref()
+                    .is_none_or(|kept| kept.share().is_none() && kept.new_share(&self.trust).is_none())
+            );
+            match kept.and_then(|kept| kept.new_share(&trust)) {
+                Some(share) => shares.push((member, share)),
+                None => {
+                    let left = harness.attempt().place(member).is_none()
+                        || harness.attempt().lacking(member).is_some();
+                    assert!(left, "member {member} has no share");
+                }
+            }
+        }
+        assert!(shares.len() >= harness.q(), "only {} honest members have shares", shares.len());
+        let message = message(&trust);
+        let mut rng = harness.rng.clone();
+        for _ in 0..3 {
+            shares.shuffle(&mut rng);
+            let signed =
+                shares.iter().take(harness.q()).map(|(member, share)| (*member, share.sign(&message)));
+            let token = combine(harness.q(), &signed.collect::<Vec<_>>()).unwrap();
+            self.trust.public_key().verify(&message, &token).unwrap();
+        }
+    }
+}
+
+fn message(trust: &Trust) -> threshold_signing::Message {
+    threshold_signing::Message::released(trust.cluster(), ExchangeId::new([3; 32]))
+}
+
+fn token(shares: &[KeyShare], q: usize, message: &threshold_signing::Message) -> threshold_signing::Token {
+    let signed: Vec<_> = (0..).zip(shares).map(|(index, share)| (index, share.sign(message))).collect();
+    combine(q, &signed).unwrap()
+}
+
+fn outcome(harness: &Harness) -> Option<NewShares> {
+    Resharing(harness.ceremony.clone()).outcome()
+}
+
+/// Before the first message.
+fn harness(before: Size, after: Size, staying: u16, seed: u64, weather: Weather) -> Harness {
+    let old = OldKey::new(before, after, staying);
+    let Resharing(start) = old.start();
+    Harness::of(start, Some(old), seed, weather)
+}
+
+/// A resharing of all new members to its end.
+fn reshared(before: Size, after: Size, staying: u16, seed: u64, weather: Weather) -> Harness {
+    let mut harness = harness(before, after, staying, seed, weather);
+    harness.begin(harness.members().collect());
+    harness.run();
+    harness
+}
+
+/// One that stops when it is so far.
+fn stopped(before: Size, after: Size, staying: u16, stop: Step) -> Harness {
+    let whole = reshared(before, after, staying, 6, CALM);
+    let mut harness = harness(before, after, staying, 6, CALM);
+    harness.disks = whole.disks;
+    for message in whole.log {
+        let _ = harness.deliver(message);
+        if harness.ceremony.progress().step == stop {
+            for disk in harness.disks.values_mut() {
+                *disk = MemberSecrets::parse(disk).unwrap().back_at(stop).to_bytes().to_vec();
+            }
+            return harness;
+        }
+    }
+    panic!("never so far");
+}
+
+/// The same members, one replaced, more, and fewer.
+const CHANGES: [(Size, Size, u16); 7] = [
+    ((4, 1), (4, 1), 4),
+    ((4, 1), (4, 1), 3),
+    ((4, 1), (7, 2), 4),
+    ((7, 2), (5, 1), 5),
+    ((6, 1), (6, 1), 5),
+    ((1, 0), (3, 0), 1),
+    ((4, 1), (3, 0), 3),
+];
+
+#[test]
+fn changes_give_new_shares_of_the_old_key() {
+    for (before, after, staying) in CHANGES {
+        for seed in 0..2 {
+            let harness = reshared(before, after, staying, seed, CALM);
+            assert!(harness.check(), "{before:?} to {after:?}: {:?}", harness.ceremony.progress());
+            let progress = harness.ceremony.progress();
+            assert!(progress.misdeeds.is_empty() && progress.complaints.is_empty());
+            assert_eq!((progress.step, progress.missing, progress.dead), (Step::Done, 0, None));
+        }
+    }
+}
+
+#[test]
+fn members_may_crash_while_they_reshare() {
+    for (before, after, staying) in CHANGES {
+        for seed in 0..3 {
+            // `remember` in the harness holds every member to its words.
+            assert!(
+                reshared(before, after, staying, seed, ROUGH).check(),
+                "{before:?} to {after:?}, seed {seed}"
+            );
+        }
+    }
+}
+
+#[test]
+fn old_and_new_shares_never_combine() {
+    let harness = reshared((4, 1), (4, 1), 4, 1, CALM);
+    let old = harness.old.as_ref().unwrap();
+    let trust = old.after(&outcome(&harness).unwrap());
+    let message = message(&trust);
+    let sign = |member: u16, new: bool| {
+        let share = harness.kept(member).unwrap().new_share(&trust).unwrap();
+        let share = if new { share.sign(&message) } else { old.shares[&member].sign(&message) };
+        (member, share)
+    };
+    for kinds in 0..8_u8 {
+        let signed = [0, 1, 2].map(|member| sign(member, kinds >> member & 1 == 1));
+        let token = combine(3, &signed).unwrap();
+        let whole = kinds == 0 || kinds == 7;
+        assert_eq!(trust.public_key().verify(&message, &token).is_ok(), whole, "{kinds:03b}");
+    }
+}
+
+#[test]
+fn a_new_share_stays_locked_until_its_view_begins() {
+    let harness = reshared((4, 1), (4, 1), 4, 1, CALM);
+    let old = harness.old.as_ref().unwrap();
+    let (kept, made) = (harness.kept(2).unwrap(), outcome(&harness).unwrap());
+    assert!(kept.share().is_none() && kept.new_share(&old.trust).is_none());
+    assert!(kept.new_share(&old.after(&made)).is_some());
+    // The view of the same change with other new shares began: these here are good for nothing.
+    let other = outcome(&reshared((4, 1), (4, 1), 4, 2, CALM)).unwrap();
+    assert_ne!(other.commitment(), made.commitment());
+    assert!(kept.new_share(&old.after(&other)).is_none());
+    // And the share of a fresh key is none of these.
+    let fresh = honest(4, 1, 1, CALM).kept(2).unwrap();
+    assert!(fresh.share().is_some() && fresh.new_share(&old.after(&made)).is_none());
+}
+
+#[test]
+fn who_lost_its_share_gets_a_new_one() {
+    for (n, f) in [(4, 1), (7, 2)] {
+        for seed in 0..3 {
+            let mut harness = harness((n, f), (n, f), n, seed, ROUGH);
+            let lost: Vec<u16> = (1..).take(f).collect();
+            let old = harness.old.as_mut().unwrap();
+            // One has none any more, the other an older one.
+            old.shares.remove(&lost[0]);
+            if let Some(other) = lost.get(1) {
+                old.shares.insert(*other, KeyShare::from_bytes(&[7; 32]).unwrap());
+            }
+            harness.begin(harness.members().collect());
+            harness.run();
+            assert!(harness.check());
+            assert_eq!(harness.ceremony.progress().misdeeds, []);
+            let without = Resharing(harness.ceremony.clone()).without_share();
+            assert!(!without.is_empty() && without.iter().all(|member| lost.contains(member)));
+            assert!(harness.attempt().qualified().all(|dealt| !lost.contains(&dealt.dealer)));
+            let trust = harness.old.as_ref().unwrap().after(&outcome(&harness).unwrap());
+            assert!(lost.iter().all(|member| harness.kept(*member).unwrap().new_share(&trust).is_some()));
+        }
+    }
+}
+
+#[test]
+fn whatever_rogues_do_new_shares_work_or_not() {
+    for rogue in all_rogues().into_iter().chain([Rogue::DealsAnother]) {
+        let sizes = [((4, 1), (4, 1), 4, 2), ((6, 1), (6, 1), 6, 1), ((4, 1), (7, 2), 4, 1)];
+        for (before, after, staying, seeds) in sizes {
+            for seed in 0..seeds {
+                let weather = if seed == 0 { CALM } else { ROUGH };
+                let mut harness = harness(before, after, staying, seed, weather);
+                let (dealers, f) = (after.0 - staying..after.0, before.1);
+                let mut members: Vec<u16> = harness.members().collect();
+                members.shuffle(&mut harness.rng);
+                // No more of the old members than may be compromised.
+                let (old, new): (Vec<u16>, Vec<u16>) =
+                    members.into_iter().partition(|member| dealers.contains(member));
+                let chosen = old.into_iter().take(f).chain(new).take(after.1);
+                harness.rogues = chosen.map(|member| (member, rogue.clone())).collect();
+                harness.begin(harness.members().collect());
+                harness.run();
+                let made = harness.check();
+                let spare = usize::from(after.0) > harness.q() + after.1;
+                let progress = harness.ceremony.progress();
+                let raced = spare && !progress.complaints.is_empty() || matches!(rogue, Rogue::Twice(_));
+                // Where all who have a share must deal, one that does not is awaited.
+                let deals = !matches!(rogue, Rogue::Mute(Kind::Dealing) | Rogue::Misfit);
+                let expected = rogue.is_survived(spare) && (spare || deals);
+                assert!(
+                    made == expected || raced,
+                    "{rogue:?}, {before:?} to {after:?}, seed {seed}: {progress:?}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn who_deals_another_secret_is_convicted() {
+    for rogue in [Rogue::DealsAnother, Rogue::Copies] {
+        let mut harness = harness((4, 1), (4, 1), 4, 2, CALM).with_rogues(&rogue);
+        harness.begin(harness.members().collect());
+        harness.run();
+        assert!(harness.check());
+        let [misdeed] = &harness.ceremony.progress().misdeeds[..] else { panic!("{rogue:?}") };
+        assert!(harness.rogues.contains_key(&misdeed.member) && misdeed.offence.convicts());
+        let MisbehaviorKind::WrongConstant { dealing } = &misdeed.offence else { panic!("{misdeed:?}") };
+        let Message::Dealing(dealing) = parse(dealing) else { panic!("no dealing") };
+        let old = harness.old.as_ref().unwrap();
+        let key = old.trust.view().share_keys()[usize::from(misdeed.member)];
+        assert_ne!(dealing.payload().commitment.constant(), key);
+        assert!(harness.attempt().qualified().all(|dealt| dealt.dealer != misdeed.member));
+    }
+}
+
+#[test]
+fn second_and_late_dealings_do_not_count() {
+    // Six could deal, and five are awaited.
+    let mut harness = stopped((6, 1), (6, 1), 6, Step::Reporting);
+    let dealt = harness.attempt().dealings[0].clone();
+    let late = harness
+        .members()
+        .find(|member| harness.attempt().dealings.iter().all(|dealt| dealt.dealer != *member));
+    let refusal =
+        harness.deliver(sign(dealt.signed.payload().clone(), &identity(late.unwrap()))).unwrap_err();
+    assert!(matches!(refusal, Refusal::Late { dealings: 5, .. }), "{refusal}");
+    let commitment = Polynomial::random(4, &mut ChaCha20Rng::seed_from_u64(1)).unwrap().commitment().unwrap();
+    let again = Dealing { commitment, ..dealt.signed.payload().clone() };
+    harness.deliver(sign(again, &identity(dealt.dealer))).unwrap();
+    let misdeeds = harness.ceremony.progress().misdeeds;
+    assert!(
+        matches!(misdeeds[0].offence, MisbehaviorKind::Equivocation { kind: Kind::Dealing, .. }),
+        "{misdeeds:?}"
+    );
+    harness.rogues.insert(dealt.dealer, Rogue::Twice(Kind::Dealing));
+    harness.run();
+    assert!(harness.check());
+    assert!(harness.attempt().qualified().all(|other| other.dealer != dealt.dealer));
+}
+
+#[test]
+fn only_those_deal_who_were_members_before() {
+    // Members 0 to 2 are new, 3 to 6 are old.
+    let mut harness = stopped((4, 1), (7, 2), 4, Step::Dealing);
+    let (context, mut rng) = (harness.attempt().context, ChaCha20Rng::seed_from_u64(1));
+    let awaited = harness.ceremony.progress().awaited;
+    assert_eq!(awaited.iter().map(|each| each.member).collect::<Vec<_>>(), [3, 4, 5, 6]);
+    let q = harness.q();
+    let commitment = Polynomial::random(q, &mut rng).unwrap().commitment().unwrap();
+    let rows = vec![vec![0; threshold_signing::PolynomialRow::size(q) + super::super::message::OVERHEAD]; 7];
+    let dealing = Dealing { context, commitment, rows };
+    let refusal = harness.deliver(sign(dealing, &identity(1))).unwrap_err();
+    assert!(matches!(&refusal, Refusal::NothingToDeal { member } if member == "server-01"), "{refusal}");
+}
+
+#[test]
+fn a_resharing_begins_with_enough_old_members() {
+    let mut harness = harness((6, 1), (9, 1), 4, 1, CALM);
+    let mut begin = |participants: &[u16], key| {
+        let begin = harness.ceremony.begin(participants.to_vec());
+        harness.deliver(sign(begin, &key))
+    };
+    // Members 5 to 8 were there before, and it takes all four.
+    let refusal = begin(&[0, 1, 2, 3, 4, 5, 6, 7], operator()).unwrap_err();
+    assert!(matches!(refusal, Refusal::TooFewDealers { needed: 4, found: 3 }), "{refusal}");
+    let refusal = begin(&[4, 5, 6, 7, 8], operator()).unwrap_err();
+    assert!(matches!(refusal, Refusal::TooFew { needed: 7, found: 5 }), "{refusal}");
+    let all: Vec<u16> = (2..9).collect();
+    let refusal = begin(&all, identity(6)).unwrap_err();
+    assert!(matches!(refusal, Refusal::Beginner { .. }), "{refusal}");
+    begin(&all, operator()).unwrap();
+}
+
+#[test]
+fn the_old_operators_let_a_resharing_begin() {
+    let old = OldKey::new((4, 1), (4, 1), 4);
+    let mut next = draft(4, 1);
+    next.operators = vec![identity(90).verifying_key()];
+    let change = Change::new(&old.trust, next, Timestamp::MAX).unwrap();
+    let mut state = Resharing::new(&change, &old.trust).unwrap();
+    let begin = state.begin(vec![0, 1, 2, 3]);
+    let refusal = state.apply(&parse(&sign(begin.clone(), &identity(90)))).unwrap_err();
+    assert!(matches!(refusal, Refusal::Beginner { .. }), "{refusal}");
+    state.apply(&parse(&sign(begin, &operator()))).unwrap();
+}
+
+#[test]
+fn once_new_shares_are_fixed_they_stay() {
+    let mut harness = harness((4, 1), (4, 1), 4, 4, CALM).with_rogues(&Rogue::Mute(Kind::Proof));
+    harness.begin(harness.members().collect());
+    harness.run();
+    assert!(!harness.check());
+    let rogue = *harness.rogues.keys().next().unwrap();
+    assert_eq!(harness.ceremony.progress().awaited, [AwaitedMessage { member: rogue, kind: Kind::Ready }]);
+    let begin = |harness: &mut Harness| {
+        let begin = sign(harness.ceremony.begin(harness.members().collect()), &operator());
+        harness.deliver(begin).unwrap_err()
+    };
+    let refusal = begin(&mut harness);
+    assert!(matches!(refusal, Refusal::SharesFixed { attempt: 1 }), "{refusal}");
+    assert!(outcome(&harness).is_none());
+    harness.rogues.clear();
+    harness.run();
+    assert!(harness.check());
+    let refusal = begin(&mut harness);
+    assert!(matches!(refusal, Refusal::SharesMade { attempt: 1 }), "{refusal}");
+}
+
+#[test]
+fn what_was_said_for_another_change_is_refused() {
+    let log = reshared((4, 1), (4, 1), 4, 1, CALM).log;
+    let other = harness((4, 1), (4, 1), 3, 1, CALM);
+    let fresh = Harness::new(4, 1, 1, CALM);
+    for message in &log {
+        let refusal = other.ceremony.clone().apply(&parse(message)).unwrap_err();
+        assert!(matches!(refusal, Refusal::Change { expected, found } if expected != found), "{refusal}");
+        let refusal = fresh.ceremony.clone().apply(&parse(message)).unwrap_err();
+        assert!(matches!(refusal, Refusal::Proposal { .. }), "{refusal}");
+    }
+}
+
+#[test]
+fn new_shares_count_for_their_change_only() {
+    let harness = reshared((4, 1), (4, 1), 4, 1, CALM);
+    let (old, made) = (harness.old.as_ref().unwrap(), outcome(&harness).unwrap());
+    let until = Timestamp::from_seconds(9).unwrap();
+    let later = Change::new(&old.trust, draft(4, 1), until).unwrap();
+    let error = made.check(&later, &old.trust).unwrap_err();
+    assert!(
+        matches!(error, NewSharesError::Threshold(threshold_signing::Error::WrongShare { .. })),
+        "{error}"
+    );
+    let larger = Change::new(&old.trust, draft(7, 2), until).unwrap();
+    let error = made.check(&larger, &old.trust).unwrap_err();
+    assert!(matches!(error, NewSharesError::Quorum { expected: 5, found: 3 }), "{error}");
+    let foreign = OldKey::new((5, 1), (4, 1), 4);
+    let error = made.check(&foreign.change, &foreign.trust).unwrap_err();
+    assert!(matches!(error, NewSharesError::Key { .. }), "{error}");
+}
+
+#[test]
+fn a_resharings_transcript_gives_the_late_their_share() {
+    let harness = reshared((4, 1), (4, 1), 3, 3, ROUGH);
+    let old = harness.old.as_ref().unwrap();
+    let mut approved = ApprovedChange::new(old.change.clone());
+    let transcript = |approved: &ApprovedChange| {
+        let (mut state, mut transcript) = (old.start(), ResharingTranscript::new(approved.clone()));
+        for message in harness.log.iter().map(|message| parse(message)) {
+            if state.apply(&message).is_ok() {
+                transcript.push(message);
+            }
+        }
+        let bytes = transcript.to_bytes();
+        let read = ResharingTranscript::parse(&bytes).unwrap();
+        assert_eq!(read.to_bytes(), bytes);
+        read
+    };
+    let error = transcript(&approved).check(&old.trust).err().unwrap();
+    assert!(matches!(error, TranscriptError::Change(crate::config_change::Error::TooFew { .. })), "{error}");
+    approved.approve(&old.trust, &operator()).unwrap();
+    let (state, made) = transcript(&approved).check(&old.trust).unwrap();
+    assert_eq!(made, outcome(&harness).unwrap());
+    // A member that joined and heard nothing since.
+    let kept = harness.kept(2).unwrap().back_at(Step::Reporting);
+    let mut rng = ChaCha20Rng::seed_from_u64(1);
+    let actions = state.next(&identity(2), None, Some(&kept), &mut rng).unwrap();
+    let Some(Action::Keep(kept)) = actions.into_iter().next() else { panic!("nothing to keep") };
+    assert!(kept.new_share(&old.after(&made)).is_some());
+    // One that ends too early.
+    let mut cut = transcript(&approved);
+    let whole = cut.messages().len();
+    cut = {
+        let mut short = ResharingTranscript::new(approved.clone());
+        cut.messages().iter().take(whole - 1).for_each(|message| short.push(message.clone()));
+        short
+    };
+    assert!(matches!(cut.check(&old.trust), Err(TranscriptError::Unshared)));
+}

@@ -1,0 +1,300 @@
+//! Proof of posting: that a sender had signed a mail by some time, whatever its verdict.
+//!
+//! # Specification
+//!
+//! Each server that is shown an NRO signs the NRO's digest and the time by its own clock: a [`PostingConfirmation`].
+//! That decides nothing, and no server keeps it. A [`PostingProof`] has the postings of `q` members of one view. Of the
+//! `f + 1` earliest at least one is honest, so the mail existed at the latest of these times
+//! ([`VerifiedPosting::time`]).
+//!
+//! # Relies on
+//!
+//! The [`Trust`] that is passed in is of the cluster that the judge means.
+//!
+//! # Guarantees
+//!
+//! [`VerifiedPosting`] exists only for a valid NRO, and that a quorum was shown (vectors `posting.json` break each
+//! condition in turn).
+
+use std::io::{Read, Seek};
+
+use crate::cbor::{self, Map, Reader, Writer};
+use crate::cluster_view::View;
+use crate::cose::{self, Payload, Signed};
+use crate::evidence;
+use crate::exchange_terms::{self, ExchangeTerms};
+use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Timestamp};
+use crate::quorum::Quorum;
+use crate::trust::{self, Trust};
+use crate::verify;
+use crate::vote;
+
+// The released name, which programs may use.
+#[doc(hidden)]
+pub use VerifiedPosting as Posted;
+
+// The released name, which programs may use.
+#[doc(hidden)]
+pub use self::PostingConfirmation as Posting;
+
+/// Key 0 of the file.
+const TAG: &str = "fairpost/posted/v1";
+/// The largest file that is read at all.
+pub const MAX_BYTES: usize = trust::MAX_BYTES + 1024 * 1024;
+
+/// Why nothing is proved.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// It is larger than any that is read.
+    #[error("the proof of posting has {found} bytes, the limit is {MAX_BYTES}")]
+    TooLarge {
+        /// Its size.
+        found: usize,
+    },
+    /// It is not the canonical CBOR that the format requires.
+    #[error("proof of posting: {0}")]
+    Cbor(#[from] cbor::Error),
+    /// Its genesis and views don't form a valid chain.
+    #[error("proof of posting: {0}")]
+    Trust(#[from] trust::Error),
+    /// A posting is malformed, or its signature does not verify.
+    #[error("proof of posting: {0}")]
+    Cose(#[from] cose::Error),
+    /// It is about another cluster than the trusted one.
+    #[error("proof of posting: it is from cluster {found}, but the trust file is for {expected}")]
+    Cluster {
+        /// The trusted cluster.
+        expected: ClusterId,
+        /// The one that it is of.
+        found: ClusterId,
+    },
+    /// A posting was signed in another view than the others, or in none that the file has.
+    #[error("proof of posting: a server signed in epoch {found}, expected {expected}")]
+    Epoch {
+        /// The first posting's, or the newest in the file.
+        expected: u32,
+        /// The posting's.
+        found: u32,
+    },
+    /// A posting is by nobody in the view.
+    #[error("proof of posting: the signer {0} is not a member of the cluster")]
+    NoMember(KeyId),
+    /// A posting is of another mail.
+    #[error(
+        "proof of posting: a server confirmed the sender's signed statement (NRO) {found}, but this mail's is \
+         {expected}"
+    )]
+    Other {
+        /// The NRO's digest.
+        expected: Digest,
+        /// The one in the posting.
+        found: Digest,
+    },
+    /// The postings are not in strictly ascending order of their signers, so there may be duplicates.
+    #[error("proof of posting: the signers are not sorted: {found} does not come after {before}")]
+    Order {
+        /// The signer before.
+        before: KeyId,
+        /// The one out of place.
+        found: KeyId,
+    },
+    /// There are too few.
+    #[error("proof of posting: only {found} servers signed, but the quorum is {needed}")]
+    TooFew {
+        /// The quorum.
+        needed: usize,
+        /// How many there are.
+        found: usize,
+    },
+    /// The NRO is invalid.
+    #[error("proof of posting: {0}")]
+    Nro(#[from] evidence::Error),
+    /// The mail at hand is another one, or none.
+    #[error("proof of posting: {0}")]
+    Mail(verify::Error),
+}
+
+/// A server's statement that it was shown an NRO, and when.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PostingConfirmation {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// The view's epoch.
+    pub epoch: u32,
+    /// SHA-256 of the NRO.
+    pub nro: Digest,
+    /// By the server's clock.
+    pub time: Timestamp,
+}
+
+impl Payload for PostingConfirmation {
+    const TYP: &'static str = "application/vnd.fairpost.posting+cose";
+    const TAG: &'static str = "fairpost/posting/v1";
+    const KEYS: usize = 5;
+    type Signer = KeyId;
+
+    fn read(map: &mut Map, reader: &mut Reader<'_>) -> Result<Self, cose::Error> {
+        map.key(reader, 1)?;
+        let cluster = ClusterId::new(reader.bytes32("the cluster id")?);
+        map.key(reader, 2)?;
+        let epoch = vote::read_epoch(reader)?;
+        map.key(reader, 3)?;
+        let nro = Digest::new(reader.bytes32("the NRO's digest")?);
+        map.key(reader, 4)?;
+        Ok(Self { cluster, epoch, nro, time: exchange_terms::read_millis(reader, "the time of posting")? })
+    }
+
+    fn write(&self, writer: &mut Writer) {
+        writer.uint(1).bytes(self.cluster.as_bytes()).uint(2).uint(u64::from(self.epoch));
+        writer.uint(3).bytes(self.nro.as_bytes()).uint(4).uint(self.time.millis());
+    }
+}
+
+/// Checks that this is a member's posting of exactly this NRO. Returns the member's index in the view.
+///
+/// # Errors
+///
+/// If it is not.
+pub fn check(view: &View, nro: Digest, signed: &Signed<PostingConfirmation>) -> Result<u16, Error> {
+    let posting = signed.payload();
+    if posting.cluster != view.cluster() {
+        return Err(Error::Cluster { expected: view.cluster(), found: posting.cluster });
+    }
+    if posting.epoch != view.epoch() {
+        return Err(Error::Epoch { expected: view.epoch(), found: posting.epoch });
+    }
+    if posting.nro != nro {
+        return Err(Error::Other { expected: nro, found: posting.nro });
+    }
+    let signer = *signed.signer();
+    let (place, member) = view.member_by_key(signer).ok_or(Error::NoMember(signer))?;
+    signed.verify(&member.identity)?;
+    Ok(place)
+}
+
+/// A proof that a mail was posted. It is unverified until [`verify`](Self::verify) is called.
+#[derive(Clone, Debug)]
+pub struct PostingProof {
+    trust: Trust,
+    nro: Vec<u8>,
+    /// By ascending signer.
+    postings: Vec<Signed<PostingConfirmation>>,
+}
+
+/// What a verified proof of posting establishes.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct VerifiedPosting {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// The epoch of the view whose members signed.
+    pub epoch: u32,
+    /// What the sender signed.
+    pub terms: ExchangeTerms,
+    /// The exchange that it makes.
+    pub exchange: ExchangeId,
+    /// The mail was posted by then, or before.
+    pub time: Timestamp,
+    /// The names of the servers that were shown it.
+    pub witnesses: Vec<String>,
+}
+
+impl PostingProof {
+    /// The proof with these postings of an NRO.
+    pub fn new(trust: Trust, nro: Vec<u8>, mut postings: Vec<Signed<PostingConfirmation>>) -> Self {
+        postings.sort_by_key(|posting| *posting.signer());
+        Self { trust, nro, postings }
+    }
+
+    /// Whether bytes begin like a proof of posting.
+    pub fn is(bytes: &[u8]) -> bool {
+        let mut reader = Reader::new(bytes);
+        let Ok(mut map) = reader.map() else { return false };
+        map.key(&mut reader, 0).is_ok() && reader.text("the tag", 64).is_ok_and(|tag| tag == TAG)
+    }
+
+    /// Its one encoding.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut writer = Writer::new();
+        writer.map(4).uint(0).text(TAG).uint(1).bytes(&self.trust.to_bytes()).uint(2).bytes(&self.nro);
+        writer.uint(3).array(self.postings.len());
+        for posting in &self.postings {
+            writer.bytes(posting.bytes());
+        }
+        writer.finish()
+    }
+
+    /// Parses the canonical encoding, for a judge who trusts in the cluster `trusted`.
+    ///
+    /// # Errors
+    ///
+    /// If it is something else.
+    pub fn parse_for(bytes: &[u8], trusted: ClusterId) -> Result<Self, Error> {
+        if bytes.len() > MAX_BYTES {
+            return Err(Error::TooLarge { found: bytes.len() });
+        }
+        let mut reader = Reader::new(bytes);
+        let mut map = reader.map()?;
+        map.tagged(&mut reader, TAG)?;
+        map.key(&mut reader, 1)?;
+        let trust = Trust::parse_for(reader.bytes()?, trusted)?;
+        map.key(&mut reader, 2)?;
+        let nro = reader.bytes()?.to_vec();
+        map.key(&mut reader, 3)?;
+        let mut postings: Vec<Signed<PostingConfirmation>> = Vec::new();
+        for _ in 0..reader.array_from_one("the postings", Quorum::MAX_SERVERS as u64)? {
+            let posting = Signed::<PostingConfirmation>::parse(reader.bytes()?)?;
+            let found = *posting.signer();
+            if let Some(before) = postings.last().map(|last| *last.signer()).filter(|last| *last >= found) {
+                return Err(Error::Order { before, found });
+            }
+            postings.push(posting);
+        }
+        map.finish(&reader)?;
+        reader.finish()?;
+        Ok(Self { trust, nro, postings })
+    }
+
+    /// Verifies the proof, and returns what it establishes.
+    ///
+    /// # Errors
+    ///
+    /// If it is invalid.
+    pub fn verify(&self, trusted: &Trust) -> Result<VerifiedPosting, Error> {
+        let (expected, found) = (trusted.cluster(), self.trust.cluster());
+        if expected != found {
+            return Err(Error::Cluster { expected, found });
+        }
+        let found = self.postings.first().map_or(0, |posting| posting.payload().epoch);
+        let newest = self.trust.view().epoch();
+        let view = self.trust.view_of(found).ok_or(Error::Epoch { expected: newest, found })?;
+        let nro = Digest::of(&self.nro);
+        let witnesses = self.postings.iter().map(|posting| {
+            let place = check(view, nro, posting)?;
+            Ok(view.members().get(usize::from(place)).map(|member| member.name.clone()).unwrap_or_default())
+        });
+        let witnesses = witnesses.collect::<Result<Vec<String>, Error>>()?;
+        let quorum = view.quorum();
+        let (needed, found) = (quorum.q(), witnesses.len());
+        if found < needed {
+            return Err(Error::TooFew { needed, found });
+        }
+        let mut times: Vec<Timestamp> = self.postings.iter().map(|posting| posting.payload().time).collect();
+        times.sort_unstable();
+        let time = times.get(quorum.f()).copied().unwrap_or(Timestamp::MAX);
+        let terms = evidence::check_nro(view, &self.nro, time)?.payload().terms.clone();
+        let (cluster, epoch, exchange) = (view.cluster(), view.epoch(), terms.exchange());
+        Ok(VerifiedPosting { cluster, epoch, terms, exchange, time, witnesses })
+    }
+
+    /// Checks that the sealed mail in `container` is the one that was posted.
+    ///
+    /// # Errors
+    ///
+    /// If it is not, or can't be read.
+    pub fn check_mail<R: Read + Seek>(&self, mut container: R) -> Result<(), Error> {
+        let nro = Signed::<evidence::Nro>::parse(&self.nro)?;
+        verify::find_body(&mut container, nro.payload().sealed).map(drop).map_err(Error::Mail)
+    }
+}

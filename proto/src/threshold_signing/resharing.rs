@@ -1,0 +1,246 @@
+//! Resharing of an existing key: each old share is dealt to all new members, and nobody ever holds the key.
+//!
+//! # Specification
+//!
+//! The key is F(0) of a polynomial F of degree `q - 1`, and the old member with index `i` has the share F(i + 1). `q`
+//! of the old members each make a [dealing](super::DealingCommitment) Pᵢ for the new threshold `q'`, whose constant
+//! Pᵢ(0, 0) is their share. With λᵢ, the Lagrange weight of `i + 1` among these `q` at 0, the new polynomial is the sum
+//! of λᵢ Pᵢ(x, 0): its value at 0 is F(0), and the new member with index `j` has its value at `j + 1`. The new
+//! commitment is the same sum over the commitments' rows at 0.
+//!
+//! # Guarantees
+//!
+//! - The public key stays, and any `q'` new shares make its tokens ([`reshared_commitment`]; test
+//!   `new_shares_make_the_old_keys_tokens`).
+//! - Old shares and new ones lie on polynomials that have nothing but the key in common, as long as one of the `q`
+//!   dealers is honest: together they make no token, unless there are enough of one kind (test
+//!   `old_and_new_shares_make_no_token`).
+//! - A member that deals anything but its share is detected by all (test `who_deals_something_else_is_named`).
+
+use std::collections::BTreeMap;
+
+use threshold_crypto::group::{Curve as _, Group as _};
+use threshold_crypto::{Fr, G1Projective};
+use zeroize::Zeroizing;
+
+use super::combine::{check_distinct, lagrange_at_zero};
+use super::secret_sharing::encode;
+use super::{Commitment, DealingCommitment, Error, KeyShare, PolynomialRow};
+
+/// The commitment to the new shares that these dealings make, each with its dealer's old index. `old` is the commitment
+/// to the old ones.
+///
+/// # Errors
+///
+/// - [`Error::Dealings`] unless there are as many as old shares make a token; [`Error::DuplicateIndex`] if two are of
+///   one member.
+/// - [`Error::WrongConstant`] if one is not of its dealer's share.
+/// - [`Error::Threshold`] if they are for different thresholds.
+/// - [`Error::Identity`] if they cancel out, which no dealer can bring about while one other is honest.
+pub fn reshared_commitment(
+    old: &Commitment,
+    dealings: &[(u16, &DealingCommitment)],
+) -> Result<Commitment, Error> {
+    let (needed, got) = (old.threshold(), dealings.len());
+    if needed != got {
+        return Err(Error::Dealings { needed, got });
+    }
+    let weights = weights(dealings.iter().map(|(index, _)| *index).collect())?;
+    if let Some((index, _)) = dealings.iter().find(|(index, dealt)| dealt.constant() != old.share_key(*index))
+    {
+        return Err(Error::WrongConstant { index: *index });
+    }
+    let q = dealings.first().map_or(0, |(_, first)| first.threshold());
+    if let Some((_, other)) = dealings.iter().find(|(_, dealt)| dealt.threshold() != q) {
+        return Err(Error::Threshold { q: other.threshold(), n: q });
+    }
+    let point = |place| {
+        let parts = dealings.iter().zip(&weights).map(|((_, dealt), weight)| dealt.at(0, place) * *weight);
+        parts.fold(G1Projective::identity(), |sum, part| sum + part).to_affine()
+    };
+    Commitment::parse(&encode(&(0..q).map(point).collect::<Vec<_>>()), q)
+}
+
+/// The new share of the member whose rows these are, one of each dealing that counts, with its dealer's old index.
+///
+/// # Errors
+///
+/// [`Error::DuplicateIndex`] if two are of one dealer; [`Error::Scalar`] if they cancel out, as for
+/// [`reshared_commitment`].
+pub fn reshared_share(rows: &[(u16, PolynomialRow)]) -> Result<KeyShare, Error> {
+    let weights = weights(rows.iter().map(|(index, _)| *index).collect())?;
+    let parts = rows.iter().zip(&weights).map(|((_, row), weight)| row.0.evaluate(0_u64) * weight);
+    let share: Fr = parts.sum();
+    KeyShare::from_bytes(&Zeroizing::new(share.to_bytes_be()))
+}
+
+/// The key itself of which these are enough shares, by their indices. Never the cluster's key: nobody holds that.
+pub(crate) fn interpolate(shares: &BTreeMap<u16, &KeyShare>) -> Result<KeyShare, Error> {
+    let weights = weights(shares.keys().copied().collect())?;
+    let parts = shares.values().zip(weights).map(|(share, weight)| {
+        Option::<Fr>::from(Fr::from_bytes_be(&share.to_bytes()))
+            .map(|share| share * weight)
+            .ok_or(Error::Scalar)
+    });
+    KeyShare::from_bytes(&Zeroizing::new(parts.sum::<Result<Fr, _>>()?.to_bytes_be()))
+}
+
+/// The Lagrange weights at 0 of the old members with these indices.
+fn weights(indices: Vec<u16>) -> Result<Vec<Fr>, Error> {
+    check_distinct(indices.iter().copied())?;
+    // Distinct indices always have weights.
+    indices.iter().map(|index| lagrange_at_zero(*index, &indices).ok_or(Error::Scalar)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use rand::SeedableRng as _;
+    use rand::seq::SliceRandom as _;
+    use rand_chacha::ChaCha20Rng;
+
+    use super::super::{Message, Polynomial, SignatureShare, combine, deal};
+    use super::*;
+    use crate::ids::{ClusterId, ExchangeId};
+    use crate::quorum::Quorum;
+
+    fn message() -> Message {
+        Message::released(ClusterId::new([1; 32]), ExchangeId::new([2; 32]))
+    }
+
+    fn size(n: usize, f: usize) -> Quorum {
+        Quorum::new(n, f).unwrap()
+    }
+
+    /// Shares of one key, with the commitment to them.
+    struct Shared {
+        quorum: Quorum,
+        commitment: Commitment,
+        shares: Vec<(u16, KeyShare)>,
+    }
+
+    impl Shared {
+        fn fresh(quorum: Quorum, rng: &mut ChaCha20Rng) -> Self {
+            let (commitment, shares) = deal(quorum.q(), quorum.n(), rng).unwrap();
+            Self { quorum, commitment, shares: (0..).zip(shares).collect() }
+        }
+
+        /// Deals the shares of any `q` members on.
+        fn reshare(&self, quorum: Quorum, rng: &mut ChaCha20Rng) -> Self {
+            let dealers = self.shares.choose_multiple(rng, self.quorum.q()).collect::<Vec<_>>();
+            let dealt: Vec<(u16, Polynomial)> = dealers
+                .into_iter()
+                .map(|(index, share)| (*index, Polynomial::of_share(share, quorum.q(), rng).unwrap()))
+                .collect();
+            let commitments: Vec<_> =
+                dealt.iter().map(|(index, dealt)| (*index, dealt.commitment().unwrap())).collect();
+            let commitments: Vec<_> = commitments.iter().map(|(index, dealt)| (*index, dealt)).collect();
+            let commitment = reshared_commitment(&self.commitment, &commitments).unwrap();
+            let share = |member| {
+                let rows: Vec<_> = dealt.iter().map(|(index, dealt)| (*index, dealt.row(member))).collect();
+                for ((_, row), (_, commitment)) in rows.iter().zip(&commitments) {
+                    assert!(commitment.holds(member, row));
+                }
+                (member, reshared_share(&rows).unwrap())
+            };
+            Self { quorum, commitment, shares: (0..quorum.n() as u16).map(share).collect() }
+        }
+
+        /// The shares of a signature by any `count` members.
+        fn sign(&self, count: usize, rng: &mut ChaCha20Rng) -> Vec<(u16, SignatureShare)> {
+            let signers = self.shares.choose_multiple(rng, count);
+            signers.map(|(index, share)| (*index, share.sign(&message()))).collect()
+        }
+    }
+
+    /// That the new shares are those of the same key.
+    fn check(old: &Shared, new: &Shared, rng: &mut ChaCha20Rng) {
+        assert_eq!(new.commitment.public_key(), old.commitment.public_key());
+        for (index, share) in &new.shares {
+            assert_eq!(share.public_share(), new.commitment.share_key(*index));
+        }
+        let token = |shared: &Shared, rng: &mut ChaCha20Rng| {
+            combine(shared.quorum.q(), &shared.sign(shared.quorum.q(), rng)).unwrap()
+        };
+        let (before, after) = (token(old, rng), token(new, rng));
+        old.commitment.public_key().verify(&message(), &after).unwrap();
+        assert_eq!(before, after);
+    }
+
+    fn sizes() -> impl Strategy<Value = Quorum> {
+        (1_usize..=10).prop_flat_map(|n| (Just(n), 0..=Quorum::most_faults(n))).prop_map(|(n, f)| size(n, f))
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(24))]
+
+        #[test]
+        fn new_shares_make_the_old_keys_tokens(old in sizes(), new in sizes(), seed in any::<u64>()) {
+            let mut rng = ChaCha20Rng::seed_from_u64(seed);
+            let old = Shared::fresh(old, &mut rng);
+            let new = old.reshare(new, &mut rng);
+            check(&old, &new, &mut rng);
+        }
+
+        #[test]
+        fn old_and_new_shares_make_no_token(old in sizes(), new in sizes(), seed in any::<u64>()) {
+            // Where one share makes a token, it is the key itself.
+            prop_assume!(old.q() > 1 && new.q() > 1);
+            let mut rng = ChaCha20Rng::seed_from_u64(seed);
+            let old = Shared::fresh(old, &mut rng);
+            let new = old.reshare(new, &mut rng);
+            for q in [old.quorum.q(), new.quorum.q()] {
+                for of_old in 1..q {
+                    let mut mixed = old.sign(of_old.min(old.quorum.q() - 1), &mut rng);
+                    let taken: Vec<u16> = mixed.iter().map(|(index, _)| *index).collect();
+                    let others = new.sign(new.quorum.n(), &mut rng).into_iter();
+                    mixed.extend(others.filter(|(index, _)| !taken.contains(index)).take(new.quorum.q() - 1));
+                    let Ok(token) = combine(q, &mixed) else { continue };
+                    prop_assert!(old.commitment.public_key().verify(&message(), &token).is_err());
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_key_outlives_every_size_of_its_cluster() {
+        let mut rng = ChaCha20Rng::seed_from_u64(1);
+        let first = Shared::fresh(size(4, 1), &mut rng);
+        let mut last = first.reshare(size(7, 2), &mut rng);
+        for next in [size(4, 1), size(1, 0), size(64, 21), size(4, 1)] {
+            last = last.reshare(next, &mut rng);
+            check(&first, &last, &mut rng);
+        }
+    }
+
+    #[test]
+    fn who_deals_something_else_is_named() {
+        let mut rng = ChaCha20Rng::seed_from_u64(2);
+        let old = Shared::fresh(size(4, 1), &mut rng);
+        let of = |share: usize, q| {
+            let polynomial = Polynomial::of_share(&old.shares[share].1, q, &mut rng.clone()).unwrap();
+            polynomial.commitment().unwrap()
+        };
+        let dealt = [of(0, 5), of(1, 5), of(3, 5)];
+        let made = |dealings: &[(u16, &DealingCommitment)]| reshared_commitment(&old.commitment, dealings);
+        let [zero, one, three] = &dealt;
+        assert!(made(&[(0, zero), (1, one), (3, three)]).is_ok());
+        assert_eq!(zero.constant(), old.commitment.share_key(0));
+        // Its own share under another's index, a fresh polynomial, and one for another threshold.
+        let fresh = Polynomial::random(5, &mut rng.clone()).unwrap().commitment().unwrap();
+        for wrong in [three, &fresh] {
+            let outcome = made(&[(0, zero), (1, one), (2, wrong)]);
+            assert_eq!(outcome, Err(Error::WrongConstant { index: 2 }));
+        }
+        let outcome = made(&[(0, zero), (1, one), (3, &of(3, 4))]);
+        assert_eq!(outcome, Err(Error::Threshold { q: 4, n: 5 }));
+        // Too few, too many, and one twice.
+        assert_eq!(made(&[(0, zero), (1, one)]), Err(Error::Dealings { needed: 3, got: 2 }));
+        let four = [(0, zero), (1, one), (3, three), (2, &of(2, 5))];
+        assert_eq!(made(&four), Err(Error::Dealings { needed: 3, got: 4 }));
+        assert_eq!(made(&[(0, zero), (1, one), (1, one)]), Err(Error::DuplicateIndex { index: 1 }));
+        let row = || Polynomial::random(2, &mut rng.clone()).unwrap().row(0);
+        let outcome = reshared_share(&[(1, row()), (1, row())]);
+        assert_eq!(outcome.err(), Some(Error::DuplicateIndex { index: 1 }));
+    }
+}
