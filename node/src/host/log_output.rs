@@ -27,6 +27,16 @@ use crate::host::log_throttle::{BurstLimiter, PAUSE};
 /// This process's: there is one log.
 static FILTER: OnceLock<Filter> = OnceLock::new();
 
+/// The log targets of version 0.1.0-2 that have another name, with that name.
+const RENAMED_MODULES: [(&str, &str); 6] = [
+    ("ceremony", "key_ceremony"),
+    ("contact", "coordinator"),
+    ("epochs", "reconfiguration"),
+    ("machine", "state_machine"),
+    ("space", "disk_space"),
+    ("witness", "signing"),
+];
+
 pub type LogLayer = Box<dyn Layer<Registry> + Send + Sync>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +65,7 @@ fn logs<W>(filter: &str, form: OutputFormat, writer: W) -> Result<(LogLayer, Fil
 where
     W: for<'w> MakeWriter<'w> + Send + Sync + 'static,
 {
-    let parsed = EnvFilter::try_new(filter)?;
+    let parsed = parse(filter)?;
     let is_detailed = Arc::new(AtomicBool::new(is_detailed(&parsed)));
     let (layer, handle) = reload::Layer::new(parsed);
     let bounded = Arc::clone(&is_detailed);
@@ -75,6 +85,19 @@ where
     Ok((logs, Filter { configured, now, handle, is_detailed }))
 }
 
+/// Parses a filter, which may still use the module names of [`RENAMED_MODULES`].
+fn parse(filter: &str) -> Result<EnvFilter, ParseError> {
+    let translate = |directive: &str| {
+        let renamed = RENAMED_MODULES.iter().find_map(|(old, new)| {
+            let rest = directive.strip_prefix("fairpost_node::")?.strip_prefix(old)?;
+            (rest.is_empty() || rest.starts_with([':', '=', '[']))
+                .then(|| format!("fairpost_node::{new}{rest}"))
+        });
+        renamed.unwrap_or_else(|| directive.to_owned())
+    };
+    EnvFilter::try_new(filter.split(',').map(translate).collect::<Vec<_>>().join(","))
+}
+
 /// Whether it lets more through than a node tells by itself.
 fn is_detailed(filter: &EnvFilter) -> bool {
     filter.max_level_hint().is_none_or(|most| most > LevelFilter::INFO)
@@ -82,7 +105,7 @@ fn is_detailed(filter: &EnvFilter) -> bool {
 
 impl Filter {
     pub(crate) fn set(&self, filter: &str) -> Result<(), String> {
-        let parsed = EnvFilter::try_new(filter).map_err(|problem| problem.to_string())?;
+        let parsed = parse(filter).map_err(|problem| problem.to_string())?;
         let is_detailed = is_detailed(&parsed);
         let mut now = self.now.lock();
         self.handle.reload(parsed).map_err(|problem| problem.to_string())?;
@@ -193,6 +216,24 @@ mod tests {
             warn!(number, "a member does not answer");
             debug!(number, "in detail");
         }
+    }
+
+    #[test]
+    fn released_log_targets_still_select_their_modules() {
+        let written = Written::default();
+        let writer = written.clone();
+        let (logs, filter) =
+            logs("off,fairpost_node::witness=debug", OutputFormat::Text, move || writer.clone()).unwrap();
+        subscriber::with_default(tracing_subscriber::registry().with(logs), || {
+            let lines = || {
+                debug!(target: "fairpost_node::signing::actor", "voted");
+                debug!(target: "fairpost_node::coordinator", "forwarded");
+                written.lines()
+            };
+            assert!(matches!(&lines()[..], [line] if line.ends_with("voted")));
+            filter.set("off,fairpost_node::contact").unwrap();
+            assert!(matches!(&lines()[..], [line] if line.ends_with("forwarded")));
+        });
     }
 
     #[test]
