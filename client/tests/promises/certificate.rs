@@ -348,7 +348,7 @@ fn verify_says_what_is_wrong_with_a_pdf() {
         (printed(&pdf), 4, "this PDF has no embedded proof"),
         (encrypted(&pdf, "secret"), 4, "protected with a password"),
         (pdf.get(..half).unwrap().to_vec(), 4, "damaged, or its end is missing"),
-        (two.bytes(), 1, "the file contains 2 certificates"),
+        (two.bytes(), 1, "the file contains 2 delivery certificates"),
     ] {
         let (found, told) = case.judge(&pdf);
         assert!(found == Some(code) && told.contains(expected), "{found:?}: {told}");

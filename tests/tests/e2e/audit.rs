@@ -222,7 +222,7 @@ async fn members_are_no_operators(cluster: &Cluster, desk: &Desk) {
 async fn a_log_is_taken_along_and_verified(desk: &Desk) {
     let exported = desk.run("evidence export --dir % --node n2 --out @n2.evidence").await;
     assert_eq!((exported.code, exported.out.len()), (Some(0), 0), "{}", exported.err);
-    assert!(exported.err.contains("n2: 4 leaves, up to entry"), "{}", exported.err);
+    assert!(exported.err.contains("n2: 4 log records, up to entry"), "{}", exported.err);
     let mode = fs::metadata(desk.path("n2.evidence")).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     assert!(!desk.path("n2.evidence.part").exists());

@@ -78,7 +78,7 @@ fn evidence_logs() {
     spoil(
         "evidence",
         "The receipt is missing.",
-        "statements: the quorum voted on the sender's statement (NRO)",
+        "statements: the verdict record has the digests of NRO",
         &|records| {
             if let Record::Kept(kept) = &mut records[2] {
                 kept.evidence = None;
