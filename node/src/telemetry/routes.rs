@@ -156,7 +156,7 @@ async fn readyz(State(node): State<Handle>, RawQuery(query): RawQuery) -> Respon
     respond(status, TEXT, body)
 }
 
-/// How this node is: docs/json.md.
+/// How this node is: docs/json-fairpostctl.md.
 #[derive(Serialize)]
 struct Form {
     version: u32,

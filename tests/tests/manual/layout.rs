@@ -5,7 +5,7 @@ use crate::pages::{manual, read};
 const MAX_COLUMNS: usize = 120;
 const MAX_BYTES: usize = 13_000;
 /// The specification and the references, which nobody reads from start to end.
-const LONG_PAGES: [&str; 3] = ["docs/protocol.md", "docs/metrics.md", "docs/json.md"];
+const LONG_PAGES: [&str; 2] = ["docs/protocol.md", "docs/metrics.md"];
 
 #[test]
 fn common_searches_find_a_heading() {
