@@ -9,7 +9,7 @@ use clap::{Arg, Command};
 pub fn named() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().try_map(|path| {
         if path == Path::new("-") {
-            Err("standard input or output can't be used here: give a name")
+            Err("standard input or output can't be used here: give a file name")
         } else {
             Ok(path)
         }

@@ -54,7 +54,8 @@ pub enum Error {
     NotAnOpening,
     /// It belongs to another mail.
     #[error(
-        "the opening (disclosed plaintext) belongs to exchange {found}, but the proof is about {expected}"
+        "the opening (disclosed plaintext) is for another mail: it belongs to exchange {found}, but the proof is \
+         about {expected}"
     )]
     OtherExchange {
         /// The exchange of the proof.

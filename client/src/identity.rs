@@ -79,10 +79,10 @@ pub enum Error {
         found: usize,
     },
     /// The signing key is malformed.
-    #[error("the identity's signing key: {0}")]
+    #[error("the identity file's signing key is malformed: {0}")]
     Key(#[from] pkcs8::Error),
     /// The sealing key has the wrong length.
-    #[error("the identity's sealing key (X25519) has {found} bytes, not 32")]
+    #[error("the identity file's decryption key (X25519) has {found} bytes, not 32")]
     SealingKey {
         /// Its length.
         found: usize,

@@ -33,7 +33,7 @@ pub enum Error {
         count: usize,
     },
     /// The item has an unexpected type.
-    #[error("{expected} expected at {at}, found {found}")]
+    #[error("wrong CBOR type: {expected} expected at {at}, found {found}")]
     Type {
         /// Offset of the item.
         at: usize,
@@ -51,7 +51,7 @@ pub enum Error {
         head: u8,
     },
     /// A map has a different key than the format requires at this position.
-    #[error("key {expected} expected at {at}, found {found}")]
+    #[error("CBOR map key {expected} expected at {at}, found {found}")]
     Key {
         /// Offset of the key.
         at: usize,
@@ -89,7 +89,7 @@ pub enum Error {
         found: String,
     },
     /// The tag in key 0 says that this is something else.
-    #[error("this is {found:?}, expected {expected:?}")]
+    #[error("wrong CBOR object type: this is {found:?}, expected {expected:?}")]
     Tag {
         /// The expected tag.
         expected: &'static str,

@@ -63,7 +63,7 @@ pub enum Error {
         source: cert_chain::Error,
     },
     /// A key is no valid Ed25519 key.
-    #[error("{what} is no Ed25519 key")]
+    #[error("{what} is not a valid Ed25519 key")]
     Key {
         /// Whose key.
         what: String,
@@ -285,7 +285,7 @@ impl View {
         map.tagged(&mut reader, VIEW)?;
         map.key(&mut reader, 1)?;
         let epoch = match crate::vote::read_epoch(&mut reader)? {
-            0 => return Err(value("the epoch of a view", "1 or more", 0).into()),
+            0 => return Err(value("the epoch of a cluster configuration", "1 or more", 0).into()),
             epoch => epoch,
         };
         let body = read_constitution(&mut map, &mut reader)?;
@@ -316,7 +316,12 @@ impl View {
         )?;
         let points = body.commitment.threshold();
         if points != quorum.q() {
-            return Err(value("the number of points in the commitment", "q", points as u64).into());
+            return Err(value(
+                "the number of points in the threshold key's polynomial commitment",
+                "q",
+                points as u64,
+            )
+            .into());
         }
         let (public_key, share_keys, memo) = (body.commitment.public_key(), Arc::default(), Arc::default());
         let bytes = bytes.to_vec();
@@ -440,14 +445,17 @@ pub(crate) fn check_draft(
         {
             return Err(Error::Member {
                 name: member.name.clone(),
-                problem: "its name does not come after the previous one: members must be sorted by name",
+                problem: "this member's name does not come after the previous one: members must be sorted by name",
             });
         }
     }
     let key_ids: Vec<KeyId> = members.iter().map(Member::key_id).collect();
     for (member, key) in members.iter().zip(&key_ids) {
         if key_ids.iter().filter(|other| *other == key).count() > 1 {
-            return Err(Error::Member { name: member.name.clone(), problem: "another member has its key" });
+            return Err(Error::Member {
+                name: member.name.clone(),
+                problem: "another member has the same key",
+            });
         }
     }
     for (place, operator) in operators.iter().enumerate() {

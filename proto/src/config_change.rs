@@ -158,7 +158,7 @@ pub enum Error {
     #[error("change: {0}")]
     Next(#[from] cluster_view::Error),
     /// An approval is not well-formed, or its signature does not verify.
-    #[error("approval of a change: {0}")]
+    #[error("invalid approval of a configuration change: {0}")]
     Cose(#[from] cose::Error),
     /// An approval is for another change.
     #[error("the approval is for change {found}, but this configuration change is {expected}")]

@@ -35,13 +35,15 @@ use crate::vote;
 #[non_exhaustive]
 pub enum Error {
     /// It is not the canonical CBOR that the format requires.
-    #[error("start of an epoch: {0}")]
+    #[error("cannot decode the signed start time of a new cluster configuration (epoch): {0}")]
     Cbor(#[from] cbor::Error),
     /// It is not well-formed, or its signature does not verify.
-    #[error("start of an epoch: {0}")]
+    #[error("the signed start time of a new cluster configuration (epoch) is invalid: {0}")]
     Cose(#[from] cose::Error),
     /// It is of another epoch, view or time.
-    #[error("this is {found:?}, expected {expected:?}")]
+    #[error(
+        "a member signed the start of the new cluster configuration (epoch) as {found:?}, expected {expected:?}"
+    )]
     Other {
         /// What it should be.
         expected: EpochStart,
@@ -70,7 +72,9 @@ pub enum Error {
     Change(#[from] Box<config_change::Error>),
     /// The operators have approved another change, or one after which the members before it say when the next epoch
     /// begins.
-    #[error("the approved configuration change does not set the start time of this epoch")]
+    #[error(
+        "the approved configuration change is not a disaster recovery that sets the start time of this epoch"
+    )]
     NoLoss,
 }
 

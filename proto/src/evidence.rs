@@ -48,7 +48,7 @@ pub enum Error {
         source: cose::Error,
     },
     /// The signer's certificate does not convince.
-    #[error("{what}: the certificate of {address}: {source}")]
+    #[error("{what}: the certificate of {address} is not valid: {source}")]
     Certificate {
         /// Which evidence.
         what: Kind,
@@ -58,7 +58,7 @@ pub enum Error {
         source: cert_chain::Error,
     },
     /// It is signed by another key than the terms name.
-    #[error("{what}: signed by key {found}, but the terms of the mail name key {expected}")]
+    #[error("{what}: signed by key {found}, but the mail's signed metadata (terms) names key {expected}")]
     ForeignKey {
         /// Which evidence.
         what: Kind,
@@ -68,7 +68,7 @@ pub enum Error {
         found: KeyId,
     },
     /// It is about another exchange.
-    #[error("{what}: it was signed for exchange {found}, not for {expected}")]
+    #[error("{what}: it was signed for the mail with exchange ID {found}, not for {expected}")]
     ForeignExchange {
         /// Which evidence.
         what: Kind,
@@ -90,7 +90,7 @@ pub enum Error {
         found: Digest,
     },
     /// The terms name another cluster.
-    #[error("the terms of the mail are for cluster {found}, but this cluster is {expected}")]
+    #[error("the mail's signed metadata (terms) is for cluster {found}, but this cluster is {expected}")]
     ForeignCluster {
         /// This cluster.
         expected: ClusterId,
@@ -98,7 +98,7 @@ pub enum Error {
         found: ClusterId,
     },
     /// The exchange would last shorter or longer than the view allows.
-    #[error("the exchange would last {found} until its deadline, but the cluster allows {least} to {most}")]
+    #[error("the mail's deadline is {found} after its creation, but the cluster allows {least} to {most}")]
     Lifetime {
         /// The shortest lifetime.
         least: Span,
@@ -109,8 +109,7 @@ pub enum Error {
     },
     /// The terms' creation time is in the future.
     #[error(
-        "the terms of the mail are dated {created}, which is in the future: the time is {at}, and the allowed clock \
-         skew is {skew}"
+        "the mail is dated {created}, which is in the future: the time is {at}, and the allowed clock skew is {skew}"
     )]
     CreatedLater {
         /// `created` in the terms.

@@ -29,9 +29,7 @@ pub enum Error {
     #[error("{0}")]
     Address(#[from] AddressError),
     /// The deadline does not lie after the creation.
-    #[error(
-        "the terms of the mail set the deadline {expires}, which is not after their creation at {created}"
-    )]
+    #[error("the mail's deadline, {expires}, is not after its creation at {created}")]
     Lifetime {
         /// When they were made.
         created: Timestamp,
@@ -39,7 +37,7 @@ pub enum Error {
         expires: Timestamp,
     },
     /// CMP2 names the key that the recipient will sign with; these terms don't.
-    #[error("protocol CMP2 needs the recipient's key id, but the terms of the mail have none")]
+    #[error("protocol CMP2 needs the recipient's key id, but the mail's signed metadata (terms) has none")]
     RecipientKey,
 }
 

@@ -62,7 +62,7 @@ const KEY: usize = 16;
 #[non_exhaustive]
 pub enum Error {
     /// A lock has 80 bytes.
-    #[error("a lock has {expected} bytes, not {found}")]
+    #[error("the encrypted mail key has the wrong length: a lock has {expected} bytes, not {found}")]
     Length {
         /// The length of a lock.
         expected: usize,

@@ -41,7 +41,7 @@ pub enum Error {
     #[error("era: {0}")]
     Cose(#[from] cose::Error),
     /// It is for another cluster, view or era.
-    #[error("this is for {found:?}, expected {expected:?}")]
+    #[error("the message about a Raft log reset is for {found:?}, expected {expected:?}")]
     Other {
         /// What it should be.
         expected: EraId,
@@ -56,7 +56,7 @@ pub enum Error {
     },
     /// It is another member's turn.
     #[error(
-        "member {found} starts the Raft log reset number {era} (era), but it is the turn of member {expected}"
+        "member {found} starts Raft log reset (era) number {era}, but it is the turn of member {expected}"
     )]
     Turn {
         /// The era.
@@ -78,8 +78,8 @@ pub enum Error {
     },
     /// The calls are not in order, or one member's is there twice.
     #[error(
-        "the members' calls for a log reset are not sorted: that of member {found} does not come after that of member \
-         {last}"
+        "the members' requests for a Raft log reset are not sorted: that of member {found} does not come after that \
+         of member {last}"
     )]
     Order {
         /// The one before.

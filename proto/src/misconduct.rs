@@ -59,10 +59,10 @@ pub enum Error {
     #[error("proof of misconduct: {0}")]
     Statement(#[from] cose::Error),
     /// A token is malformed, or not the cluster's.
-    #[error("proof of misconduct: the token: {0}")]
+    #[error("proof of misconduct: the cluster's threshold signature (token) is invalid: {0}")]
     Token(#[from] threshold_signing::Error),
     /// A vote's ballot does not include the leaf.
-    #[error("proof of misconduct: the vote does not cover this verdict record: {0}")]
+    #[error("proof of misconduct: the member's signed vote does not include this verdict record: {0}")]
     Ballot(#[from] merkle::Error),
     /// The statements are not in ascending order of their bytes.
     #[error("proof of misconduct: the two signed messages are not in canonical order")]

@@ -44,7 +44,9 @@ pub enum Error {
         found: Digest,
     },
     /// An approval is signed by a key that is not one of the proposal's operators.
-    #[error("key {found} is not one of the proposal's {operators} operators")]
+    #[error(
+        "invalid approval of a new cluster: key {found} is not one of the proposal's {operators} operators"
+    )]
     NoOperator {
         /// How many there are.
         operators: usize,

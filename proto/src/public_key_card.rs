@@ -19,7 +19,7 @@ pub enum Error {
     #[error("card: {0}")]
     Cose(#[from] cose::Error),
     /// Its certificate does not convince.
-    #[error("the card of {address}: {source}")]
+    #[error("the certificate in the public key file (card) of {address} is not valid: {source}")]
     Certificate {
         /// The address on the card.
         address: Address,

@@ -38,10 +38,10 @@ pub enum Error {
     #[error("revocation: {0}")]
     Certificate(#[from] cert_chain::Error),
     /// An approval is not well-formed, or its signature does not verify.
-    #[error("approval of a revocation: {0}")]
+    #[error("invalid approval of a certificate revocation: {0}")]
     Cose(#[from] cose::Error),
     /// Something else was approved.
-    #[error("this approves {found:?}, expected {expected:?}")]
+    #[error("the approval is for the certificate revocation {found:?}, expected {expected:?}")]
     Other {
         /// What it should be.
         expected: Revocation,

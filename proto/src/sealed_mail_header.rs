@@ -14,10 +14,10 @@ const TAG: &str = "fairpost/sealed/v1";
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not the canonical CBOR that the format requires.
-    #[error("the sealed mail's header: {0}")]
+    #[error("the sealed mail's header is malformed: {0}")]
     Cbor(#[from] cbor::Error),
     /// The NRO in it is malformed.
-    #[error("the sealed mail's NRO: {0}")]
+    #[error("the sender's signed statement (NRO) in the sealed mail is malformed: {0}")]
     Nro(#[from] cose::Error),
 }
 

@@ -39,7 +39,7 @@ pub enum Error {
         source: cluster_view::Error,
     },
     /// A token is malformed, or is not the cluster key's signature on this view.
-    #[error("the token over epoch {epoch}: {source}")]
+    #[error("the cluster's threshold signature on the configuration of epoch {epoch} is invalid: {source}")]
     Token {
         /// Which view.
         epoch: u64,

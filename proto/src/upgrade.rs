@@ -34,10 +34,10 @@ pub enum Error {
     #[error("upgrade: {0}")]
     Cbor(#[from] cbor::Error),
     /// An approval is not well-formed, or its signature does not verify.
-    #[error("approval of an upgrade: {0}")]
+    #[error("invalid approval of a cluster upgrade: {0}")]
     Cose(#[from] cose::Error),
     /// Something else was approved.
-    #[error("this approves {found:?}, expected {expected:?}")]
+    #[error("the approval is for the cluster upgrade {found:?}, expected {expected:?}")]
     Other {
         /// What it should be.
         expected: Upgrade,

@@ -72,7 +72,8 @@ pub enum Error {
     Evidence(evidence::Error),
     /// Step 4: the leaf is about another exchange.
     #[error(
-        "certificate: the quorum voted on exchange {found}, but the sender's signed statement (NRO) is for {expected}"
+        "certificate: the quorum voted on the mail with exchange ID {found}, but the sender's signed statement is \
+         for {expected}"
     )]
     LeafExchange {
         /// The NRO's exchange.
@@ -122,7 +123,9 @@ pub enum Error {
     #[error("certificate: {0}")]
     Certificate(#[from] vote::Error),
     /// Step 5: the token is not the cluster's for this exchange and verdict.
-    #[error("token: for {verdict} of exchange {exchange}: {source}")]
+    #[error(
+        "token: the cluster's signature on the outcome {verdict} of mail {exchange} is invalid: {source}"
+    )]
     Token {
         /// The leaf's verdict.
         verdict: Verdict,
@@ -140,7 +143,7 @@ pub enum Error {
         found: Digest,
     },
     /// Step 6: fraud is claimed of a mail that was not released, so that nobody can have opened it.
-    #[error("opening: the verdict is {0}, and only a Released mail can be decrypted")]
+    #[error("opening: the mail's outcome is {0}, and only a Released (delivered) mail can be decrypted")]
     NotReleased(Verdict),
     /// Step 6: the disclosed lock is missing, or not the one in the mail.
     #[error(

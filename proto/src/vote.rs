@@ -86,7 +86,7 @@ pub enum Error {
         epoch: u32,
     },
     /// A vote's ballot does not include the leaf.
-    #[error("vote {place} does not cover this verdict record: {source}")]
+    #[error("vote {place} of the quorum certificate does not include this verdict record: {source}")]
     Ballot {
         /// Its place.
         place: usize,

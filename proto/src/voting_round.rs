@@ -80,8 +80,8 @@ impl Payload for RoundChangeStatement {
             }
             if leaf.round >= round && certificate.epoch() >= Some(epoch) {
                 return Err(cose::Error::Payload(format!(
-                    "the quorum certificate is from voting round {}, but must be from before round {round}, which the \
-                     statement opens",
+                    "the quorum certificate in a request for voting round {round} must be from an earlier round, but \
+                     is from round {}",
                     leaf.round
                 )));
             }

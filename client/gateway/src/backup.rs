@@ -48,7 +48,8 @@ pub struct BackupSummary {
 /// When the gateway's data can't be read, or the directory can't be written.
 pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<BackupSummary> {
     let database = Database::inspect(&config.database()).await?;
-    let database = database.context("there is no database yet: is `data` or `database` right?")?;
+    let database = database
+        .context("the gateway has no database yet: check `data` and `database` in the configuration")?;
     create_private(directory)?;
     let is_empty = fairpost_api::platform::first_entry(directory)?.is_none();
     ensure!(is_empty, "{} is not empty: each backup needs a new directory", directory.display());

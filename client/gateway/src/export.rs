@@ -106,7 +106,9 @@ async fn files(
     has_content: bool,
 ) -> Vec<(&'static str, anyhow::Result<Option<Content>>)> {
     let store = &gateway.store;
-    let required = |file: anyhow::Result<Option<Content>>| file?.context("the file is missing").map(Some);
+    let required = |file: anyhow::Result<Option<Content>>| {
+        file?.context("a file of the mail is missing from the gateway's storage").map(Some)
+    };
     let mut files = vec![(
         "posting.cbor",
         store.posting(&mail.exchange).await.map(|proof| proof.map(Content::from)).map_err(Into::into),

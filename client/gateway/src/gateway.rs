@@ -122,7 +122,10 @@ impl Gateway {
 pub(crate) fn check_days(config: &Config, clusters: &Clusters) -> anyhow::Result<()> {
     let max = clusters.max_days();
     for (table, days) in config.profiles().filter_map(|(table, profile)| Some((table, profile.days?))) {
-        ensure!((1..=max).contains(&days), "{table}.days is {days}, and the clusters allow 1 to {max} days");
+        ensure!(
+            (1..=max).contains(&days),
+            "{table}.days (the deadline for accepting a mail) is {days}, but the clusters allow 1 to {max} days"
+        );
     }
     Ok(())
 }

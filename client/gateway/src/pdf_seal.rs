@@ -29,7 +29,7 @@ impl PdfSealer {
                 let pin = secret_file::read(&hsm.pin_file).context("pkcs11.pin_file")?;
                 Key::pkcs11(&hsm.module, &hsm.token, &hsm.key, pin.trim())
             }
-            _ => bail!("set either `key` or the table [seal.pkcs11]"),
+            _ => bail!("configure exactly one key for signing PDFs: either `key` or the table [seal.pkcs11]"),
         };
         let name = || format!("certificate: {}", settings.certificate.display());
         let chain = armor::text(&std::fs::read(&settings.certificate).with_context(name)?);
@@ -43,7 +43,7 @@ impl PdfSealer {
     pub(crate) async fn apply(&self, pdf: Vec<u8>) -> anyhow::Result<Vec<u8>> {
         let sealed = self.breaker.call(async { Ok(Box::pin(self.sealer.seal(pdf)).await?) }).await;
         metrics::sealed(sealed.is_ok());
-        sealed.context("cannot seal a delivery certificate")
+        sealed.context("cannot sign (seal) a PDF delivery certificate")
     }
 
     /// Makes a trial signature, with its time stamp.

@@ -29,7 +29,7 @@ impl SmsService {
         let url = Url::parse(&settings.url).ok().filter(|url| matches!(url.scheme(), "https" | "http"));
         Ok(Self {
             client: Client::builder().timeout(TIMEOUT).redirect(redirect::Policy::none()).build()?,
-            url: url.context("url: it must begin with https:// or http://")?,
+            url: url.context("url: the SMS service's URL must begin with https:// or http://")?,
             token: settings.token_file.as_deref().map(secret_file::read).transpose().context("token_file")?,
         })
     }

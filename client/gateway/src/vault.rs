@@ -37,7 +37,13 @@ impl Vault {
         let text = secret_file::read(keys).map_err(|error| {
             let is_missing = !keys.exists();
             let error = anyhow::Error::from(error);
-            if is_missing { error.context(format!("make a key with `age-keygen -o {path}`")) } else { error }
+            if is_missing {
+                error.context(format!(
+                    "the gateway's key file is missing: create it with `age-keygen -o {path}`"
+                ))
+            } else {
+                error
+            }
         })?;
         let identities = read_identities(&text).with_context(|| path.to_string())?;
         let first = identities.first().map(Identity::to_public);
@@ -75,7 +81,9 @@ impl Vault {
     pub(crate) fn decrypt_stream<R: BufRead>(&self, input: R) -> anyhow::Result<StreamReader<R>> {
         let identities = self.identities.iter().map(|identity| identity as &dyn age::Identity);
         let opened = Decryptor::new_buffered(input).and_then(|decryptor| decryptor.decrypt(identities));
-        opened.context("no key in the file that `keys` names can decrypt this secret")
+        opened.context(
+            "no key in the gateway's key file (`keys` in the configuration) can decrypt this stored secret",
+        )
     }
 
     /// Decrypts what [`Vault::encrypt`] gave.

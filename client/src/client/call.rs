@@ -172,7 +172,7 @@ impl Client {
                         Err(lie) => {
                             tracing::warn!(
                                 lie,
-                                "the answer combined from a quorum's signature shares does not verify"
+                                "the threshold signature combined from the servers' signature shares does not verify"
                             )
                         }
                     }

@@ -32,7 +32,7 @@ pub enum Error {
         failures: Vec<Failure>,
     },
     /// Servers answered, but no answer could be verified.
-    #[error("no answer could be verified: {}", listed(.failures))]
+    #[error("none of the servers' answers could be verified: {}", listed(.failures))]
     NotBelieved {
         /// The last failure of each server.
         failures: Vec<Failure>,
@@ -40,8 +40,8 @@ pub enum Error {
     /// Some servers report that there is no verdict, but too few to rule out that the others have one. Retrying is
     /// safe.
     #[error(
-        "it is not known whether there is a verdict: {needed} servers must confirm that there is none, and only \
-         {found} did: {}",
+        "cannot tell whether the mail has a verdict (final outcome): {needed} servers must confirm that it has none, \
+         and only {found} did: {}",
         listed(.failures)
     )]
     NotEnough {
@@ -67,12 +67,12 @@ pub enum Error {
     #[error("the cluster rejected the request: {0}")]
     Rejected(Rejection),
     /// There is no verdict yet, so there is nothing to prove.
-    #[error("the exchange is undecided (the mail has no verdict): there is nothing to prove yet")]
+    #[error("the mail is still undecided: it has no final outcome, so there is nothing to prove yet")]
     Undecided,
     /// The verdict on this exchange is based on a different sender's statement (NRO) than the one in this mail.
     #[error(
-        "the verdict is about another mail with the same exchange ID: its sender's signed statement (NRO) is {found}, \
-         but this mail's is {expected}"
+        "the verdict is about another mail with the same exchange ID: that mail's signed statement from its sender \
+         has digest {found}, but this mail's has {expected}"
     )]
     OtherNro {
         /// Digest of the mail's NRO.
@@ -133,7 +133,7 @@ pub enum Error {
     #[error(transparent)]
     Identity(#[from] identity::Error),
     /// A member's address in the view is invalid.
-    #[error("the address of server {node}: {source}")]
+    #[error("the address of server {node} is invalid: {source}")]
     Address {
         /// The server.
         node: String,
@@ -141,7 +141,7 @@ pub enum Error {
         source: TargetError,
     },
     /// TLS can't be set up.
-    #[error("TLS for server {node}: {problem}")]
+    #[error("cannot set up TLS for server {node}: {problem}")]
     Tls {
         /// The server.
         node: String,

@@ -438,9 +438,10 @@ impl Client {
         let asker = identity.key_id();
         let judge =
             |trust: &Trust, given| match response::outcome(trust, asker, mail.nro(), crate::now(), given)? {
-                CheckedResponse::Undecided => {
-                    Err("the server reports undecided where a verdict is required".to_owned())
-                }
+                CheckedResponse::Undecided => Err(
+                    "the server reports the mail as undecided, but this request must return a final outcome"
+                        .to_owned(),
+                ),
                 proven => Ok(proven),
             };
         match self.ask(method, identity, mail, Some(&evidence), call, judge).await {

@@ -49,7 +49,11 @@ pub(super) fn outcome(
         }
         (Verdict::Expired, None) => None,
         (Verdict::Expired, Some(_)) => {
-            return Err("the verdict Expired must not come with evidence".to_owned());
+            return Err(
+                "the server reports that the mail expired, but attaches a signed receipt, refusal or \
+                 withdrawal"
+                    .to_owned(),
+            );
         }
         // The token alone proves the verdict.
         (_, None) if given.evidence_dropped_millis > 0 => {
@@ -64,7 +68,9 @@ pub(super) fn outcome(
             None
         }
         (verdict, None) => {
-            return Err(format!("the server reports the verdict {verdict} without evidence for it"));
+            return Err(format!(
+                "the server reports the mail's outcome as {verdict}, but without the signed statement that justifies it"
+            ));
         }
     };
     let expected = nro.digest();
@@ -74,7 +80,8 @@ pub(super) fn outcome(
         Some(found) if found != expected => {
             if asker == terms.sender.key {
                 return Err(format!(
-                    "the server's evidence refers to the sender's signed statement (NRO) {found}, not {expected}"
+                    "the server's evidence is about another mail: it refers to the sender's signed statement {found}, \
+                     not {expected}"
                 ));
             }
             None
@@ -105,10 +112,16 @@ pub(super) fn proof(
     };
     let report = verify::verify(&proof, trust).map_err(|error| error.to_string())?;
     if report.exchange != exchange {
-        return Err(format!("the proof is for exchange {}, but {exchange} was requested", report.exchange));
+        return Err(format!(
+            "the server's proof is about the mail with exchange ID {}, but {exchange} was requested",
+            report.exchange
+        ));
     }
     if report.verdict != expected {
-        return Err(format!("the server reports {expected}, but its proof is for {}", report.verdict));
+        return Err(format!(
+            "the server reports the mail's outcome as {expected}, but its proof shows {}",
+            report.verdict
+        ));
     }
     Ok((proof, report))
 }
@@ -133,7 +146,9 @@ where
     let evidence = Signed::<P>::parse(bytes).map_err(|error| error.to_string())?;
     let ExchangeReference { exchange: found, nro } = *evidence.payload().as_ref();
     if found != expected {
-        return Err(format!("the server's evidence is for exchange {found}, not {expected}"));
+        return Err(format!(
+            "the server's evidence is about the mail with exchange ID {found}, not {expected}"
+        ));
     }
     let found = evidence.signer().leaf_key().key_id();
     if let Some(expected) = key.filter(|key| *key != found) {

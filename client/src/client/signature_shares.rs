@@ -140,13 +140,13 @@ impl Shares {
         let leaf = *certificate.leaf();
         if leaf.exchange != self.exchange {
             return Err(format!(
-                "the server's quorum certificate is for exchange {}, not {}",
+                "the server's quorum certificate is about the mail with exchange ID {}, not {}",
                 leaf.exchange, self.exchange
             ));
         }
         if leaf.verdict != verdict {
             return Err(format!(
-                "the server reports {verdict}, but its quorum certificate is for {}",
+                "the server reports the mail's outcome as {verdict}, but its quorum certificate is for {}",
                 leaf.verdict
             ));
         }

@@ -525,7 +525,10 @@ impl Watch<'_> {
             }
             Ok(CheckedResponse::Undecided) => {}
             Err(lie) => {
-                tracing::warn!(lie, "the answer combined from a quorum's signature shares does not verify")
+                tracing::warn!(
+                    lie,
+                    "the threshold signature combined from the servers' signature shares does not verify"
+                )
             }
         }
     }

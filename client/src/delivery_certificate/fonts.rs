@@ -37,7 +37,7 @@ impl Weight {
     fn load(bytes: &'static [u8]) -> Result<Self, Error> {
         let font = Font::new(bytes.into(), 0);
         let (Some(font), Ok(metrics)) = (font, Face::parse(bytes, 0)) else {
-            return Err(Error::Document("its typeface is damaged".to_owned()));
+            return Err(Error::Document("a built-in font is damaged".to_owned()));
         };
         Ok(Self { font, metrics })
     }

@@ -91,7 +91,10 @@ pub enum Error {
     #[error(transparent)]
     Posting(#[from] proof_of_posting::Error),
     /// The proof of posting is about another mail.
-    #[error("the proof of posting is for exchange {found}, but the proof of the verdict is about {expected}")]
+    #[error(
+        "the proof of posting and the proof of the outcome are about different mails: their exchange IDs are {found} \
+         and {expected}"
+    )]
     OtherPosting {
         /// The exchange of the proof.
         expected: ExchangeId,

@@ -72,7 +72,7 @@ impl Identity {
             (Ok(()), Err(problem)) => Some(problem.to_string()),
             // Without the issuer's certificate nobody has tried the last signature.
             (Ok(()), Ok(())) if chain.certificates().last().is_some_and(|last| is_signed_with_rsa(last)) => {
-                Some("its issuer signs with RSA".to_owned())
+                Some("the certificate's issuer signs with RSA".to_owned())
             }
             _ => None,
         };

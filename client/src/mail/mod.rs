@@ -121,14 +121,18 @@ pub enum Error {
         limit: usize,
     },
     /// Nothing in the mail looks like a sealed part.
-    #[error("found no sealed part (usually an attachment called message{EXTENSION}), only {seen}")]
+    #[error(
+        "found no sealed part (an encrypted Fairpost attachment, usually called message{EXTENSION}), only {seen}"
+    )]
     NoSealedPart {
         /// The media types that the mail has, in their order, and whether there are more; or what else was given, and
         /// what to do with it.
         seen: String,
     },
     /// Several parts have equal claims, and are not the same.
-    #[error("the mail has {count} different sealed parts: save the one that you mean and open that")]
+    #[error(
+        "the mail has {count} different sealed parts (encrypted attachments): save the one that you mean and open that"
+    )]
     MoreThanOne {
         /// How many.
         count: u64,

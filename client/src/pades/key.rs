@@ -65,14 +65,17 @@ impl Key {
     ///
     /// [`Error::Configuration`] for anything else.
     pub fn from_pem(text: &str) -> Result<Self, Error> {
-        let unusable = |cause: &str| Error::Configuration(format!("the seal key {cause}"));
+        let unusable = |cause: &str| Error::Configuration(format!("cannot sign PDFs: {cause}"));
         if text.contains("ENCRYPTED PRIVATE KEY") || text.contains("4,ENCRYPTED") {
-            return Err(unusable("is encrypted: decrypt it with `openssl pkey`, or keep it in an HSM"));
+            return Err(unusable(
+                "the seal key is encrypted: decrypt it with `openssl pkey`, or keep it in an HSM",
+            ));
         }
-        let (_, blocks) = pem::parse(text).map_err(|error| unusable(&format!("is damaged: {error}")))?;
+        let (_, blocks) =
+            pem::parse(text).map_err(|error| unusable(&format!("the seal key is damaged: {error}")))?;
         let block = blocks.iter().find(|block| block.label.ends_with(pem::PRIVATE_KEY));
         let block = block.ok_or_else(|| {
-            unusable("file has no PRIVATE KEY in PEM; convert DER or PKCS #12 with openssl")
+            unusable("the seal key file has no PRIVATE KEY in PEM; convert DER or PKCS #12 with openssl")
         })?;
         let rsa = |key| Place::Rsa(Arc::new(key));
         let p256 = |pkcs8: &[u8]| {
@@ -88,7 +91,7 @@ impl Key {
             }
             _ => RsaKeyPair::from_pkcs8(&block.bytes).map(rsa).or_else(|_| p256(&block.bytes)),
         };
-        place.map(Self).map_err(|_| unusable("is neither RSA of 2048 to 4096 bits nor P-256"))
+        place.map(Self).map_err(|_| unusable("the seal key is neither RSA of 2048 to 4096 bits nor P-256"))
     }
 
     /// The private key with the label `key_label` on the token `token_label` of a PKCS#11 module.

@@ -60,7 +60,7 @@ pub enum Error {
     #[error("{0}")]
     Configuration(String),
     /// The document is not a PDF that can be sealed.
-    #[error("the PDF cannot be sealed: {0}")]
+    #[error("the PDF cannot be signed (sealed): {0}")]
     Document(String),
 }
 
@@ -106,15 +106,18 @@ impl Sealer {
         let mut chain = x509::read_pem(chain_pem)
             .map_err(|cause| Error::Configuration(format!("the seal certificate: {cause}")))?;
         chain.sort_by_key(|der| x509::parse(der).is_some_and(|certificate| certificate.is_ca()));
-        let unusable = |cause: &str| Error::Configuration(format!("the seal certificate {cause}"));
-        let own = chain.first().and_then(|der| x509::parse(der)).ok_or_else(|| unusable("is missing"))?;
-        let algorithm =
-            Algorithm::of(own.public_key()).ok_or_else(|| unusable("has neither an RSA nor a P-256 key"))?;
+        let unusable = |cause: &str| Error::Configuration(format!("cannot sign PDFs: {cause}"));
+        let own = chain
+            .first()
+            .and_then(|der| x509::parse(der))
+            .ok_or_else(|| unusable("the seal certificate is missing"))?;
+        let algorithm = Algorithm::of(own.public_key())
+            .ok_or_else(|| unusable("the seal certificate has neither an RSA nor a P-256 key"))?;
         if !x509::may_sign(&own) {
-            return Err(unusable("allows neither digitalSignature nor nonRepudiation"));
+            return Err(unusable("the seal certificate allows neither digitalSignature nor nonRepudiation"));
         }
         if key.public_key().is_some_and(|public| *public != *own.public_key().subject_public_key.data) {
-            return Err(unusable("does not belong to the key"));
+            return Err(unusable("the seal certificate does not belong to the key"));
         }
         let (name, validity) = (x509::name(own.subject()), x509::validity(&own));
         let (chain, cache) = (chain.into(), Arc::default());
@@ -205,7 +208,9 @@ impl Sealer {
         let unsigned = cms::UnsignedData::new(&self.chain, self.algorithm, cms::Content::Detached(digest));
         let signature = self.key.sign(self.algorithm, unsigned.attributes()).await?;
         if !unsigned.is_signed_by_own_key(&signature) {
-            return Err(Error::Configuration("the seal certificate does not belong to the key".to_owned()));
+            return Err(Error::Configuration(
+                "the seal certificate (for signing PDFs) does not belong to the key".to_owned(),
+            ));
         }
         let Some((http, url)) = &self.timestamps else { return Ok(unsigned.finish(&signature, None)) };
         let stamp = timestamp::fetch(http, url, &signature).await?;

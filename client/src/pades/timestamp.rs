@@ -37,12 +37,12 @@ pub(super) async fn fetch(http: &Http, url: &Url, message: &[u8]) -> Result<Stam
         fields.next().and_then(|info| info.elements().next()).filter(|status| status.is(Tag::Integer));
     let token = match (status.map(|status| status.content), fields.next()) {
         (Some([0 | 1]), Some(token)) => token.whole,
-        (Some(_), _) => return Err(wrong("it rejected the request")),
-        (None, _) => return Err(wrong("its answer is not an RFC 3161 response")),
+        (Some(_), _) => return Err(wrong("the service rejected the time-stamp request")),
+        (None, _) => return Err(wrong("the answer is not an RFC 3161 response")),
     };
     let checked = check(token, message).map_err(|cause| wrong(&cause))?;
     if checked.nonce != Some(nonce.as_slice()) {
-        return Err(wrong("the response is for another request"));
+        return Err(wrong("the time-stamp response is for another request"));
     }
     let now = crate::now();
     if !(asked.seconds().saturating_sub(MAX_SKEW)..=now.seconds() + MAX_SKEW)
@@ -79,7 +79,7 @@ pub(super) fn check<'c>(token: &'c [u8], message: &[u8]) -> Result<VerifiedTimes
     let authority = x509::parse(signed.signer).ok_or_else(malformed)?;
     if !authority.extended_key_usage().is_ok_and(|usage| usage.is_some_and(|usage| usage.value.time_stamping))
     {
-        return Err("its certificate is not for time stamping".to_owned());
+        return Err("the signer's certificate is not for time stamping".to_owned());
     }
     if !x509::is_valid_at(&authority, time) {
         return Err(format!("the time-stamp service's certificate is not valid at {time}"));

@@ -247,9 +247,11 @@ impl Field {
             Ok(()) if x509::may_sign(&own) => return Ok(Status::Trusted),
             Ok(()) => "its certificate is not for signing".to_owned(),
             Err(_) if time > x509::validity(&own).1 => {
-                "its certificate has expired, and there is no trusted time stamp".to_owned()
+                "the PDF signer's certificate has expired, and there is no trusted time stamp".to_owned()
             }
-            Err(webpki::Error::UnknownIssuer) => "none of the given CAs issued its certificate".to_owned(),
+            Err(webpki::Error::UnknownIssuer) => {
+                "none of the given CAs issued the PDF signer's certificate".to_owned()
+            }
             Err(error) => format!("the PDF signer's certificate chain is not valid: {error}"),
         };
         Err((Status::Untrusted, problem))

@@ -168,7 +168,7 @@ fn validity(content: &[u8]) -> Result<(Timestamp, Timestamp), der::Error> {
     };
     match times.as_slice() {
         [begin, end] => Ok((read(begin)?, read(end)?)),
-        _ => Err(der::Error::Value("its validity period does not consist of two times")),
+        _ => Err(der::Error::Value("the certificate's validity period does not consist of two times")),
     }
 }
 
@@ -186,10 +186,10 @@ fn addresses(fields: &Fields<'_>) -> Result<Vec<String>, der::Error> {
     let mut addresses = vec![];
     for name in fields.names()? {
         if name.tag == X400 {
-            return Err(der::Error::Value("it has an x400Address"));
+            return Err(der::Error::Value("the certificate has an x400Address name"));
         }
         if [ADDRESS, DNS, URI].contains(&name.tag) && !name.content.is_ascii() {
-            return Err(der::Error::Value("a name in it is not ASCII"));
+            return Err(der::Error::Value("a subject alternative name is not ASCII"));
         }
         if name.tag == ADDRESS {
             addresses.push(String::from_utf8_lossy(name.content).into_owned());

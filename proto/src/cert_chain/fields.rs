@@ -68,14 +68,14 @@ impl<'a> Fields<'a> {
 
         let mut inner = Reader::new(signed.content);
         if inner.accept(0xa0)?.is_none_or(|version| version.content != [INTEGER, 1, 2]) {
-            return Err(Error::Value("it is not of version 3"));
+            return Err(Error::Value("the certificate is not of version 3"));
         }
         let serial = inner.expect(INTEGER)?.content;
         if serial.len() > 21 {
-            return Err(Error::Value("its serial number has more than 21 bytes"));
+            return Err(Error::Value("the certificate's serial number has more than 21 bytes"));
         }
         if inner.expect(SEQUENCE)?.content != algorithm {
-            return Err(Error::Value("it names two signature algorithms"));
+            return Err(Error::Value("the certificate names two signature algorithms"));
         }
         let issuer = inner.expect(SEQUENCE)?.whole;
         let validity = inner.expect(SEQUENCE)?.content;

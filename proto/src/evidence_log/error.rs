@@ -7,7 +7,7 @@ use crate::{cbor, cose, merkle, threshold_signing};
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It can't be read.
-    #[error("it can't be read: {0}")]
+    #[error("the evidence log can't be read: {0}")]
     Io(#[from] std::io::Error),
     /// Something in it is wrong.
     #[error("{problem}; it is in record {record} of the evidence log, at byte {at}")]
@@ -51,7 +51,7 @@ pub enum Problem {
         missing: u64,
     },
     /// Another record belongs here.
-    #[error("found {found} where {expected} was expected")]
+    #[error("the evidence log's records are out of order: found {found} where {expected} was expected")]
     Order {
         /// What belongs here.
         expected: &'static str,

@@ -318,7 +318,7 @@ impl LeafRecord<EncodedToken> {
         let found = match (&nro, &evidence, dropped) {
             (Some(_), _, None) | (None, None, Some(_)) => None,
             (None, _, None) => Some("missing"),
-            (_, _, Some(_)) => Some("here, and said to be dropped"),
+            (_, _, Some(_)) => Some("both present and marked as deleted"),
         };
         if let Some(found) = found {
             return Err(Problem::Statements { found });

@@ -81,7 +81,7 @@ impl VerdictRecord {
                 Ok(Self { epoch, leaf, nro, evidence, dropped, certificate, token })
             }
             (None, _, None) => Err(Problem::Statements { found: "missing" }),
-            (_, _, Some(_)) => Err(Problem::Statements { found: "here, and said to be dropped" }),
+            (_, _, Some(_)) => Err(Problem::Statements { found: "both present and marked as deleted" }),
         }
     }
 
@@ -94,12 +94,18 @@ impl VerdictRecord {
     pub fn verify_except_token(&self, view: &View, now: Timestamp) -> Result<(Message, Token), String> {
         let (leaf, rules) = (&self.leaf, view.parameters());
         if self.epoch != view.epoch() {
-            return Err(format!("expected a record of epoch {}, found epoch {}", view.epoch(), self.epoch));
+            return Err(format!(
+                "expected a verdict record from the cluster configuration of epoch {}, found epoch {}",
+                view.epoch(),
+                self.epoch
+            ));
         }
         if let Some(nro) = &self.nro {
             let evidence = self.evidence.as_deref();
             if (leaf.nro, leaf.evidence) != (Digest::of(nro), evidence.map(Digest::of)) {
-                return Err("the leaf names another NRO (sender's statement) or other evidence".into());
+                return Err("the verdict record was made for another signed statement of the sender, or \
+                            for other evidence"
+                    .into());
             }
             let checked = evidence::check(view, leaf.verdict, nro, evidence, leaf.time);
             let checked = checked.map_err(|error| error.to_string())?;
@@ -115,7 +121,7 @@ impl VerdictRecord {
         if let Some(certificate) = &self.certificate {
             let certificate = QuorumCertificate::parse(certificate).map_err(|error| error.to_string())?;
             if certificate.leaf() != leaf {
-                return Err("the quorum certificate is for another leaf".into());
+                return Err("the quorum certificate is for another verdict record".into());
             }
             certificate.check(view).map_err(|error| error.to_string())?;
         }

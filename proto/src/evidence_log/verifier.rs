@@ -225,7 +225,7 @@ impl<'t> Verifier<'t> {
             let name = match self.member(signer, vote.epoch, vote.cluster, &ballot.vote) {
                 Ok(name) => name,
                 Err(problem) => {
-                    self.wrong(Check::Votes, mark, format!("the vote of {signer}: {problem}"));
+                    self.wrong(Check::Votes, mark, format!("the vote of {signer} is invalid: {problem}"));
                     continue;
                 }
             };
@@ -320,7 +320,8 @@ impl<'t> Verifier<'t> {
         for signed in &kept.acknowledgements {
             self.verified.counts.acknowledgements += 1;
             if let Err(problem) = self.acknowledgement(&leaf, hash, signed) {
-                let problem = format!("the acknowledgement of {}: {problem}", signed.signer());
+                let problem =
+                    format!("the signed acknowledgement of member {} is invalid: {problem}", signed.signer());
                 self.wrong(Check::Acknowledgements, mark, problem);
             }
         }
@@ -353,7 +354,11 @@ impl<'t> Verifier<'t> {
             let shown = |(nro, evidence): (Digest, Option<Digest>)| {
                 format!("NRO {nro} and evidence {}", evidence.map_or("none".into(), |it| it.to_string()))
             };
-            return Err(format!("the leaf names {}, found {}", shown(expected), shown(found)));
+            return Err(format!(
+                "the verdict record has the digests of {}, but the log contains {}",
+                shown(expected),
+                shown(found)
+            ));
         }
         let checked = evidence::check(self.view, leaf.verdict, nro, evidence, leaf.time)
             .map_err(|error| error.to_string())?;
@@ -371,7 +376,8 @@ impl<'t> Verifier<'t> {
         let (expected, found) = ((leaf.exchange, leaf.round, hash), (said.exchange, said.round, said.leaf));
         if expected != found {
             return Err(format!(
-                "expected an acknowledgement of the exchange, round and record {expected:?}, found one of {found:?}"
+                "a member's acknowledgement is for the mail, voting round and verdict record {found:?}, expected \
+                 {expected:?}"
             ));
         }
         Ok(())

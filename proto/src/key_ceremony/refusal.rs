@@ -19,7 +19,9 @@ pub enum Refusal {
         found: Digest,
     },
     /// It is about another change.
-    #[error("the message is for change {found}, but this key resharing is for {expected}")]
+    #[error(
+        "the key resharing message is for configuration change {found}, but this resharing is for {expected}"
+    )]
     Change {
         /// The resharing's.
         expected: Digest,
@@ -54,7 +56,7 @@ pub enum Refusal {
     },
     /// The key is fixed, but not all required members have proved that their shares work.
     #[error(
-        "DKG attempt {attempt} has already determined the cluster's key: only another proposal can replace it"
+        "DKG attempt {attempt} has already determined the cluster's key: only another cluster proposal can replace it"
     )]
     Fixed {
         /// The attempt.
@@ -68,8 +70,8 @@ pub enum Refusal {
     },
     /// The new shares are fixed, but not all required members have proved that theirs work.
     #[error(
-        "resharing attempt {attempt} has already determined the new shares of the key: only another change can replace \
-         them"
+        "resharing attempt {attempt} has already determined the new shares of the key: only another configuration \
+         change can replace them"
     )]
     SharesFixed {
         /// The attempt.
@@ -105,7 +107,9 @@ pub enum Refusal {
         member: String,
     },
     /// The signer of the start message is not an operator.
-    #[error("key {found} is not one of the proposal's {operators} operators")]
+    #[error(
+        "the DKG message is not authorized: key {found} is not one of the proposal's {operators} operators"
+    )]
     NoOperator {
         /// How many there are.
         operators: usize,
@@ -201,7 +205,7 @@ pub enum Refusal {
         found: u16,
     },
     /// An opening is for a dealing that its author did not deal.
-    #[error("{member} reveals a share (row) of the DKG contribution {found}, which is not its own dealing")]
+    #[error("{member} reveals a key share from DKG contribution {found}, which is not its own contribution")]
     NotItsDealing {
         /// The author.
         member: String,
@@ -210,7 +214,7 @@ pub enum Refusal {
     },
     /// Nobody may ask for this row.
     #[error(
-        "{member} reveals the share (row) of member {reader}, who is not among the {answered} whose DKG complaints \
+        "{member} reveals the DKG share of member {reader}, who is not among the {answered} members whose complaints \
          must be answered"
     )]
     NotAsked {
@@ -223,7 +227,7 @@ pub enum Refusal {
     },
     /// A member signs a set of which it has not all rows.
     #[error(
-        "{member} signs the set of accepted DKG contributions without having its share (row) of the dealing by {dealer}"
+        "{member} signs the set of accepted DKG contributions, but lacks its share of the contribution by {dealer}"
     )]
     Unresolved {
         /// The author.

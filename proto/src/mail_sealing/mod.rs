@@ -143,7 +143,9 @@ pub enum Error {
         found: String,
     },
     /// The stanza is of another type: another protocol's, or not ours at all.
-    #[error("the stanza is {found:?}, not {expected:?}")]
+    #[error(
+        "unexpected recipient entry in the encrypted mail's age header: the stanza is {found:?}, not {expected:?}"
+    )]
     StanzaType {
         /// The type that the protocol has.
         expected: &'static str,
@@ -169,7 +171,9 @@ pub enum Error {
         found: String,
     },
     /// The stanza belongs to another exchange.
-    #[error("the mail is sealed for exchange {found}, not {expected}")]
+    #[error(
+        "wrong exchange ID in the encryption header: the mail is sealed for exchange {found}, not {expected}"
+    )]
     Exchange {
         /// The exchange that the terms make.
         expected: ExchangeId,

@@ -116,7 +116,7 @@ pub enum Error {
         n: usize,
     },
     /// Too few shares for a token.
-    #[error("a threshold signature (token) requires {needed} shares, but there are only {got}")]
+    #[error("a threshold signature requires {needed} shares, but there are only {got}")]
     NotEnough {
         /// The threshold.
         needed: usize,

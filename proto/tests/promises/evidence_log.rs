@@ -214,7 +214,7 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
             "NRO of another",
             Box::new(|it| kept(it, 0).nro = Some(nro(9).bytes().to_vec())),
             Check::Statements,
-            "the leaf names NRO",
+            "the verdict record has the digests of NRO",
         ),
         ("evidence gone", Box::new(|it| kept(it, 0).evidence = None), Check::Statements, "evidence none"),
         (
@@ -249,7 +249,7 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
                 kept(it, 5).acknowledgements[0] = acknowledge(0, &other);
             }),
             Check::Acknowledgements,
-            "expected an acknowledgement of",
+            "a member's acknowledgement is for",
         ),
         ("until", Box::new(|it| header(it).until = 4), Check::End, "the log extends to entry 4"),
         ("size in the header", Box::new(|it| header(it).size = 7), Check::End, "size 7"),

@@ -67,7 +67,7 @@ pub(super) async fn sealed(
     if mail.is_archived {
         return Err(Problem::new(
             Code::NotFound,
-            "The mail is archived: only its evidence without content is kept.",
+            "The mail is archived: its content was deleted, and only the evidence of its outcome is kept.",
         ));
     }
     let sealed = stored(&api, &mail.sealed_file()).await?.ok_or_else(|| not_ready(&mail))?;

@@ -152,7 +152,10 @@ fn either<T: PartialEq>(field: &str, in_body: Option<T>, in_query: Option<T>) ->
 }
 
 fn conflict(field: &str) -> Problem {
-    Problem::field(field, "The query and the body give different values: give it once.")
+    Problem::field(
+        field,
+        "The query string and the request body give different values for this field: set it in only one of them.",
+    )
 }
 
 fn own_sender(owner: &Owner, sender: Address) -> Result<Address, Problem> {

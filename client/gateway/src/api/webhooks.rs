@@ -55,7 +55,7 @@ pub(super) struct Webhook {
     #[schema(required, format = DateTime, example = "2026-03-04T10:00:00Z")]
     failing_since: Option<String>,
     /// Why the last delivery failed; null if it succeeded.
-    #[schema(required, example = "The answer was 500 Internal Server Error.")]
+    #[schema(required, example = "The webhook endpoint answered 500 Internal Server Error.")]
     failure: Option<String>,
     /// When it was disabled, because deliveries failed for three days or it answered 410; null if it is enabled.
     #[schema(required, format = DateTime, example = "2026-03-07T10:00:00Z")]
@@ -179,7 +179,7 @@ pub(super) struct WebhookTest {
     #[schema(example = false)]
     delivered: bool,
     /// Why the test failed; null if it succeeded.
-    #[schema(required, example = "The answer was 500 Internal Server Error.")]
+    #[schema(required, example = "The webhook endpoint answered 500 Internal Server Error.")]
     failure: Option<String>,
 }
 

@@ -146,9 +146,9 @@ async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, R
         (Some(_), Some(FactorWaiver::Factor), _) => options.factor = None,
         (Some(_), ..) if needs_factor => {
             return Err(options::WAIVE.refuse(format!(
-                "{recipient} has a key of their own, and could accept with it without the second factor. Set this \
-                 option to `card` to ignore that key and require the factor on our pages, or to `factor` to drop the \
-                 factor and seal the mail to the key"
+                "{recipient} has their own key, with which they could accept the mail without the second factor. Set \
+                 this option to `card` to ignore that key and require the second factor on our web page, or to \
+                 `factor` to drop the second factor and encrypt the mail to that key"
             )));
         }
         (None, _, Some(refusal)) => return Err(refusal),

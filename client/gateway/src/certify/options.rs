@@ -138,9 +138,14 @@ impl RequestedOptions {
             }
             (WAIVE, "card") => _ = self.waive.get_or_insert(FactorWaiver::Card),
             (WAIVE, "factor") => _ = self.waive.get_or_insert(FactorWaiver::Factor),
-            (WAIVE, _) => return Err("it must be card or factor".to_owned()),
+            (WAIVE, _) => {
+                return Err(
+                    "the value must be card (ignore the recipient's key) or factor (drop the second factor)"
+                        .to_owned(),
+                );
+            }
             (NOTIFY, "yes" | "no") => _ = self.notify.get_or_insert(word == "yes"),
-            (NOTIFY, _) => return Err("it must be yes or no".to_owned()),
+            (NOTIFY, _) => return Err("the value must be yes or no".to_owned()),
             _ => _ = self.reference.get_or_insert_with(|| value.to_owned()),
         }
         Ok(())
@@ -156,7 +161,9 @@ impl RequestedOptions {
     ) -> Result<ResolvedOptions, Refusal> {
         let days = self.days.or_else(|| config.setting(sender, |profile| profile.days));
         if days.is_some_and(|days| !(1..=max_days).contains(&days)) {
-            return Err(DAYS.refuse(format!("the recipient can have 1 to {max_days} days to accept")));
+            return Err(
+                DAYS.refuse(format!("the deadline for accepting the mail must be 1 to {max_days} days"))
+            );
         }
         let lifetime = days
             .map_or(seal::Options::default().lifetime, |days| Span::from_seconds(u64::from(days) * 86_400));

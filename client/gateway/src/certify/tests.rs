@@ -50,7 +50,7 @@ async fn header_overrides_domain_overrides_provider() {
 async fn bad_options_are_refused_without_quoting_secrets() {
     let (_provider, gateway) = site().await;
     for (fields, expected) in [
-        ("Fairpost-Days: 91", "Fairpost-Days: the recipient can have 1 to 90 days"),
+        ("Fairpost-Days: 91", "Fairpost-Days: the deadline for accepting the mail must be 1 to 90 days"),
         ("Fairpost-Days: soon", "a number of days"),
         ("Fairpost-Reminders: 10d", "before its deadline"),
         ("Fairpost-Passphrase: s3cr", "6 to 200 characters"),
@@ -112,7 +112,7 @@ async fn card_and_factor_need_a_waiver() {
             SealedMail::read(stored_file(&gateway, &mail.sealed_file()).await.unwrap().as_slice()).unwrap();
         Ok::<_, String>((mail.options.factor.is_some(), sealed.terms().recipient.key.unwrap() == own_key))
     };
-    assert!(send("").await.unwrap_err().contains("Fairpost-Waive: bea@example.org has a key of their own"));
+    assert!(send("").await.unwrap_err().contains("Fairpost-Waive: bea@example.org has their own key"));
     assert_eq!(send("Fairpost-Waive: card\r\n").await, Ok((true, false)));
     assert_eq!(send("Fairpost-Waive: Factor\r\n").await, Ok((false, true)));
 }

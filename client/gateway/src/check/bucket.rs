@@ -47,8 +47,8 @@ fn shared_environment(path: &Path) -> Option<Finding> {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => return None,
         Err(error) => {
-            let advice =
-                "make sure that it does not set AWS_SECRET_ACCESS_KEY: the cluster's servers read it too";
+            let advice = "make sure that this file does not set AWS_SECRET_ACCESS_KEY: the cluster's \
+                          servers read the file too";
             return Some(check.is(Severity::Note, format!("it cannot be read: {error}"), advice));
         }
     };

@@ -27,8 +27,8 @@ fn keys(config: &Config) -> Finding {
     match Vault::open(&config.keys, &config.recovery) {
         Ok(_) => check.ok("the file contains a key, and only its owner may read it"),
         Err(error) => {
-            let advice = "a new gateway gets one from `fairpost-gateway key new`; if it was lost, put the \
-                          recovery key from your safe in its place";
+            let advice = "for a new gateway, create the key file with `fairpost-gateway key new`; if the \
+                          file was lost, replace it with your offline recovery key";
             check.fails(format!("{error:#}"), advice)
         }
     }

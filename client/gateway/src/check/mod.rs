@@ -82,7 +82,7 @@ pub async fn run(subject: &CheckOptions) -> Report {
     let config = match Config::read(&subject.config) {
         Ok(config) => config,
         Err(error) => {
-            let advice = "fix the file; docs/gateway-configuration.md lists all keys";
+            let advice = "fix the configuration file; docs/gateway-configuration.md lists all keys";
             return Report::new(vec![check.fails(error, advice)]);
         }
     };

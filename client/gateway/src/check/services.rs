@@ -41,7 +41,7 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
             anyhow::Ok(
                 timeout(patience, OpenIdProvider::open(settings)?.check())
                     .await
-                    .context("no answer in time")??,
+                    .context("the OpenID provider did not answer in time")??,
             )
         };
         checks.push(match ask.await {
@@ -99,7 +99,9 @@ async fn seal(settings: &crate::config::Seal, patience: Duration) -> Finding {
                 .fails(format!("{error:#}"), "fix the table [seal]: the gateway does not start with this");
         }
     };
-    if let Err(error) = timeout(patience, seal.check()).await.context("no answer in time").flatten() {
+    if let Err(error) =
+        timeout(patience, seal.check()).await.context("signing a test PDF timed out").flatten()
+    {
         return check.fails(
             format!("{error:#}"),
             "delivery certificates are delayed until sealing works again; nothing is lost",

@@ -21,7 +21,10 @@ impl Texts {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let found = built_in_file(&self.language).zip(Language::from_code(&self.language));
         let (own, certificate) = found.with_context(|| {
-            format!("{:?} is not built in: start the translation from the language en", self.language)
+            format!(
+                "there is no built-in translation for the language {:?}: start a new one from English (en)",
+                self.language
+            )
         })?;
         print(&format!("{own}\n{}", certificate.source()))?;
         Ok(Exit::Done)

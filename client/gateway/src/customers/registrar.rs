@@ -78,7 +78,8 @@ impl Registrar {
         let (path, address) = (self.authority.join(ca::CERTIFICATE), identity.address().clone());
         let file = std::fs::read(&path).with_context(|| path.display().to_string())?;
         let authority = CertificateBundle::read(&file).with_context(|| path.display().to_string())?;
-        let own = authority.certificates().first().context("a bundle has a certificate")?;
+        let own =
+            authority.certificates().first().context("the CA's certificate file contains no certificate")?;
         let anchors = [Anchor::parse(own.clone()).with_context(|| path.display().to_string())?];
         let is_own = |chain: &&Chain| chain.verify(&anchors, address.as_str(), now).is_ok();
         let until = identity.chain().ok().filter(is_own).map(Chain::not_after);

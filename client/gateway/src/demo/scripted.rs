@@ -29,7 +29,7 @@ pub(super) async fn play(folder: &Path, desk: &PageState, tell: &impl Fn(&str)) 
     let page = browser.get(&link).send().await?.error_for_status()?.text().await?;
     ensure!(
         page.contains(ANNA) && !page.contains(SECRET),
-        "expected who writes, and nothing of the mail, but found:\n{page}"
+        "expected the pickup page to show the sender and none of the mail's content, but found:\n{page}"
     );
 
     // Elsewhere a link scanner opens and presses everything; the code is in Ben's mailbox alone.
@@ -45,11 +45,17 @@ pub(super) async fn play(folder: &Path, desk: &PageState, tell: &impl Fn(&str)) 
             .send()
             .await?,
     )?;
-    let cookie = accepted.headers().get(SET_COOKIE).context("expected that Ben may read, but he may not")?;
+    let cookie = accepted
+        .headers()
+        .get(SET_COOKIE)
+        .context("expected a session cookie after the recipient accepted the mail, but got none")?;
     let cookie = cookie.to_str()?.split(';').next().unwrap_or_default().to_owned();
     let text =
         browser.get(format!("{link}/mail/whole")).header(COOKIE, cookie).send().await?.error_for_status()?;
-    ensure!(text.text().await?.contains(SECRET), "expected Anna's mail, but found another");
+    ensure!(
+        text.text().await?.contains(SECRET),
+        "the downloaded mail does not contain the text that the demo sent"
+    );
     tell("The cluster has his signed receipt, and he reads Anna's mail.");
 
     let certificate = desk.mailboxes.find(ANNA, certificate).await;
@@ -80,7 +86,7 @@ pub(super) async fn play(folder: &Path, desk: &PageState, tell: &impl Fn(&str)) 
 fn went(answer: Response) -> anyhow::Result<Response> {
     ensure!(
         answer.status() == StatusCode::SEE_OTHER,
-        "expected the next page, but found {}",
+        "expected an HTTP redirect to the next page, but got status {}",
         answer.status()
     );
     Ok(answer)

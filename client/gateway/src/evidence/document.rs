@@ -92,7 +92,9 @@ pub(super) async fn write(
             (Some(proof), Some(posting)) => Certificate::new(proof, &trust).posting(posting),
             (Some(proof), None) => Certificate::new(proof, &trust),
             (None, Some(posting)) => Certificate::of_posting(posting, &trust),
-            (None, None) => anyhow::bail!("a delivery certificate requires a proof"),
+            (None, None) => anyhow::bail!(
+                "cannot create a delivery certificate (PDF) without a proof of the mail's posting or outcome"
+            ),
         };
         certificate = certificate.texts(texts.certificate()).events(&events).provider(&provider);
         certificate = certificate.time_zone(&brand.certificate_zone).describe_mail();

@@ -39,7 +39,9 @@ pub(crate) async fn take_posting(
     header: &SealedMail,
 ) -> anyhow::Result<()> {
     let answer = cluster.ask_guarded(Box::pin(cluster.client.post(sender, header))).await;
-    let posting = match answer.context("the proof of posting")? {
+    let posting = match answer
+        .context("cannot get the proof of posting (of when the mail was sent) from the cluster")?
+    {
         Err(client::Error::Rejected(rejection)) if rejection.reason == client::Reason::Certificate => {
             tracing::warn!(
                 mail = mail.id,

@@ -66,7 +66,9 @@ impl Bucket {
         probe.await.with_context(|| format!("files: {place} can't be written"))?;
         // Neither problem stops the start: recipients must still be able to accept before their deadlines.
         if let Err(error) = opened.get(ABSENT).await {
-            tracing::error!("files: {place}: delivery certificates cannot be made: {error:#}");
+            tracing::error!(
+                "files: cannot read from {place}, so delivery certificates (PDF) cannot be created: {error:#}"
+            );
         }
         if let Some(path) = opened.keys.file().filter(|path| credentials::is_exposed(path).unwrap_or(false)) {
             tracing::warn!("other users can access the S3 credentials: run `chmod 600 {}`", path.display());

@@ -72,7 +72,7 @@ impl Catalog {
             Ok(Texts { language: Arc::new(language), zone: TimeZone::UTC })
         });
         let languages: Arc<[Texts]> = languages.collect::<anyhow::Result<_>>()?;
-        let english = languages.first().context("no language is available")?.clone();
+        let english = languages.first().context("no translation is available in any language")?.clone();
         let catalog = Self { languages, default: english };
         Ok(Self { default: catalog.get(default).clone(), ..catalog })
     }
@@ -205,11 +205,17 @@ fn ids(source: &str) -> impl Iterator<Item = &str> {
 fn check_texts(own: &Bundle, source: &str) -> anyhow::Result<()> {
     let english = bundle("en", &[ENGLISH])?;
     for id in ids(source).filter(|id| !id.starts_with(CERTIFICATE_PREFIX)) {
-        ensure!(english.has_message(id), "there is no text {id:?}: `fairpost-gateway texts` lists all");
+        ensure!(
+            english.has_message(id),
+            "the translation has an unknown message ID, {id:?}: `fairpost-gateway texts` lists the valid ones"
+        );
         let known = variables(&english, id)?;
         if let Some(unknown) = variables(own, id)?.difference(&known).next() {
             let known = known.iter().map(|name| format!("${name}")).collect::<Vec<_>>();
-            bail!("the text {id:?} has no variable ${unknown}; it has: {}", known.join(", "));
+            bail!(
+                "the translated message {id:?} uses the unknown variable ${unknown}; its variables are: {}",
+                known.join(", ")
+            );
         }
     }
     Ok(())
@@ -218,7 +224,11 @@ fn check_texts(own: &Bundle, source: &str) -> anyhow::Result<()> {
 fn variables(bundle: &Bundle, id: &str) -> anyhow::Result<BTreeSet<String>> {
     let pattern = bundle.get_message(id).and_then(|message| message.value());
     let mut errors = Vec::new();
-    bundle.format_pattern(pattern.with_context(|| format!("the text {id:?} is empty"))?, None, &mut errors);
+    bundle.format_pattern(
+        pattern.with_context(|| format!("the translated message {id:?} is empty"))?,
+        None,
+        &mut errors,
+    );
     let name = |error| match error {
         FluentError::ResolverError(ResolverError::Reference(ReferenceKind::Variable { id })) => Ok(id),
         other => Err(anyhow!("the text {id:?}: {other}")),

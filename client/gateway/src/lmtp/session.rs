@@ -255,7 +255,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
                 code = answer.code,
                 status = answer.status,
                 answer = answer.text,
-                "replied to a submitted mail"
+                "sent the LMTP reply for a submitted mail"
             );
             self.conclude(&answer);
             // The next one may take a while, and this one is decided.

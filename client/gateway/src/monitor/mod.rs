@@ -88,7 +88,7 @@ async fn watch_counts(gateway: &Gateway) -> Infallible {
         match count(gateway).await {
             Ok(()) => sleep(PAUSE.max(began.elapsed() * COUNT_PAUSE_FACTOR)).await,
             Err(error) => {
-                tracing::warn!(%error, "mails and tasks can't be counted");
+                tracing::warn!(%error, "cannot count the mails and queued tasks for the metrics");
                 sleep(PAUSE).await;
             }
         }

@@ -124,7 +124,8 @@ impl<'a> Codes<'a> {
         }
         let vault = self.vault.clone();
         let is_right = move |encrypted: &[u8]| {
-            let code = vault.decrypt(encrypted).context("a code in the database")?;
+            let code =
+                vault.decrypt(encrypted).context("cannot decrypt a one-time code stored in the database")?;
             Ok(bool::from(code.as_slice().ct_eq(typed.as_bytes())))
         };
         self.store.change_code_record(link, move |record| record.check(now, is_right)).await

@@ -57,7 +57,7 @@ pub(super) enum DecisionOutcome {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OpenError {
     /// The sender has locked something other than what it signed.
-    #[error("the sealed content differs from what the sender signed")]
+    #[error("the decrypted content differs from what the sender signed")]
     Fraud,
     /// The sealed mail is not kept any more.
     #[error("the encrypted mail is no longer stored")]
@@ -87,7 +87,8 @@ async fn decide(
     let Some(part) = pickup.gateway.store.files().read(&delivery.sealed_file()).await? else {
         return Ok(DecisionOutcome::Gone);
     };
-    let mail = spawn_blocking(|| SealedMail::read(part)).await?.context("a stored sealed mail")?;
+    let mail =
+        spawn_blocking(|| SealedMail::read(part)).await?.context("cannot parse a stored encrypted mail")?;
     let request = if now >= delivery.expires { Request::Ask } else { request };
     let Some(identity) = identity(pickup, delivery, &mail, Some(authentication)).await? else {
         return Ok(DecisionOutcome::ForeignKey);
@@ -176,14 +177,21 @@ async fn identity(
         let key = identity.verifying_key();
         let certificate =
             ca::issue_authenticated(&authority, identity.address(), &key, &authentication, days, now)
-                .with_context(|| format!("the pickup CA in {}", authority.display()))?;
+                .with_context(|| {
+                    format!(
+                        "cannot issue the recipient's certificate with the pickup CA in {}",
+                        authority.display()
+                    )
+                })?;
         identity.install(&certificate, now)?;
         anyhow::Ok(identity)
     });
     let encrypted = gateway.vault.encrypt(certified.await??.to_secret_text()?.as_bytes())?;
     let standing =
         gateway.store.keep_identity(&delivery.link, delivery.identity.as_deref(), &encrypted).await?;
-    Ok(Some(Arc::new(decrypt(&standing.context("the delivery was removed meanwhile")?)?)))
+    Ok(Some(Arc::new(decrypt(
+        &standing.context("the mail was removed from the database while the request was being handled")?,
+    )?)))
 }
 
 /// The proof of the verdict on a mail that was answered here.
@@ -195,8 +203,10 @@ pub(super) async fn prove(pickup: &Pickup, delivery: &Delivery) -> anyhow::Resul
 /// The sealed mail, and the identity with which it was accepted.
 async fn accepted(pickup: &Pickup, delivery: &Delivery) -> Result<(SealedMail, Arc<Identity>), OpenError> {
     let part = pickup.gateway.store.files().read(&delivery.sealed_file()).await?.ok_or(OpenError::Gone)?;
-    let mail = spawn_blocking(|| SealedMail::read(part)).await.context("reading a sealed mail")?;
-    let mail = mail.context("a stored sealed mail")?;
+    let mail = spawn_blocking(|| SealedMail::read(part))
+        .await
+        .context("the task that reads an encrypted mail failed")?;
+    let mail = mail.context("cannot parse a stored encrypted mail")?;
     let identity = identity(pickup, delivery, &mail, None).await?;
     Ok((mail, identity.ok_or(OpenError::Gone)?))
 }
@@ -206,25 +216,29 @@ async fn accepted(pickup: &Pickup, delivery: &Delivery) -> Result<(SealedMail, A
 pub(super) async fn prove_fraud(pickup: &Pickup, delivery: &Delivery) -> Result<Proof, OpenError> {
     let (mail, identity) = accepted(pickup, delivery).await?;
     let proof = pickup.outside.prove_fraud(&delivery.cluster, &identity, &mail).await;
-    Ok(proof.context("the proof of a sender's fraud")?)
+    Ok(proof.context("cannot get the proof that the sender encrypted something other than what it signed")?)
 }
 
 /// Opens a mail that was accepted: its content, byte for byte, ready to be read from its start.
 pub(super) async fn open(pickup: &Pickup, delivery: &Delivery) -> Result<Spool, OpenError> {
-    let token = delivery.token.as_deref().context("the cluster has not released the mail yet")?;
-    let token = Token::parse(token).context("a token in the database")?;
+    let token =
+        delivery.token.as_deref().context("the cluster has not released the mail's decryption key yet")?;
+    let token =
+        Token::parse(token).context("cannot parse the mail's decryption token stored in the database")?;
     let (mail, identity) = accepted(pickup, delivery).await?;
     let opened = spawn_blocking(move || unlock(mail, &identity, &token));
     opened.await.context("opening a mail")?
 }
 
 fn unlock(mut mail: SealedMail, identity: &Identity, token: &Token) -> Result<Spool, OpenError> {
-    let lock = mail.lock_for(identity.sealing_key()).context("the lock of a stored mail")?;
+    let lock = mail
+        .lock_for(identity.sealing_key())
+        .context("cannot read the encrypted key (lock) of a stored mail")?;
     let mut content = Spool::new().context("no temporary disk space for the mail")?;
     match mail.unlock(&lock, token, BufWriter::new(&mut content)) {
         Ok(_) => {}
         Err(mail_sealing::Error::Garbage(_)) => return Err(OpenError::Fraud),
-        Err(error) => return Err(anyhow::Error::new(error).context("opening a stored mail").into()),
+        Err(error) => return Err(anyhow::Error::new(error).context("cannot decrypt a stored mail").into()),
     }
     content.rewind().context("the opened mail")?;
     Ok(content)

@@ -51,7 +51,8 @@ pub(super) async fn remove_old(gateway: &Gateway, now: Timestamp) -> anyhow::Res
             if let Err(error) = evidence::certificate_without_content(gateway, mail).await {
                 tracing::warn!(
                     mail = mail.id,
-                    "the delivery certificate will be created on request: {error:#}"
+                    "cannot create the delivery certificate (PDF) before archiving the mail, so it will be created on \
+                     demand: {error:#}"
                 );
             }
             store.archive(mail).await?;

@@ -23,8 +23,12 @@ pub(super) async fn deliver(gateway: &Gateway, mail: Mail) -> anyhow::Result<Pro
         gateway.store.mark_undeliverable(&mail.id, "the mail could not be sent before its deadline").await?;
         return Ok(Progress::Done);
     }
-    let sealed =
-        gateway.store.files().read(&mail.sealed_file()).await?.context("the sealed mail is missing")?;
+    let sealed = gateway
+        .store
+        .files()
+        .read(&mail.sealed_file())
+        .await?
+        .context("the encrypted mail is missing from the gateway's storage")?;
     let (brand, texts) = gateway.presentation(Some(&mail.sender), &mail.language);
     let message = invitation(gateway, &mail, &texts).await?.message(sealed);
     let written = spawn_blocking(move || message.write(&brand, &texts)).await??;

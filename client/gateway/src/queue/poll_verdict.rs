@@ -60,7 +60,8 @@ impl<'g> VerdictQuery<'g> {
         let identity = gateway.customers.with_key(&mail.sender, header.terms().sender.key).await?;
         Ok(Self {
             cluster,
-            identity: identity.context("the identity that sealed the mail is missing")?,
+            identity: identity
+                .context("the sender's key that signed the mail is missing from the database")?,
             header,
         })
     }
@@ -77,12 +78,19 @@ impl<'g> VerdictQuery<'g> {
             && gateway.store.has_task(&Task::Post { mail: mail.id.clone() }).await?
             && let Err(error) = evidence::take_posting(gateway, mail, cluster, identity, header).await
         {
-            tracing::warn!(mail = mail.id, "the delivery certificate lacks the proof of posting: {error:#}");
+            tracing::warn!(
+                mail = mail.id,
+                "cannot get the proof of when the mail was sent, so the delivery certificate (PDF) will lack \
+                 it: {error:#}"
+            );
         }
         let ended = Mail { stage: stage(report.verdict, &current.detail), ..current };
         // The verdict is not held back for a seal. The notification tries again until there is one.
         if let Err(error) = evidence::store_certificates(gateway, &ended).await {
-            tracing::warn!(mail = mail.id, "the delivery certificate is delayed: {error:#}");
+            tracing::warn!(
+                mail = mail.id,
+                "cannot create the delivery certificate (PDF) yet, will retry: {error:#}"
+            );
         }
         if files.are_far() {
             files.remove(&mail.header_file()).await?;

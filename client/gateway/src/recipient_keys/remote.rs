@@ -121,7 +121,7 @@ impl RemoteDirectories {
         match answer.status() {
             StatusCode::OK => {}
             StatusCode::NOT_FOUND => return Ok(None),
-            other => bail!("the directory returned HTTP {other}"),
+            other => bail!("the recipient's key directory returned HTTP {other}"),
         }
         let mut text = Vec::new();
         while let Some(piece) = answer.chunk().await.map_err(reqwest::Error::without_url)? {

@@ -72,7 +72,10 @@ async fn recorded(connection: &mut AnyConnection, is_sqlite: bool) -> anyhow::Re
         return Ok(None);
     }
     let newest = "SELECT version, program FROM schema_versions ORDER BY version DESC LIMIT 1";
-    let row = sqlx::query(newest).fetch_one(connection).await.context("the database's schema version")?;
+    let row = sqlx::query(newest)
+        .fetch_one(connection)
+        .await
+        .context("cannot read the database's schema version")?;
     let (version, program): (i64, String) = (row.try_get("version")?, row.try_get("program")?);
     let version = usize::try_from(version)?;
     ensure!(

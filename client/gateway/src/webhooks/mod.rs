@@ -182,7 +182,7 @@ impl Webhooks {
         let response = match request.send().await {
             Ok(response) => response,
             Err(error) if error.is_timeout() => {
-                let reason = format!("There was no answer within {} s.", PATIENCE.as_secs());
+                let reason = format!("The webhook endpoint did not answer within {} s.", PATIENCE.as_secs());
                 return Ok(Err(Failure::new(reason)));
             }
             Err(error) => {
@@ -206,7 +206,7 @@ impl Webhooks {
         Ok(Err(Failure {
             is_gone: status == StatusCode::GONE,
             pause: pause.unwrap_or_default(),
-            ..Failure::new(format!("The answer was {status}{advice}."))
+            ..Failure::new(format!("The webhook endpoint answered {status}{advice}."))
         }))
     }
 }

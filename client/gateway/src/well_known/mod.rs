@@ -65,7 +65,7 @@ async fn answer(
             (StatusCode::NOT_FOUND, header, "There is no card for this address.\n").into_response()
         }
         Err(error) => {
-            tracing::error!("cannot serve a customer's card: {error:#}");
+            tracing::error!("cannot serve a customer's public key (card): {error:#}");
             (StatusCode::SERVICE_UNAVAILABLE, "Try again later.\n").into_response()
         }
     }

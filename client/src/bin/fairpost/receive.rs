@@ -106,8 +106,10 @@ impl Open {
         })?;
         match opened {
             Ok(Opening::Opened { mut mail, length, .. }) => {
-                write(output, &mut mail)
-                    .context("the receipt is recorded; open the mail again once the output can be written")?;
+                write(output, &mut mail).context(
+                    "your receipt is recorded, but the decrypted mail could not be written: fix the output, \
+                     and open the mail again",
+                )?;
                 say!(
                     "Your receipt is recorded, and the mail is open: {length} bytes, as the sender signed them."
                 );
@@ -152,8 +154,8 @@ fn keep(fraud: &Fraud, path: &Path) {
             path = path.display()
         ),
         Err(error) => say!(
-            "The mail is released, but does not decrypt to what its sender signed. No proof of that could be \
-             written ({error}). Keep the sealed mail, and open it again to get the proof."
+            "The cluster released the mail's key, but the mail does not decrypt to what its sender signed. No proof \
+             of that could be written ({error}). Keep the sealed mail, and open it again to get the proof."
         ),
     }
 }

@@ -241,7 +241,8 @@ impl Seal {
         );
         if let (Some(path), Some(mail)) = (&self.post, header) {
             proof_of_posting::post(identity, trust, &mail, path).with_context(|| {
-                "the mail is sealed, but its posting is not confirmed: run `fairpost post` with it".to_owned()
+                "the mail is sealed (encrypted), but the cluster has not confirmed when it was sent: run `fairpost \
+                 post` on the sealed mail".to_owned()
             })?;
         }
         Ok(())

@@ -57,7 +57,10 @@ async fn where_no_mail_can_be_written_nothing_is_signed_and_it_can_be_opened_aga
     let opened = desk.run(&format!("open --output full {RECIPIENT}"));
     let message = String::from_utf8(opened.stderr).unwrap();
     assert_eq!(opened.status.code(), Some(1), "{message}");
-    assert!(message.contains("the receipt is recorded; open the mail again"), "{message}");
+    assert!(
+        message.contains("your receipt is recorded, but the decrypted mail could not be written"),
+        "{message}"
+    );
     assert_eq!(desk.expect(0, &format!("open {RECIPIENT}")), MAIL);
 }
 

@@ -352,7 +352,10 @@ impl TlsStream {
         let Self { cut, info, .. } = self;
         if info.connection.poll_cut(context).is_ready() {
             tracing::debug!(remote_addr = %info.remote_addr, "closing a connection that exceeded a limit");
-            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "a limit was exceeded"));
+            return Err(io::Error::new(
+                io::ErrorKind::ConnectionAborted,
+                "the connection exceeded one of the server's limits",
+            ));
         }
         if cut.as_mut().is_some_and(|cut| cut.poll(&info.connection, context).is_ready()) {
             tracing::debug!(remote_addr = %info.remote_addr, "closing a connection that sent no request");

@@ -76,6 +76,7 @@ const SIGNED: &[&str] = &[
     "the nonce",
     "the protocol",
     "the terms",
+    "the mail's deadline",
     "the sender",
     "the recipient",
     "the content",
@@ -213,8 +214,11 @@ fn what_people_and_servers_sign() {
         signed::<Transfer>("transfer", &a_transfer()),
         signed::<log_reset::ResetVote>("era-call", vectors::call(1, 0).bytes())
             .places(&["era", "landmark", "history"]),
-        signed::<log_reset::EraStart>("era-start", vectors::start(1, &[0, 1, 2]).bytes())
-            .places(&["era", "calls"]),
+        signed::<log_reset::EraStart>("era-start", vectors::start(1, &[0, 1, 2]).bytes()).places(&[
+            "era",
+            "calls",
+            "log reset",
+        ]),
         signed::<EpochStart>("epoch-start", vectors::epoch_start(0, now()).bytes())
             .places(&["the start", "epoch"]),
         signed::<Vote>("vote", world.vote(0, &world.leaf(Verdict::Released), |_| {}).0.bytes()),
@@ -527,7 +531,14 @@ fn what_a_judge_and_a_server_check() {
     run(vec![
         Target::new("check-nro", move |bytes| evidence::check_nro(&world.genesis, bytes, now()))
             .seed(nro.bytes())
-            .places(&["NRO", "the terms", "the exchange would", "the sender's certificate"]),
+            .places(&[
+                "NRO",
+                "the terms",
+                "(terms)",
+                "the mail's deadline",
+                "the mail is dated",
+                "the sender's certificate",
+            ]),
         Target::new("check-receipt", move |bytes| {
             evidence::check(&world.genesis, Verdict::Released, nro.bytes(), Some(bytes), now())
         })

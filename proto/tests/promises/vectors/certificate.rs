@@ -114,7 +114,7 @@ fn leaf_swaps(world: &World, certificate: &Item) -> Vec<Fault> {
         fault(
             name,
             meaning,
-            "vote 0 does not cover this verdict record: the Merkle proof yields the root",
+            "vote 0 of the quorum certificate does not include this verdict record: the Merkle proof yields the root",
             changed.encode(),
         )
     };
@@ -188,13 +188,13 @@ fn changed_votes(world: &World, certificate: &Item) -> Vec<Fault> {
         fault(
             "ballot",
             "Its ballot does not hold the leaf.",
-            "vote 0 does not cover this verdict record: the Merkle proof yields the root",
+            "vote 0 of the quorum certificate does not include this verdict record: the Merkle proof yields the root",
             with(&ballot(Digest::of(b"other"))),
         ),
         fault(
             "log-only",
             "The leaf stands in the log, whose root was signed, but not in the ballot: an abstention.",
-            "vote 0 does not cover this verdict record: the Merkle proof yields the root",
+            "vote 0 of the quorum certificate does not include this verdict record: the Merkle proof yields the root",
             with(&|vote| {
                 (vote.log_root, vote.ballot) = (vote.ballot, Digest::of(b"ballot without the leaf"))
             }),
@@ -332,7 +332,7 @@ fn changed_proofs(certificate: &Item) -> Vec<Fault> {
         fault(
             "index",
             "Another place in the ballot.",
-            "vote 0 does not cover this verdict record: the Merkle proof yields the root",
+            "vote 0 of the quorum certificate does not include this verdict record: the Merkle proof yields the root",
             proof(&|proof| {
                 proof[1] = Item::Uint(0);
             }),

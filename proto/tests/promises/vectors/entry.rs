@@ -211,7 +211,7 @@ fn grants_count_as_in_the_vectors() {
                 "Another cluster.",
                 1,
                 bytes([9; 32]),
-                "the grant is Grant { cluster: ClusterId(0909",
+                "the leader election vote is VoteGrant { cluster: ClusterId(0909",
             ),
             ("epoch-other", "Another view.", 2, Item::Uint(1), "epoch: 1, term: 7"),
             ("epoch-large", "More than 32 bits.", 2, Item::Uint(1 << 32), "the epoch is 4294967296"),

@@ -90,7 +90,7 @@ fn evidence_is_taken_as_in_the_vectors() {
                 "Another exchange.",
                 1,
                 bytes([1; 32]),
-                "receipt: it was signed for exchange 0101",
+                "receipt: it was signed for the mail with exchange ID 0101",
             ),
             ("nro-short", "31 bytes.", 2, bytes([1; 31]), "the NRO's digest has length 31"),
             (
@@ -221,24 +221,18 @@ fn against_the_rules(world: &World, made: &mut Made, nro: &Signed<Nro>) {
         made.invalid(name, meaning, error, command(Verdict::Expired, nro, None, at));
     };
     let foreign = world.nro(|terms| terms.cluster = ClusterId::new([9; 32]));
-    alone(
-        "nro-other-cluster",
-        "Of another cluster.",
-        foreign.bytes(),
-        now(),
-        "the terms of the mail are for cluster 0909",
-    );
+    alone("nro-other-cluster", "Of another cluster.", foreign.bytes(), now(), "(terms) is for cluster 0909");
     let brief = world.nro(|terms| terms.expires = after(299));
-    alone("nro-too-brief", "Shorter than the view allows.", brief.bytes(), now(), "would last 299 s");
+    alone("nro-too-brief", "Shorter than the view allows.", brief.bytes(), now(), "deadline is 299 s");
     let long = world.nro(|terms| terms.expires = after(90 * 86_400 + 1));
-    alone("nro-too-long", "Longer than the view allows.", long.bytes(), now(), "would last 7776001 s");
+    alone("nro-too-long", "Longer than the view allows.", long.bytes(), now(), "deadline is 7776001 s");
     let early = Timestamp::from_millis(CREATED * 1000 - 10_001).unwrap();
     alone(
         "nro-created-later",
         "Made later than now.",
         nro.bytes(),
         early,
-        "the terms of the mail are dated 2026-06-01T12:00:00Z, which is in the future: the time is \
+        "the mail is dated 2026-06-01T12:00:00Z, which is in the future: the time is \
          2026-06-01T11:59:49.999Z",
     );
     let payload = nro.payload().clone();

@@ -31,7 +31,7 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
     change(
         "members-unsorted",
         "Members out of order.",
-        "member \"server-1\": its name does not come after",
+        "member \"server-1\": this member's name does not come after",
         &|view| {
             view.at(2).items().swap(0, 1);
         },
@@ -39,7 +39,7 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
     change(
         "members-same-name",
         "Two members of one name.",
-        "member \"server-1\": its name does not come after",
+        "member \"server-1\": this member's name does not come after",
         &|view| {
             *view.at(2).items()[1].at(0) = text("server-1");
         },
@@ -47,7 +47,7 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
     change(
         "members-same-key",
         "Two members with one key.",
-        "member \"server-1\": another member has its key",
+        "member \"server-1\": another member has the same key",
         &|view| {
             let key = view.at(2).items()[0].at(2).clone();
             *view.at(2).items()[2].at(2) = key;
@@ -102,7 +102,7 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
     change(
         "member-key-no-point",
         "No point of the curve.",
-        "the identity of member \"server-1\" is no Ed25519 key",
+        "the identity of member \"server-1\" is not a valid Ed25519 key",
         &|view| {
             let mut key = [0; 32];
             key[0] = 2;
@@ -112,7 +112,7 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
     change(
         "member-key-small-order",
         "A key that anybody can sign for.",
-        "the identity of member \"server-1\" is no Ed25519 key",
+        "the identity of member \"server-1\" is not a valid Ed25519 key",
         &|view| {
             let mut key = [0; 32];
             key[0] = 1;
@@ -122,7 +122,7 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
     change(
         "member-key-not-reduced",
         "A key in a second encoding.",
-        "the identity of member \"server-1\" is no Ed25519 key",
+        "the identity of member \"server-1\" is not a valid Ed25519 key",
         &|view| {
             *view.at(2).items()[0].at(2) = bytes(second_encoding());
         },
@@ -130,7 +130,7 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
     change(
         "commitment-short",
         "Two points where the quorum is three.",
-        "the number of points in the commitment is 2, expected q",
+        "the number of points in the threshold key's polynomial commitment is 2, expected q",
         &|view| {
             view.at(4).items().pop();
         },
@@ -138,7 +138,7 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
     change(
         "commitment-long",
         "Four points where the quorum is three.",
-        "the number of points in the commitment is 4, expected q",
+        "the number of points in the threshold key's polynomial commitment is 4, expected q",
         &|view| {
             let point = view.at(4).items()[1].clone();
             view.at(4).items().push(point);
@@ -193,10 +193,10 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
         let key = view.at(5).items()[0].clone();
         view.at(5).items()[1] = key;
     });
-    change("operator-bad", "An operator without a key.", "operator 0 is no Ed25519 key", &|view| {
+    change("operator-bad", "An operator without a key.", "operator 0 is not a valid Ed25519 key", &|view| {
         view.at(5).items()[0] = bytes([0; 32]);
     });
-    change("auditor-bad", "An auditor without a key.", "auditor 0 is no Ed25519 key", &|view| {
+    change("auditor-bad", "An auditor without a key.", "auditor 0 is not a valid Ed25519 key", &|view| {
         view.at(8).items()[0] = bytes([0; 32]);
     });
     change("operators-65", "Too many operators.", "the keys has length 65", &|view| {

@@ -137,7 +137,7 @@ fn servers_are_convicted_as_in_the_vectors() {
     innocent(
         "foreign-proof",
         "The vote is for another leaf.",
-        "the vote does not cover this verdict record",
+        "signed vote does not include this verdict record",
         leaves(one(released), borrowed),
     );
     let act = roots(
@@ -176,7 +176,7 @@ fn servers_are_convicted_as_in_the_vectors() {
     innocent(
         "token-relabelled",
         "A token of another verdict.",
-        "misconduct: the token: the token (threshold signature) on",
+        "misconduct: the cluster's threshold signature (token) is invalid: the token (threshold signature) on",
         act,
     );
     let act = roots(

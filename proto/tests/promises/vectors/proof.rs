@@ -196,14 +196,15 @@ fn malformed(world: &World, made: &mut Made) {
             "79 bytes.",
             6,
             bytes([0x80; 79]),
-            "proof: the disclosed lock: a lock has 80 bytes, not 79",
+            "proof: the disclosed lock (encrypted mail key) is malformed: the encrypted mail key has the wrong \
+             length: a lock has 80 bytes, not 79",
         ),
         (
             "lock-identity",
             "The identity for U.",
             6,
             bytes(lock),
-            "proof: the disclosed lock: the lock's U: the identity",
+            "proof: the disclosed lock (encrypted mail key) is malformed: the lock's U: the identity",
         ),
     ];
     made.faults("", faults::values(&good, values), fields);
@@ -235,7 +236,7 @@ fn broken(world: &World, made: &mut Made) {
     refused(
         "nro-swapped",
         "Another exchange's NRO.",
-        "evidence: receipt: it was signed for exchange",
+        "evidence: receipt: it was signed for the mail with exchange ID",
         &Proof { nro: cmp1.nro.bytes().to_vec(), ..good() },
     );
     refused(
@@ -261,14 +262,14 @@ fn broken(world: &World, made: &mut Made) {
     refused(
         "receipt-swapped",
         "Another exchange's receipt.",
-        "evidence: receipt: it was signed for exchange",
+        "evidence: receipt: it was signed for the mail with exchange ID",
         &Proof { evidence: elsewhere, ..good() },
     );
     let other = world.proof(cmp1, released).certificate;
     refused(
         "certificate-swapped",
         "Another exchange's certificate.",
-        "certificate: the quorum voted on exchange",
+        "certificate: the quorum voted on the mail with exchange ID",
         &Proof { certificate: other, ..good() },
     );
     let leaf = *good().certificate.leaf();
@@ -277,7 +278,7 @@ fn broken(world: &World, made: &mut Made) {
     refused(
         "leaf-other-exchange",
         "The votes are for the same, in another exchange.",
-        "certificate: the quorum voted on exchange",
+        "certificate: the quorum voted on the mail with exchange ID",
         &Proof { certificate: voted_for(other), token: world.token(released, cmp1.id()), ..good() },
     );
     let other = Leaf { nro: cmp1.nro.digest(), ..leaf };
@@ -321,7 +322,12 @@ fn broken(world: &World, made: &mut Made) {
         ("token-refused", "A token for another verdict.", world.token(Verdict::Refused, cmp2.id())),
         ("token-other", "A token for another exchange.", world.token(released, cmp1.id())),
     ] {
-        refused(name, meaning, "token: for Released of exchange", &Proof { token, ..good() });
+        refused(
+            name,
+            meaning,
+            "token: the cluster's signature on the outcome Released of mail",
+            &Proof { token, ..good() },
+        );
     }
     let unseen =
         "opening: the proof accuses the sender of fraud, which cannot be verified without the sealed mail";
@@ -332,12 +338,7 @@ fn broken(world: &World, made: &mut Made) {
         &Proof { claim: Claim::Fraud, ..good() },
     );
     let before = world.proof_of(cmp2, released, world.answer(released, &cmp2.nro), before_certificates());
-    refused(
-        "before-creation",
-        "Recorded before the terms were made.",
-        "NRO: the terms of the mail are dated",
-        &before,
-    );
+    refused("before-creation", "Recorded before the terms were made.", "NRO: the mail is dated", &before);
 }
 
 fn before_certificates() -> fairpost_proto::ids::Timestamp {
@@ -477,7 +478,7 @@ fn opened_badly(world: &World, made: &mut Made) {
     refused(
         "fraud-not-released",
         "Fraud is claimed of a mail that nobody could open.",
-        "opening: the verdict is Refused, and only a Released mail can be decrypted",
+        "opening: the mail's outcome is Refused, and only a Released (delivered) mail can be decrypted",
         &closed,
         &cmp1.container,
     );

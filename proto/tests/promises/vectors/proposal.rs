@@ -40,7 +40,7 @@ fn proposals_are_read_as_in_the_vectors() {
     });
     made.invalid("commitment", "A key before its time.", "key 5 expected", fields(&commitment.encode()));
     let unsorted = item.changed(|item| item.at(2).items().swap(0, 1));
-    let error = "member \"server-1\": its name does not come after";
+    let error = "member \"server-1\": this member's name does not come after";
     made.invalid("members-unsorted", "Members out of order.", error, fields(&unsorted.encode()));
     let twice = item.changed(|item| {
         let key = item.at(5).items()[0].clone();

@@ -82,7 +82,13 @@ fn requests_are_taken_as_in_the_vectors() {
                 text("refuse"),
                 "the request is signed for the method refuse, but was sent to the method redeem",
             ),
-            ("exchange-other", "Another exchange.", 3, bytes([9; 32]), "the request is about exchange 0909"),
+            (
+                "exchange-other",
+                "Another exchange.",
+                3,
+                bytes([9; 32]),
+                "the request is about the mail with exchange ID 0909",
+            ),
             (
                 "body-other",
                 "Something else came with it.",
@@ -209,14 +215,14 @@ fn cards_are_believed_as_in_the_vectors() {
     );
     opened.resign(&mut values);
     made.faults("", values, fields);
-    let error = "the card of recipient@example.org: certificate 0 expired at";
+    let error = "(card) of recipient@example.org is not valid: certificate 0 expired at";
     made.invalid(
         "expired",
         "An expired certificate.",
         error,
         fields(world.expired.sign(card.clone()).bytes()),
     );
-    let error = "the card of recipient@example.org: the certificates do not chain to";
+    let error = "(card) of recipient@example.org is not valid: the certificates do not chain to";
     made.invalid(
         "foreign-authority",
         "A certificate of nobody.",

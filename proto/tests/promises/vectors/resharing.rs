@@ -152,7 +152,7 @@ fn resharings_go_as_in_the_vectors() {
     made.invalid(
         "begin-of-key",
         "A message of a key ceremony.",
-        "but this key resharing is for",
+        "but this resharing is for",
         at(0, &ceremony()[0]),
     );
     let (place, Message::Proof(proof)) = first(Kind::Proof) else { panic!("no proof") };

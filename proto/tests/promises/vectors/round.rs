@@ -142,7 +142,7 @@ fn statements_are_taken_as_in_the_vectors() {
                 "A certificate of the round that is to be opened.",
                 5,
                 certificate(&|leaf| leaf.round = second()),
-                "the quorum certificate is from voting round 2, but must be from before round 2",
+                "for voting round 2 must be from an earlier round, but is from round 2",
             ),
             (
                 "receipt-year-10000",

@@ -22,7 +22,7 @@ pub(super) fn terms_values(terms: &Item) -> Vec<Fault> {
     let key = || bytes([1; 32]);
     let no_address = "is not a valid address: expected local@domain in ASCII";
     let long = format!("a@{}.org", "b".repeat(249));
-    let later = "is not after their creation at";
+    let later = "is not after its creation at";
     let times = "expected a time before the year 10000";
     let of = |values| faults::values(terms, values);
     let mut found = of(vec![
@@ -161,14 +161,14 @@ fn headers_of_sealed_mails_are_taken_as_in_the_vectors() {
                 "An NRO cut short.",
                 1,
                 bytes(&nro.bytes()[..100]),
-                "the sealed mail's NRO: malformed: the bytes end at",
+                "(NRO) in the sealed mail is malformed: malformed: the bytes end at",
             ),
             (
                 "receipt-as-nro",
                 "A receipt.",
                 1,
                 bytes(&receipt),
-                "the sealed mail's NRO: the signed object is of type",
+                "(NRO) in the sealed mail is malformed: the signed object is of type",
             ),
         ],
     );

@@ -72,7 +72,8 @@ fn trust_files_are_believed_as_in_the_vectors() {
             "The identity for a token.",
             2,
             unhex(&(IDENTITY.to_owned() + &"0".repeat(96))),
-            "the token over epoch 0: the identity point of the curve (infinity) is not a valid token",
+            "signature on the configuration of epoch 0 is invalid: the identity point of the curve (infinity) is not \
+             a valid token",
         ),
         (
             "token-off-subgroup",
@@ -86,21 +87,21 @@ fn trust_files_are_believed_as_in_the_vectors() {
             "95 bytes.",
             2,
             bytes([0x80; 95]),
-            "the token over epoch 0: a token has 96 bytes, not 95",
+            "signature on the configuration of epoch 0 is invalid: a token has 96 bytes, not 95",
         ),
         (
             "token-foreign",
             "Another cluster's token.",
             2,
             bytes(forged.to_bytes()),
-            "the token over epoch 0: the token (threshold signature) on (genesis",
+            "signature on the configuration of epoch 0 is invalid: the token (threshold signature) on (genesis",
         ),
         (
             "token-other",
             "A token over another view.",
             2,
             bytes(other.to_bytes()),
-            "the token over epoch 0: the token (threshold signature) on",
+            "signature on the configuration of epoch 0 is invalid: the token (threshold signature) on",
         ),
         ("views-null", "Null for no views.", 3, Item::Null, "an array expected"),
         ("views-4097", "Too many views.", 3, Item::Raw(vec![0x99, 0x10, 0x01]), "the views has length 4097"),
@@ -116,14 +117,14 @@ fn trust_files_are_believed_as_in_the_vectors() {
         "view-swapped-token",
         "A token over another view.",
         &[swapped],
-        "the token over epoch 1: the token (threshold signature) on (view",
+        "signature on the configuration of epoch 1 is invalid: the token (threshold signature) on (view",
     );
     let foreign_token = (good.0.clone(), token_of(&foreign, &second.message()).to_bytes().to_vec());
     chain(
         "view-foreign-token",
         "Another cluster's token.",
         &[foreign_token],
-        "the token over epoch 1: the token (threshold signature) on",
+        "signature on the configuration of epoch 1 is invalid: the token (threshold signature) on",
     );
     let as_genesis = Message::Genesis { digest: second.digest() };
     let kind = (good.0.clone(), token_of(&world.shares, &as_genesis).to_bytes().to_vec());
@@ -131,7 +132,7 @@ fn trust_files_are_believed_as_in_the_vectors() {
         "view-genesis-token",
         "A token over its digest, but as a genesis.",
         &[kind],
-        "the token over epoch 1: the token (threshold signature) on",
+        "signature on the configuration of epoch 1 is invalid: the token (threshold signature) on",
     );
     chain(
         "view-twice",
@@ -205,7 +206,7 @@ fn view_values(view: &Item) -> Vec<Fault> {
                 "Epoch 0 is the genesis.",
                 1,
                 Item::Uint(0),
-                "the epoch of a view is 0, expected 1 or more",
+                "the epoch of a cluster configuration is 0, expected 1 or more",
             ),
             ("epoch-large", "It does not fit 32 bits.", 1, Item::Uint(1 << 32), "the epoch is 4294967296"),
             (

@@ -49,7 +49,12 @@ fn verdict_records() {
     made.invalid("epoch", "Of another epoch.", "found epoch 1", with(&|it| it.epoch = 1));
     made.invalid("evidence", "The receipt is missing.", "other evidence", with(&|it| it.evidence = None));
     let certificate = with(&|it| it.certificate.clone_from(&other.certificate));
-    made.invalid("certificate", "The quorum certificate of another leaf.", "for another leaf", certificate);
+    made.invalid(
+        "certificate",
+        "The quorum certificate of another leaf.",
+        "for another verdict record",
+        certificate,
+    );
     made.invalid("token", "The token of another exchange.", "token", with(&|it| it.token = other.token));
     made.keep("verdict_record.json", |vector| {
         let record = VerdictRecord::parse(&field(vector, "record")).map_err(show)?;

@@ -76,7 +76,10 @@ async fn sent<'n>(gateway: &'n Gateway, mail: &'n Mail, is_small: bool) -> anyho
     let certificate =
         if is_small { Ok(None) } else { evidence::posting_certificate(gateway, mail, true).await };
     let certificate = certificate.unwrap_or_else(|error| {
-        tracing::warn!(mail = mail.id, "the PDF certificate of posting is delayed: {error:#}");
+        tracing::warn!(
+            mail = mail.id,
+            "cannot create the PDF certificate of posting (of when the mail was sent) yet: {error:#}"
+        );
         None
     });
     let has_opening = certificate.as_ref().is_some_and(|certificate| certificate.has_opening);

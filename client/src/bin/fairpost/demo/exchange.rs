@@ -62,7 +62,11 @@ impl<'s> Exchange<'s> {
     /// Ben tries to accept the mail, and gets nothing.
     pub(super) async fn fail_to_accept(&self) -> anyhow::Result<()> {
         let opened = self.open(1).await?;
-        ensure!(opened.is_empty(), "expected no part of the mail, but got {} bytes", opened.len());
+        ensure!(
+            opened.is_empty(),
+            "expected the failed attempt to open the mail to output nothing, but got {} bytes",
+            opened.len()
+        );
         Ok(())
     }
 
@@ -87,7 +91,7 @@ impl<'s> Exchange<'s> {
         let mut proof = Proof::parse(&scene.read(&format!("{name}.proof"))?)?;
         // A receipt ends with its signature.
         let last = proof.evidence.as_mut().and_then(|receipt| receipt.last_mut());
-        *last.context("the proof has no receipt")? ^= 1;
+        *last.context("the proof of delivery does not contain the recipient's signed receipt")? ^= 1;
         scene.write("forged.proof", &proof.to_bytes())?;
         scene.run(4, first(3), &format!("fairpost verify forged.proof --mail {name}.sealed")).await
     }

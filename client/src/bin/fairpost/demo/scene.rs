@@ -103,7 +103,8 @@ impl Scene {
         if !output.status.code().is_some_and(|code| codes.contains(&code)) {
             return Ok(Value::Null);
         }
-        serde_json::from_slice(&output.stdout).with_context(|| format!("the output of `{line}`"))
+        serde_json::from_slice(&output.stdout)
+            .with_context(|| format!("cannot parse the output of `{line}` as JSON"))
     }
 
     async fn output(&self, line: &str) -> anyhow::Result<Output> {

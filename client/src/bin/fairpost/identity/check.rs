@@ -49,7 +49,7 @@ pub(super) fn believed(identity: &Identity, cluster: &Path, now: Timestamp) -> R
     match identity.standing(Some(&trust), now).problem {
         None => Ok(()),
         Some(problem) => Err(format!(
-            "The cluster of {} will not trust this: {}. {}.",
+            "The cluster in the trust file {} will not trust this certificate: {}. {}.",
             cluster.display(),
             problem.found,
             problem.advice

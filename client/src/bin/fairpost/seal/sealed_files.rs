@@ -66,12 +66,17 @@ impl SealedFiles {
         }
         if count > 1 {
             return Err(Usage(
-                "each recipient gets a separate opening: give --opening an existing directory".to_owned(),
+                "each recipient gets a separate opening (the file that proves a mail's content): give --opening an \
+                 existing directory".to_owned(),
             )
             .into());
         }
         if outputs.any(|output| std::path::absolute(output).ok() == std::path::absolute(path).ok()) {
-            return Err(Usage("--opening needs a file of its own".to_owned()).into());
+            return Err(Usage(
+                "--opening must name a different file than the one that the sealed mail is written to"
+                    .to_owned(),
+            )
+            .into());
         }
         not_in_place(path, inputs)?;
         if path.is_file() {
@@ -97,7 +102,8 @@ impl SealedFiles {
                 && fs::symlink_metadata(&path).is_ok()
             {
                 bail!(
-                    "{} already exists, and is needed to prove the outcome of that mail: choose another directory",
+                    "{} already exists, and is needed to prove the outcome of an earlier mail: choose \
+                     another directory",
                     path.display()
                 );
             }
@@ -115,7 +121,9 @@ impl SealedFiles {
         match self {
             Self::One(to) => write(to.take(), mail)?,
             Self::Folder { written, .. } => {
-                let path = path.clone().context("a directory has a path for each recipient")?;
+                let path = path
+                    .clone()
+                    .context("internal error: there is no output path for this recipient's sealed mail")?;
                 write(Some(Destination::find(&path)?), mail)?;
                 written.push(path);
             }
