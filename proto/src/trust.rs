@@ -101,16 +101,22 @@ impl Trust {
 
     /// Parses and checks the canonical encoding of a trust file.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
-        Self::read(bytes, None)
+        Self::read(bytes, None, &[])
     }
 
     /// Like [`Trust::parse`], for a caller that trusts the cluster `trusted`. For any other cluster only the genesis is
     /// read, because anybody can fill a file with their own cluster's views, and verifying them all is slow.
     pub fn parse_for(bytes: &[u8], trusted: ClusterId) -> Result<Self, Error> {
-        Self::read(bytes, Some(trusted))
+        Self::read(bytes, Some(trusted), &[])
     }
 
-    fn read(bytes: &[u8], trusted: Option<ClusterId>) -> Result<Self, Error> {
+    /// Like [`Trust::parse`], but does not verify again the views and tokens that `known` has. So the cost depends on
+    /// the new epochs, not on the past ones.
+    pub fn parse_after(bytes: &[u8], known: &Self) -> Result<Self, Error> {
+        Self::read(bytes, None, &known.views)
+    }
+
+    fn read(bytes: &[u8], trusted: Option<ClusterId>, known: &[(View, Token)]) -> Result<Self, Error> {
         if bytes.len() > MAX_BYTES {
             return Err(Error::TooLarge { found: bytes.len() });
         }
@@ -118,21 +124,36 @@ impl Trust {
         let mut map = reader.map()?;
         map.tagged(&mut reader, TAG)?;
         map.key(&mut reader, 1)?;
-        let genesis =
-            View::parse_genesis(reader.bytes()?).map_err(|source| Error::View { epoch: 0, source })?;
-        map.key(&mut reader, 2)?;
-        let token = read_token(&mut reader, 0)?;
-        let mut trust = Self::new(genesis, token)?;
+        let genesis = reader.bytes()?;
+        let mut known = known.iter();
+        let mut trust = if let Some((view, token)) = known.next().filter(|(view, _)| view.bytes() == genesis)
+        {
+            map.key(&mut reader, 2)?;
+            expect_token(&mut reader, 0, view, token)?;
+            Self { current: view.clone(), views: vec![(view.clone(), *token)] }
+        } else {
+            known = [].iter();
+            let genesis = View::parse_genesis(genesis).map_err(|source| Error::View { epoch: 0, source })?;
+            map.key(&mut reader, 2)?;
+            Self::new(genesis, read_token(&mut reader, 0)?)?
+        };
         if trusted.is_some_and(|trusted| trusted != trust.cluster()) {
             return Ok(trust);
         }
         map.key(&mut reader, 3)?;
         for epoch in 1..=reader.array("the views", MAX_VIEWS)? {
             reader.array_of("a view and its token", 2, "2")?;
-            let view = View::parse_view(reader.bytes()?, trust.cluster())
-                .map_err(|source| Error::View { epoch, source })?;
-            let token = read_token(&mut reader, epoch)?;
-            trust.extend(view, token)?;
+            let bytes = reader.bytes()?;
+            if let Some((view, token)) = known.next().filter(|(view, _)| view.bytes() == bytes) {
+                expect_token(&mut reader, epoch, view, token)?;
+                trust.push(view.clone(), *token);
+            } else {
+                // A known view follows only the known one before it.
+                known = [].iter();
+                let view = View::parse_view(bytes, trust.cluster())
+                    .map_err(|source| Error::View { epoch, source })?;
+                trust.extend(view, read_token(&mut reader, epoch)?)?;
+            }
         }
         map.finish(&reader)?;
         reader.finish()?;
@@ -154,9 +175,13 @@ impl Trust {
             return Err(Error::PublicKey { epoch, expected, found });
         }
         check_token(epoch, &expected, &view, &token)?;
+        self.push(view, token);
+        Ok(())
+    }
+
+    fn push(&mut self, view: View, token: Token) {
         self.current = view.clone();
         self.views.push((view, token));
-        Ok(())
     }
 
     /// This trust as it was in `epoch`; `None` if it has no such epoch.
@@ -204,6 +229,16 @@ impl Trust {
 
 fn check_token(epoch: u64, key: &PublicKey, view: &View, token: &Token) -> Result<(), Error> {
     key.verify(&view.message(), token).map_err(|source| Error::Token { epoch, source })
+}
+
+/// Reads the token of a view for which `verified` is valid. BLS signatures are unique, so any other token fails.
+fn expect_token(reader: &mut Reader<'_>, epoch: u64, view: &View, verified: &Token) -> Result<(), Error> {
+    let bytes = reader.bytes()?;
+    if bytes == verified.to_bytes() {
+        return Ok(());
+    }
+    let token = Token::parse(bytes).map_err(|source| Error::Token { epoch, source })?;
+    check_token(epoch, &view.public_key(), view, &token)
 }
 
 fn read_token(reader: &mut Reader<'_>, epoch: u64) -> Result<Token, Error> {

@@ -163,7 +163,7 @@ impl Epochs for EpochService {
 
     async fn reshare(&self, request: Request<ReshareRequest>) -> Answer<ReshareResponse> {
         let (joining, transcript) = (self.joining(&request)?, request.into_inner().transcript);
-        // Each step replays the whole transcript, which must not delay the requests of parties.
+        // Verifying the transcript must not delay the requests of parties.
         let said = background::spawn_for(0, move || joining.reshare(&transcript));
         let said = said.await.map_err(error::internal)?.map_err(|error| malformed("transcript", &error))?;
         Ok(Response::new(ReshareResponse { messages: said.messages, lost: said.lost.unwrap_or_default() }))
@@ -203,8 +203,9 @@ impl Epochs for EpochService {
         let of_change = || pending.as_ref().map(|pending| pending.gate.operator(&request));
         self.gate.operator(&request).or_else(|refused| of_change().unwrap_or(Err(refused)))?;
         let BeginEpochRequest { trust, starts } = request.into_inner();
+        let known = self.history.trust();
         let begun = off(move || {
-            let trust = Trust::parse(&trust).map_err(|error| malformed("trust", &error))?;
+            let trust = Trust::parse_after(&trust, &known).map_err(|error| malformed("trust", &error))?;
             ConfirmedView::new(trust, starts).map_err(|error| malformed("starts", &error))
         });
         let begun = begun.await?;

@@ -11,7 +11,7 @@ use fairpost_proto::epoch;
 use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::threshold_signing::SignatureShare;
-use fairpost_proto::trust::Trust;
+use fairpost_proto::trust::{self, Trust};
 use prost::Message as _;
 
 use crate::keys::public_file;
@@ -227,7 +227,7 @@ impl Files {
 
     /// The epoch behind this one, once it has begun.
     pub fn next(&self) -> Result<Option<ConfirmedView>, Error> {
-        begun(&self.next)
+        begun(&self.next, Trust::parse)
     }
 
     pub fn put_next(&self, next: &ConfirmedView) -> Result<(), Error> {
@@ -236,7 +236,12 @@ impl Files {
 
     /// How this server's own epoch has begun; none: it is the first.
     pub fn own(&self) -> Result<Option<ConfirmedView>, Error> {
-        begun(&self.begins)
+        begun(&self.begins, Trust::parse)
+    }
+
+    /// The same, without verifying again what `known` has.
+    pub fn own_after(&self, known: &Trust) -> Result<Option<ConfirmedView>, Error> {
+        begun(&self.begins, |bytes| Trust::parse_after(bytes, known))
     }
 
     pub fn put_own(&self, own: &ConfirmedView) -> Result<(), Error> {
@@ -304,10 +309,13 @@ fn claims(path: &Path) -> Result<Option<ClaimedExchanges>, Error> {
     }
 }
 
-fn begun(path: &Path) -> Result<Option<ConfirmedView>, Error> {
+fn begun(
+    path: &Path,
+    parse: impl FnOnce(&[u8]) -> Result<Trust, trust::Error>,
+) -> Result<Option<ConfirmedView>, Error> {
     let Some((trust, starts)) = read(path)? else { return Ok(None) };
     let damaged = |problem: String| Error::Damaged { path: path.to_owned(), problem };
-    let trust = Trust::parse(&trust).map_err(|error| damaged(error.to_string()))?;
+    let trust = parse(&trust).map_err(|error| damaged(error.to_string()))?;
     ConfirmedView::new(trust, starts).map(Some).map_err(|error| damaged(error.to_string()))
 }
 

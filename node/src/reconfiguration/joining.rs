@@ -189,6 +189,8 @@ struct Inner {
     passphrase: Mutex<Option<Passphrase>>,
     file: state_file::StateFile,
     kept: Mutex<Option<MemberSecrets>>,
+    /// The transcript of the last step, and its replay.
+    replayed: Mutex<Option<(ResharingTranscript, Resharing)>>,
     /// When an operator last worked on the change here.
     last_step: Mutex<Timestamp>,
 }
@@ -232,6 +234,7 @@ impl JoiningServer {
             passphrase: Mutex::default(),
             file,
             kept,
+            replayed: Mutex::default(),
             last_step: Mutex::new(clock::now()),
         };
         let joining = Self(Arc::new(inner));
@@ -310,7 +313,7 @@ impl JoiningServer {
             return Err(Error::OtherChange);
         }
         *self.0.last_step.lock() = clock::now();
-        let resharing: Resharing = transcript.replay(&self.0.trust)?;
+        let resharing = self.replay(transcript)?;
         // Without its share this member would say that it has lost it.
         if self.is_locked() {
             return Ok(ResharingReply { messages: Vec::new(), lost: Some(Error::Locked.to_string()) });
@@ -336,6 +339,16 @@ impl JoiningServer {
             }
         }
         Ok(ResharingReply { messages, lost: None })
+    }
+
+    fn replay(&self, transcript: ResharingTranscript) -> Result<Resharing, TranscriptError> {
+        let mut last = self.0.replayed.lock();
+        let resharing = match last.take() {
+            Some((earlier, replayed)) => transcript.replay_after(&self.0.trust, &earlier, replayed)?,
+            None => transcript.replay(&self.0.trust)?,
+        };
+        *last = Some((transcript, resharing.clone()));
+        Ok(resharing)
     }
 
     /// After a loss: this server's part of the token over the next view, which nobody else can give.
@@ -376,7 +389,9 @@ impl JoiningServer {
         }
         let mut kept = self.0.kept.lock();
         let files = Files::new(&config.data);
-        if config.trust.exists() && files.own()?.is_some_and(|own| own.trust.view().epoch() == expected) {
+        if config.trust.exists()
+            && files.own_after(&begun.trust)?.is_some_and(|own| own.trust.view().epoch() == expected)
+        {
             // All servers of the epoch before tell it, and the operator's command.
             return Ok(());
         }

@@ -103,7 +103,7 @@ impl SharedEpochState {
 
     /// This member in the view of its first epoch.
     fn first_member<'t>(&self, trust: &'t Trust) -> Result<&'t cluster_view::Member, Error> {
-        let epoch = Files::new(&self.config.data).own()?.map_or(0, |own| own.trust.view().epoch());
+        let epoch = Files::new(&self.config.data).own_after(trust)?.map_or(0, |own| own.trust.view().epoch());
         let member =
             trust.view_of(epoch).and_then(|view| view.member_by_key(key_id(&self.identity.verifying_key())));
         member.map(|(_, member)| member).ok_or(Error::NoMember)

@@ -136,7 +136,12 @@ fn trusted(to: &mut Vectors, root: &Authority) -> Outcome<()> {
     );
     let server =
         Authority::root("Servers", key(3)?, |tls| tls.extended_key_usages = vec![Purpose::ServerAuth])?;
-    to.anchor("other-purpose", "For TLS servers.", &server.der, "has the extended key usage [\"1.3.6.1.5.5.7.3.1\"] only");
+    to.anchor(
+        "other-purpose",
+        "For TLS servers.",
+        &server.der,
+        "has the extended key usage [\"1.3.6.1.5.5.7.3.1\"] only",
+    );
     let rsa = root.issue(&authority_parameters("RSA"), &RawKey(vec![0x30, 0], &rcgen::PKCS_RSA_SHA256))?;
     to.anchor("rsa", "RSA does not count.", &rsa, "algorithm 1.2.840.113549.1.1.1, not Ed25519 or ECDSA");
     let mut changed = root.der.clone();

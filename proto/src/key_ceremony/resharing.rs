@@ -307,7 +307,29 @@ impl ResharingTranscript {
     /// The resharing that these messages are, as far as they go.
     pub fn replay(&self, trust: &Trust) -> Result<Resharing, Error> {
         let Resharing(start) = Resharing::new(self.change.agreed(trust)?, trust)?;
-        transcript::replay(start, &self.messages).map(Resharing)
+        transcript::replay(start, &self.messages, 0).map(Resharing)
+    }
+
+    /// Like [`Self::replay`], given an `earlier` transcript and the result of its replay with the same trust. If this
+    /// transcript extends that one, only the new messages are verified.
+    pub fn replay_after(
+        &self,
+        trust: &Trust,
+        earlier: &Self,
+        replayed: Resharing,
+    ) -> Result<Resharing, Error> {
+        let applied = earlier.messages.len();
+        let extends = self.change.to_bytes() == earlier.change.to_bytes()
+            && self
+                .messages
+                .iter()
+                .take(applied)
+                .map(Message::bytes)
+                .eq(earlier.messages.iter().map(Message::bytes));
+        if !extends {
+            return self.replay(trust);
+        }
+        transcript::replay(replayed.0, &self.messages, applied).map(Resharing)
     }
 
     /// The finished resharing, and the new shares that it made.

@@ -78,9 +78,13 @@ fn read_messages(reader: &mut Reader<'_>) -> Result<Vec<Message>, Error> {
     Ok(messages)
 }
 
-/// The ceremony after these messages.
-pub(super) fn replay(mut ceremony: Ceremony, messages: &[Message]) -> Result<Ceremony, Error> {
-    for (place, message) in messages.iter().enumerate() {
+/// The ceremony after these messages, of which it has `applied` so many already.
+pub(super) fn replay(
+    mut ceremony: Ceremony,
+    messages: &[Message],
+    applied: usize,
+) -> Result<Ceremony, Error> {
+    for (place, message) in messages.iter().enumerate().skip(applied) {
         ceremony.apply(message).map_err(|source| Error::Refused { place, source })?;
     }
     Ok(ceremony)
@@ -185,7 +189,7 @@ impl Transcript {
 
     /// The ceremony that these messages are, as far as they go.
     pub fn replay(&self) -> Result<Ceremony, Error> {
-        replay(Ceremony::new(self.proposal.agreed()?.clone()), &self.messages)
+        replay(Ceremony::new(self.proposal.agreed()?.clone()), &self.messages, 0)
     }
 
     /// The finished ceremony, and the trust file that it made.

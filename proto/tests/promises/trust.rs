@@ -1,11 +1,11 @@
 //! Whether a genesis and the views after it hold together.
 
 use fairpost_proto::cluster_view::View;
-use fairpost_proto::ids::Digest;
+use fairpost_proto::ids::{Digest, Span};
 use fairpost_proto::threshold_signing::{self, Message};
 use fairpost_proto::trust::{Error, Trust};
 
-use crate::vectors::{sealed, second_view, successor, trust_file};
+use crate::vectors::{foreign_trust, sealed, second_view, successor, trust_file};
 use crate::world::{foreign_deal, token_of, world};
 
 fn extended(view: View) -> Result<(), Error> {
@@ -32,6 +32,47 @@ fn views_follow_one_another() {
     let again = Trust::parse(&trust.to_bytes()).unwrap();
     assert_eq!(again.to_bytes(), trust.to_bytes());
     assert_eq!(again.view().bytes(), third.bytes());
+}
+
+#[test]
+fn known_views_change_no_result() {
+    let (genesis, second) = (&world().trust, second_view());
+    let fork = successor(&world().genesis, |draft| draft.parameters.skew = Span::from_seconds(7));
+    let trust_of = |views: &[&View]| {
+        let mut trust = genesis.clone();
+        for (view, token) in views.iter().map(|view| sealed((*view).clone())) {
+            trust.extend(view, token).unwrap();
+        }
+        trust
+    };
+    let third = successor(&second, |_| {});
+    let (longest, forked) = (trust_of(&[&second, &third]), trust_of(&[&fork]));
+    let replaced = |old: &[u8], new: &[u8]| {
+        let mut bytes = longest.to_bytes();
+        let at = bytes.windows(old.len()).position(|window| window == old).unwrap();
+        bytes.splice(at..at + old.len(), new.iter().copied());
+        bytes
+    };
+    let token = |view: &View| sealed(view.clone()).1.to_bytes();
+    let valid = [genesis, &longest, &forked, &foreign_trust(world())].map(Trust::to_bytes);
+    let spliced =
+        trust_file(&[&fork, &third].map(|view| (view.bytes().to_vec(), token(view).to_vec()))).encode();
+    assert!(matches!(Trust::parse(&spliced), Err(Error::Predecessor { epoch: 2, .. })));
+    let invalid = [
+        replaced(&token(&world().genesis), &token(&second)),
+        replaced(&token(&second), &token(&third)),
+        replaced(&token(&third), &token(&second)),
+        spliced,
+    ];
+    let shown = |parsed: Result<Trust, Error>| parsed.map(|it| it.to_bytes()).map_err(|it| it.to_string());
+    for known in [genesis, &trust_of(&[&second]), &longest, &forked] {
+        for bytes in &valid {
+            assert_eq!(shown(Trust::parse_after(bytes, known)).as_ref(), Ok(bytes));
+        }
+        for bytes in &invalid {
+            assert_eq!(shown(Trust::parse_after(bytes, known)), Err(shown(Trust::parse(bytes)).unwrap_err()));
+        }
+    }
 }
 
 #[test]

@@ -448,4 +448,13 @@ fn a_resharings_transcript_gives_the_late_their_share() {
         short
     };
     assert!(matches!(cut.check(&old.trust), Err(TranscriptError::Unshared)));
+
+    let whole = transcript(&approved);
+    let after =
+        |later: &ResharingTranscript, earlier: &ResharingTranscript, replayed: &ResharingTranscript| {
+            later.replay_after(&old.trust, earlier, replayed.replay(&old.trust).unwrap()).unwrap().outcome()
+        };
+    assert_eq!(after(&whole, &cut, &cut), Some(made));
+    assert_eq!(after(&cut, &whole, &whole), None, "a shorter transcript is replayed from its start");
+    assert_eq!(after(&whole, &whole, &cut), None, "known messages are not applied again");
 }

@@ -246,7 +246,9 @@ async fn records_stand_in_for_a_log(cluster: &mut Cluster, desk: &Desk) {
     for member in 0..4 {
         has_archived(cluster, member).await.unwrap();
     }
-    for says in ["3 verdict records of epoch 0 from", "nothing is new: all 0 log records and 3 verdict records"] {
+    for says in
+        ["3 verdict records of epoch 0 from", "nothing is new: all 0 log records and 3 verdict records"]
+    {
         let said = desk.expect(0, &format!("backup save {OPERATOR} @after")).await;
         assert!(said.contains(says), "{said}");
     }
