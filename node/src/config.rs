@@ -354,7 +354,7 @@ impl Config {
         })?;
         let conflict = |problem| Error::Conflict { path: path.to_owned(), problem };
         if !found.is_file() {
-            return Err(conflict("it is not a regular file".into()));
+            return Err(conflict("the path is not a regular file".into()));
         }
         let size = found.len();
         if size > MAX_BYTES {
@@ -400,7 +400,7 @@ impl Config {
         }
         if let Some(address) = self.telemetry.otlp.filter(is_remote) {
             return Err(format!(
-                "telemetry.otlp is {address}, but spans are sent without TLS; use a loopback address such as \
+                "telemetry.otlp is {address}, but trace spans are sent without TLS; use a loopback address such as \
                  127.0.0.1:{}",
                 address.port()
             ));

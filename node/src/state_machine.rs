@@ -141,7 +141,10 @@ impl LedgerMachine {
         let outcomes = applied.iter().flat_map(|applied| &applied.outcomes);
         for outcome in outcomes {
             if let Outcome::NotUpgraded(unknown @ upgrade::Error::Unknown { .. }) = outcome {
-                return Err(Error::new("raising the cluster's feature level", unknown.to_string()));
+                return Err(Error::new(
+                    "raising the cluster's feature level (cluster version)",
+                    unknown.to_string(),
+                ));
             }
         }
         Ok(applied.map_err(|void| {

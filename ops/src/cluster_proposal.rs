@@ -46,7 +46,10 @@ pub enum Error {
     #[error(transparent)]
     Approval(#[from] proposal_approval::Error),
     /// Two files are about different proposals.
-    #[error("{path} contains proposal {found}, but the first file contains {expected}")]
+    #[error(
+        "{path} contains proposal {found}, but the first file contains {expected}: all files must be for the same \
+         cluster proposal"
+    )]
     Other {
         path: PathBuf,
         /// The digest of the first.

@@ -488,7 +488,7 @@ async fn transcript(proposal: Digest, node: Node, patience: Duration) -> Result<
     };
     let bytes = match tokio::time::timeout(patience.saturating_mul(10), read).await {
         Ok(read) => read.map_err(|status| silent(explain(&status)))?,
-        Err(_) => return Err(silent("timed out while downloading its transcript".into())),
+        Err(_) => return Err(silent("timed out while downloading the key ceremony transcript".into())),
     };
     check(&bytes, Some(proposal), &node.name)
 }

@@ -92,8 +92,8 @@ pub enum Error {
     },
     /// It took too long.
     #[error(
-        "no other member became leader within {waited:?}; {name} takes over again if no other can, see `fairpostctl \
-         status`"
+        "no other member became leader within {waited:?}; {name} becomes leader again if no other member can; see \
+         `fairpostctl status`"
     )]
     NoOther {
         /// Who stepped down.

@@ -25,19 +25,21 @@ pub enum Error {
     Backup(#[from] backup::Error),
     /// It is the newest epoch.
     #[error(
-        "this member has no record that epoch {0} ended: only an epoch that a reconfiguration has ended can be retired"
+        "this member has no record that epoch {0} ended: only a cluster configuration (epoch) that a reconfiguration \
+         has replaced can be retired"
     )]
     NotEnded(u32),
     /// Its mails may still be accepted.
     #[error(
-        "this epoch has not yet transferred its pending mails to the next one, and recipients may accept them until \
-         {0}: keep its members running until `fairpostctl health` says fine. With --force, mails that have no \
-         verdict may never get one"
+        "the old cluster configuration has not yet transferred its pending mails to the new one, and recipients may \
+         accept them until {0}: keep its members running until `fairpostctl health` says fine. With --force, those \
+         mails may stay pending forever"
     )]
     TooEarly(Timestamp),
     /// The member's history does not have it yet.
     #[error(
-        "epoch {0} is not archived on this member yet: start the server, which archives it automatically"
+        "the data of the old cluster configuration (epoch {0}) is not archived on this member yet: start the server, \
+         which archives it automatically"
     )]
     NotArchived(u32),
 }

@@ -55,8 +55,8 @@ pub enum Error {
     Toml { path: PathBuf, problem: String },
     /// The member has left, and its last epoch is over.
     #[error(
-        "the server configured in {path} has retired, and its member is in no later epoch: it no longer needs to \
-        run"
+        "the server configured in {path} has retired, and is not a member of any later cluster configuration: it no \
+         longer needs to run"
     )]
     Retired {
         /// The configuration.

@@ -167,7 +167,10 @@ impl Report {
                  be undone.\n"
             ),
             Err(Error::Nothing { level }) => {
-                format!("The cluster is at feature level {level}: there is nothing to finish.\n")
+                format!(
+                    "The cluster is at feature level {level}: there is nothing to finish, because no upgrade is \
+                     pending.\n"
+                )
             }
             Err(error) => format!("{error}.\n"),
         };

@@ -64,7 +64,8 @@ impl History for HistoryService {
     async fn export_log(&self, request: Request<ExportLogRequest>) -> Answer<Self::ExportLogStream> {
         let (caller, place) = self.enter(&request)?;
         let ExportLogRequest { epoch, after_sequence } = request.into_inner();
-        info!(%caller, epoch, after_sequence, "a member is fetching the log of a past epoch");
+        info!(%caller, epoch, after_sequence, "a member is fetching the log of a past epoch (an earlier cluster \
+            configuration)");
         let (history, asked) =
             (self.history.clone(), ExportEvidenceRequest { after_sequence, ..Default::default() });
         let export = spawn_blocking(move || PastExport::begin(history, epoch, &asked)).await;
@@ -79,7 +80,8 @@ impl History for HistoryService {
         let (ListVerdictRecordsRequest { epoch, cursor }, history) =
             (request.into_inner(), self.history.clone());
         if cursor.is_empty() {
-            info!(%caller, epoch, "exporting the verdict records of a past epoch");
+            info!(%caller, epoch, "exporting the mail delivery records of a past epoch (an earlier cluster \
+                configuration)");
         }
         let page = off_thread(place, move || {
             let page = history.store().map(|store| store.records(epoch, &cursor, PIECE)).transpose();

@@ -143,7 +143,7 @@ impl Peer for PeerService {
         let of_next = |command: &Command| matches!(command, Command::Party(demand) if tenure.owner_of(&demand.nro) == Owner::Next);
         if tenure.ends().is_some() && commands.iter().any(of_next) {
             return Err(error::unavailable(
-                "this exchange belongs to the next epoch, whose members decide it",
+                "this mail belongs to the next cluster configuration (epoch), whose members decide its outcome",
             ));
         }
         let unordered = |fault: sequencer::Error| error::unavailable(fault.to_string());
@@ -276,7 +276,12 @@ impl Peer for PeerService {
         let (member, _place) = self.caller(&request)?;
         let HealRequest { era, call, start } = request.into_inner();
         let told = self.healing.answer(member, LogResetStatus { era, call, start }).await;
-        let unhealthy = || Status::unavailable("this server is not known to be healthy");
+        let unhealthy = || {
+            Status::unavailable(
+                "this server is not known to be healthy, so it does not take part in \
+                 the vote on resetting the Raft log",
+            )
+        };
         let LogResetStatus { era, call, start } = told.map_err(error::internal)?.ok_or_else(unhealthy)?;
         Ok(Response::new(HealResponse { era, call, start }))
     }
@@ -427,7 +432,8 @@ fn share_result(id: ExchangeId, given: Result<(Verdict, SignatureShare), signing
             ShareResult { share: share.to_bytes().to_vec(), verdict: verdict.code().into(), ..none }
         }
         Err(problem) => {
-            tracing::debug!(exchange = %id, %problem, "refusing to give a signature share");
+            tracing::debug!(exchange = %id, %problem, "refusing to give another member this server's share of a \
+                threshold signature");
             none
         }
     }

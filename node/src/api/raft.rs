@@ -190,7 +190,9 @@ impl PeerStream {
 
     async fn answer(&mut self) -> Result<Bytes, Status> {
         let answer = self.answers.message().await?;
-        answer.map(|answer| answer.body.into()).ok_or_else(|| Status::unavailable("the stream has ended"))
+        answer.map(|answer| answer.body.into()).ok_or_else(|| {
+            Status::unavailable("the Raft stream to the other member ended before a response arrived")
+        })
     }
 }
 

@@ -133,7 +133,9 @@ impl Epochs for EpochService {
             }
             self.prepare_newcomer(pending, change).await?
         } else {
-            return Err(not_now(&"the epoch that this reconfiguration ends is not running on this server"));
+            return Err(not_now(
+                &"this server is not running the cluster configuration (epoch) that this reconfiguration replaces",
+            ));
         };
         Ok(Response::new(PrepareEpochResponse { runs }))
     }
@@ -176,7 +178,9 @@ impl Epochs for EpochService {
         self.gate.operator(&request)?;
         let engine = match ApprovedChange::parse(&request.get_ref().change) {
             Ok(change) => self.ended_by(&change).ok_or_else(|| {
-                not_now(&"the epoch that this reconfiguration ends is not running on this server")
+                not_now(
+                    &"this server is not running the cluster configuration (epoch) that this reconfiguration replaces",
+                )
             }),
             Err(_) => self.engines.of(&request),
         }?;

@@ -236,8 +236,8 @@ async fn verdict(
     tokio::select! {
         decided = certified => decided,
         expired = expiry(&contact, &admitted, &window, source) => expired,
-        () = handed_over(&contact, &admitted) => Err(error::unavailable("a reconfiguration has moved this exchange to \
-            the next epoch: retry")),
+        () = handed_over(&contact, &admitted) => Err(error::unavailable("a reconfiguration has moved this mail to the \
+            cluster's new members: retry")),
     }
 }
 

@@ -80,8 +80,7 @@ pub enum UnfitToLead {
     #[error("this server was told to step down as leader")]
     Resting,
     #[error(
-        "more than f members (the number of tolerated faults) suspect this leader, and no longer follow it in \
-        this term"
+        "too many members suspect this server of being a faulty leader, and have stopped following it in this Raft term"
     )]
     Suspected,
     #[error(

@@ -41,7 +41,7 @@ const MEMBERSHIP: u8 = 2;
 pub enum Error {
     #[error("{problem}, at byte {at}")]
     At { at: usize, problem: Box<Error> },
-    #[error("{expected} more bytes expected, {found} found")]
+    #[error("the data is truncated: {expected} more bytes expected, {found} found")]
     Short { expected: u64, found: u64 },
     #[error("{found} trailing bytes")]
     Trailing { found: usize },
@@ -57,11 +57,11 @@ pub enum Error {
     TooMany { expected: u64, found: u64 },
     #[error("expected IDs in ascending order, found {found} after {last}")]
     Order { last: u64, found: u64 },
-    #[error("voter {found} is not a member")]
+    #[error("Raft voter {found} is not a member of the cluster")]
     UnknownVoter { found: u64 },
     #[error("the Raft membership has an empty set of voters")]
     NoVoters,
-    #[error("text is not UTF-8")]
+    #[error("an encoded text field is not UTF-8")]
     Text,
     #[error("expected a string of at most {expected} bytes, found {found} bytes")]
     LongText { expected: usize, found: usize },

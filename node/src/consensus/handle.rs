@@ -80,14 +80,14 @@ pub enum Refusal {
     NotTaken(String),
     #[error("snapshot refused: another one is being received")]
     Busy,
-    #[error("this server does not vote in elections until its ledger is restored: {0}")]
+    #[error("this server does not vote in elections until its ledger (state machine) is restored: {0}")]
     Recovering(String),
     #[error("this server does not vote in elections: its Raft log was rolled back or lost")]
     SetBack,
     /// The lead was offered to this node, and it can't take it.
     #[error("{0}")]
     NoLead(String),
-    #[error("a chunk of {found} bytes is too large; the limit is {expected}")]
+    #[error("a snapshot chunk of {found} bytes is too large; the limit is {expected}")]
     LargeChunk { expected: usize, found: usize },
     #[error("consensus has stopped: {0}")]
     Fatal(String),

@@ -221,7 +221,11 @@ impl Handle {
             there.map(|there| there.index) == now.last_log_index && applied == now.last_log_index
         };
         let waited = self.raft().wait(Some(lease)).metrics(level, "a successor with the complete log").await;
-        waited.map_err(|_| "its log is behind, or it does not answer".to_owned())?;
+        waited.map_err(|_| {
+            "the member chosen as the next leader is missing Raft log entries, or does not \
+            answer"
+                .to_owned()
+        })?;
 
         let offer = ElectionRequest { vote, last_log_id: self.last_log_id() };
         let transfer = inner.grants.transfer(to, vote.leader_id.term).map_err(|error| error.to_string())?;
@@ -231,7 +235,7 @@ impl Handle {
         match timeout(lease, (inner.offer)(to, message)).await {
             Ok(Ok(_)) => {}
             Ok(Err(error)) => return Err(error.to_string()),
-            Err(_) => return Err("it does not answer in time".into()),
+            Err(_) => return Err("the member chosen as the next leader did not answer in time".into()),
         }
         let mut leader = self.watch_leader();
         let other = leader.wait_for(|leader| leader.as_ref().is_some_and(|leader| leader.id != self.id()));
@@ -239,7 +243,7 @@ impl Handle {
             Ok(Ok(leader)) => {
                 leader.as_ref().map(|leader| leader.id).ok_or_else(|| "there is no leader".into())
             }
-            _ => Err("it was not elected in time".into()),
+            _ => Err("the member chosen as the next leader was not elected in time".into()),
         }
     }
 
@@ -254,14 +258,18 @@ impl Handle {
         message_filter::check_offer(from, &request)?;
         let (own, term) = (self.id(), request.vote.leader_id.term);
         if self.followed_since().await?.vote != request.vote {
-            return Err(Refusal::NoLead("it does not follow this leader".into()));
+            return Err(Refusal::NoLead(
+                "the member chosen as the next leader does not follow the current leader".into(),
+            ));
         }
         self.inner().grants.check_transfer(from, term, own, &front.shown)?;
         if let Some(reason) = self.bars_from_lead(&mut UnappliedTail::default()) {
             return Err(Refusal::NoLead(reason));
         }
         if request.last_log_id > self.last_log_id() {
-            return Err(Refusal::NoLead("its log is behind".into()));
+            return Err(Refusal::NoLead(
+                "the member chosen as the next leader is missing Raft log entries".into(),
+            ));
         }
         let next = term.saturating_add(1);
         *self.inner().transfers.0.own.lock() = Some((next, front.shown));

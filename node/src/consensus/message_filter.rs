@@ -67,9 +67,11 @@ pub enum Violation {
     NotElected { term: u64, found: u64 },
     #[error("node {found} requests votes in term {term}, but its Raft vote is already marked as elected")]
     AlreadyElected { term: u64, found: u64 },
-    #[error("{what} is {found}, at most {MAX_NUMBER} expected")]
+    #[error("{what} in a Raft message is {found}, but the maximum is {MAX_NUMBER}")]
     TooGreat { what: &'static str, found: u64 },
-    #[error("the term is {found}, which is implausibly high: expected at most {latest}")]
+    #[error(
+        "the term is {found}, which is implausibly high for a Raft election term: expected at most {latest}"
+    )]
     FarAhead { latest: u64, found: u64 },
     #[error("node {found} is not a member of the current configuration")]
     NoMember { found: u64 },
@@ -81,7 +83,7 @@ pub enum Violation {
     Transfer(String),
     #[error("node {node} presents {found} signed vote grants for term {term}, but a leader needs {expected}")]
     NotGranted { term: u64, node: u64, expected: usize, found: usize },
-    #[error("the membership {found} differs from the cluster's signed configuration")]
+    #[error("the membership {found} in a Raft message differs from the cluster's signed configuration")]
     Members { found: String },
     #[error("the follower acknowledged entry {found}, which was not among those sent (up to {sent})")]
     NotSent { sent: String, found: String },
@@ -108,9 +110,11 @@ pub enum Violation {
     Convicted { node: u64 },
     #[error("node {node} starts elections too often, and gets no vote for {left_millis} ms")]
     TooSoon { node: u64, left_millis: u128 },
-    #[error("ignoring term {term} from node {node}: too few members confirm it")]
+    #[error("ignoring term {term} from node {node}: too few members confirm that this Raft term has begun")]
     Claimed { term: u64, node: u64 },
-    #[error("the response reports {found} as a higher term, but the request had {sent}")]
+    #[error(
+        "the follower claims to have seen a higher Raft term, but {found} is not higher than the request's {sent}"
+    )]
     NotLater { sent: String, found: String },
     #[error(
         "entry {index} has the timestamp {found}, but this server's clock plus the allowed skew is only {latest}; \

@@ -194,5 +194,5 @@ async fn recover(handle: Handle, recovering: watch::Sender<Option<LogId>>) {
         return;
     }
     recovering.send_replace(None);
-    info!("the ledger is restored: this server has rejoined the cluster");
+    info!("the ledger (state machine) is restored: this server has rejoined the cluster");
 }

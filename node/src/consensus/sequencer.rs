@@ -63,9 +63,7 @@ pub enum Error {
     /// It is not known whether the entry was ordered: the ledger will tell.
     #[error("the entry may not have been committed: {0}")]
     Unknown(String),
-    #[error(
-        "this exchange belongs to the next epoch: the members of the new cluster configuration decide it"
-    )]
+    #[error("this mail belongs to the next cluster configuration (epoch), whose members decide its outcome")]
     NextEpoch,
     #[error("the server is shutting down")]
     Stopped,

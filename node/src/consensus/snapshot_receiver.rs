@@ -80,8 +80,10 @@ impl Handle {
                     return Ok(message::encode(&InstallResponse::new(held))?);
                 }
             }
-            let staged =
-                staged.inspect(|_| info!(from, position = ?meta.last_log_id, "a snapshot was verified"));
+            let staged = staged.inspect(|_| {
+                info!(from, position = ?meta.last_log_id, "a snapshot was verified after it was \
+                    received from the leader")
+            });
             SnapshotData::Staged(staged.inspect_err(|_| metrics::snapshot_refused())?)
         };
         let (data, turn) = self.fitting(data, meta.last_log_id).await?;

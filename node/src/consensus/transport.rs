@@ -15,7 +15,7 @@ pub enum Error {
     #[error("refused: {0}")]
     Refused(String),
     /// It does not know the question: its version is an earlier one.
-    #[error("the member's version does not support this call")]
+    #[error("the other member's software version does not support this call")]
     Unsupported,
 }
 

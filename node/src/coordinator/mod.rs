@@ -248,7 +248,7 @@ impl RequestCoordinator {
             }
             if self.ledger.tenure().rejects(&demand.nro) {
                 return Err(error::unavailable(
-                    "a reconfiguration is moving this exchange to the new members: retry",
+                    "a reconfiguration is moving this mail to the cluster's new members: retry",
                 ));
             }
             let result = match self.submit_command(&command).await {
@@ -325,8 +325,8 @@ impl RequestCoordinator {
             let frozen = self.ledger.tenure().reached(|stage| matches!(stage, HandoverStage::Frozen));
             let token = tokio::select! {
                 token = self.collector.token_since(exchange, since) => token,
-                () = frozen => return Err(error::unavailable("a reconfiguration has moved this exchange to the next \
-                    epoch: retry")),
+                () = frozen => return Err(error::unavailable("a reconfiguration has moved this mail to the cluster's \
+                    new members: retry")),
             };
             match token {
                 Ok((exchange, token)) => {
@@ -335,7 +335,8 @@ impl RequestCoordinator {
                     return Ok((exchange, token));
                 }
                 Err(collect_shares::Error::TooFew { needed, found }) => {
-                    debug!(%exchange, needed, found, "too few signature shares; retrying");
+                    debug!(%exchange, needed, found, "too few members sent their share of the threshold signature; \
+                        retrying");
                     self.rounds.stuck(*exchange);
                     missing.get_or_insert_with(metrics::MissingSharesGuard::begin);
                     tokio::time::sleep(RETRY).await;

@@ -220,13 +220,13 @@ impl Service {
                 if !self.drain.is_drained() {
                     self.consensus.allow_leadership();
                 }
-                info!(free_mib, "there is enough disk space: accepting new exchanges");
+                info!(free_mib, "there is enough disk space: accepting new mails");
             }
             WriteMode::NothingNew => {
                 self.consensus.rest(None);
                 error!(
                     free_mib,
-                    "the disk is almost full: rejecting new exchanges; free some space, and the server resumes \
+                    "the disk is almost full: rejecting new mails; free some space, and the server resumes \
                      automatically"
                 );
             }

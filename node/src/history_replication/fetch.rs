@@ -61,7 +61,7 @@ impl EpochFetch<'_> {
             self.records().await?;
         }
         if !self.has_all() {
-            return Err(invalid("it sent fewer verdicts or proofs than it announced"));
+            return Err(invalid("the other member sent fewer delivery records or proofs than it announced"));
         }
         Ok(self.store.finish(epoch, self.source.completeness.max(own.completeness))?)
     }
@@ -95,10 +95,10 @@ impl EpochFetch<'_> {
         let stream = within(TIMEOUT, self.client().export_log(request)).await?.into_inner();
         let mut records = Records { stream, piece: Vec::new(), offset: 0, allowance: TIMEOUT };
         let Some(Ok(Record::Header(header))) = records.next().await?.as_deref().map(Record::parse) else {
-            return Err(invalid("its log has no header"));
+            return Err(invalid("the log that the other member sent has no header"));
         };
         if (header.epoch, header.sequence) != (epoch, after) {
-            return Err(invalid("it sent a different log than the one requested"));
+            return Err(invalid("the other member sent a different log than the one requested"));
         }
         Verifier::new(header.clone(), &self.trust, 0).map_err(invalid)?;
         if self.store.frontier(epoch, after)?.as_ref() != Some(&header.log) {
@@ -150,7 +150,7 @@ impl EpochFetch<'_> {
             for record in &records {
                 let place = Some((record.leaf.time, record.leaf.exchange));
                 if std::mem::replace(&mut last, place) >= place {
-                    return Err(invalid("its records are not in order"));
+                    return Err(invalid("the delivery records that the other member sent are not in order"));
                 }
             }
             self.history.check_room()?;
@@ -171,7 +171,9 @@ fn verify_records(view: &View, page: &[Vec<u8>]) -> Result<Vec<VerdictRecord>, E
         page.iter().map(|bytes| VerdictRecord::parse(bytes)).collect::<Result<_, _>>().map_err(invalid)?;
     let tokens = records.iter().map(|record| record.verify_except_token(view, clock::now()));
     if !view.public_key().verify_batch(&tokens.collect::<Result<Vec<_>, _>>().map_err(invalid)?, &mut OsRng) {
-        return Err(invalid("a token is not signed with the cluster's key"));
+        return Err(invalid(
+            "a fetched delivery record has a threshold signature that was not made with the cluster's key",
+        ));
     }
     Ok(records)
 }
@@ -218,7 +220,11 @@ impl Batches {
     async fn record(&mut self, bytes: &mut usize) -> Result<Vec<u8>, Error> {
         let record = self.records.next().await?.ok_or_else(|| invalid("its log ends early"))?;
         *bytes += record.len();
-        if *bytes > MAX_BATCH_BYTES { Err(invalid("an entry is too large")) } else { Ok(record) }
+        if *bytes > MAX_BATCH_BYTES {
+            Err(invalid("a log entry that the other member sent is too large"))
+        } else {
+            Ok(record)
+        }
     }
 
     async fn next(mut self) -> Result<Option<(Batch, Self)>, Error> {
@@ -249,7 +255,9 @@ impl Batch {
             let mut kept = Vec::new();
             for bytes in encoded {
                 let Record::Kept(leaf) = Record::parse(&bytes).map_err(invalid)? else {
-                    return Err(invalid("expected the stored evidence of a log leaf"));
+                    return Err(invalid(
+                        "the fetched log has the wrong record type where a mail's signed evidence should be",
+                    ));
                 };
                 verifier.take(Record::Kept(leaf.clone()), &mut tokens);
                 kept.push(leaf.into());

@@ -152,7 +152,7 @@ impl Handle {
             info!(
                 epoch,
                 verdicts = store.state(epoch).verdicts,
-                "archived the ended epoch in the history store"
+                "archived the records of the previous cluster configuration (epoch) in the history store"
             );
         }
         Ok(())
@@ -174,7 +174,8 @@ impl Handle {
             Ok::<_, Error>(())
         };
         if let Err(problem) = add() {
-            error!(%problem, "an archive of past epochs can't be read; they are fetched from the other members");
+            error!(%problem, "cannot read an archive of earlier cluster configurations (epochs); its records will be \
+                fetched from the other members");
         }
     }
 
@@ -217,8 +218,8 @@ impl Handle {
             }
             Files::new(&data).put_imported(&epochs)?;
             self.0.archives.lock().remove(&data);
-            info!(path = %Archive::path(&data).display(), "the archive of past epochs is imported into the history \
-                store");
+            info!(path = %Archive::path(&data).display(), "imported the archived records of earlier cluster \
+                configurations (epochs) into the history store");
         }
         Ok(())
     }

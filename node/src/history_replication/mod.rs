@@ -372,7 +372,8 @@ fn set_aside(data: &Path) -> io::Result<()> {
     if store.exists() {
         remove(&aside)?;
         fs::rename(&store, &aside)?;
-        info!(path = %aside.display(), "keeping the damaged history store until all epochs are fetched again");
+        info!(path = %aside.display(), "keeping the damaged history database until its contents are fetched again from \
+            the other members");
     }
     remove(&data.join(DAMAGE_MARKER))
 }

@@ -68,7 +68,7 @@ impl Handle {
             let has_news = self.poll_peers().await;
             let history = self.clone();
             if let Ok(Err(error)) = tokio::task::spawn_blocking(move || history.follow_hand_overs()).await {
-                self.warn_of(&error, "failed to record the end of an epoch");
+                self.warn_of(&error, "failed to record that a cluster configuration (epoch) has ended");
             }
             if has_news | (std::mem::replace(&mut own, self.holdings()) != own) {
                 news = Instant::now();
@@ -116,7 +116,7 @@ impl Handle {
         let (mut copies, mut fetches) = (Backoff(BTreeMap::new()), Backoff(BTreeMap::new()));
         loop {
             if let Err(error) = self.import_archives().await {
-                self.warn_of(&error, "failed to import an archive");
+                self.warn_of(&error, "failed to import an archive into the history database");
             }
             let trust = self.trust();
             let views: Vec<&View> =
@@ -152,7 +152,8 @@ impl Handle {
         match self.copy_ledger(&local).await {
             Ok(()) if is_last => drop(self.0.copied_last.lock().insert(epoch)),
             Ok(()) => {}
-            Err(error) => self.warn_of(&error, "failed to archive the ledger of an ended epoch"),
+            Err(error) => self
+                .warn_of(&error, "failed to archive the records of a previous cluster configuration (epoch)"),
         }
     }
 
@@ -173,7 +174,12 @@ impl Handle {
         let Some(source) = sources.into_iter().find(is_due) else { return false };
         let Some(&(peer, offer)) = offers.get(source.place) else { return false };
         let (started, member) = (Instant::now(), &peer.member.name);
-        info!(epoch, member, verdicts = offer.verdicts, "fetching the history of a past epoch");
+        info!(
+            epoch,
+            member,
+            verdicts = offer.verdicts,
+            "fetching the history of a past epoch (an earlier cluster configuration) from another member"
+        );
         *self.0.fetching.lock() =
             Some(Progress { epoch, started, verdicts_before: own.verdicts, expected: offer.verdicts });
         let fetched = async {
@@ -181,8 +187,15 @@ impl Handle {
             EpochFetch { history: self, store, trust, view, peer, offer, source }.run().await
         };
         match fetched.await {
-            Ok(()) => info!(epoch, member, "fetched the history of a past epoch"),
-            Err(error) => self.warn_of(&error, &format!("epoch {epoch} could not be fetched from {member}")),
+            Ok(()) => info!(
+                epoch,
+                member,
+                "fetched the history of a past epoch (an earlier cluster configuration) from another member"
+            ),
+            Err(error) => self.warn_of(
+                &error,
+                &format!("the history of configuration epoch {epoch} could not be fetched from {member}"),
+            ),
         }
         *self.0.fetching.lock() = None;
         backoff.start(key(peer));
@@ -220,7 +233,7 @@ impl Handle {
             if let Ok(Err(error)) = dropping.await {
                 self.warn_of(
                     &error.into(),
-                    "failed to delete signed statements whose retention period has ended",
+                    "failed to delete senders' and recipients' signed evidence whose retention period has ended",
                 );
             }
         }

@@ -55,11 +55,14 @@ pub fn finish(
                 }
             }
         }
-        None => warn!("the key ceremony finished without this server: it has no key share and cannot sign"),
+        None => warn!(
+            "the key ceremony (distributed key generation) finished without this server: it has no key share \
+             and cannot sign"
+        ),
     }
     write(&paths.transcript, &state.transcript.to_bytes())?;
     complete(config, paths)?;
-    info!(cluster = %trust.cluster(), "the key ceremony is done");
+    info!(cluster = %trust.cluster(), "the key ceremony is done: the cluster's signing key has been generated");
     Ok(trust)
 }
 

@@ -102,7 +102,8 @@ async fn run(orderer: &MessageProposer, account: ProbeRequester, message: &Messa
             // Whoever leads next is not kept waiting by one that does not answer.
             tokio::select! {
                 given = orderer.submit(account, bytes, false) => if let Err(problem) = given {
-                    debug!(problem, "the message used to probe the leader is not committed yet");
+                    debug!(problem, "the test message that checks whether the leader makes progress is not committed \
+                        yet");
                 },
                 _ = leader.changed() => {}
             }

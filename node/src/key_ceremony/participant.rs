@@ -66,7 +66,9 @@ async fn act(options: Options) -> Result<CeremonyResult, Error> {
     let Options { identity, log, kept: file, orderer, lost, .. } = options;
     let mut kept = file.get()?;
     if kept.as_ref().is_some_and(|kept| !kept.is_about(log.ceremony().proposal().digest())) {
-        info!("destroyed the key ceremony state of a previous cluster proposal");
+        info!(
+            "destroyed the key generation state left over from a previously proposed cluster configuration"
+        );
         kept = None;
         keep(&file, None)?;
     }
@@ -185,7 +187,8 @@ where
                     Ok((ceremony, transcript)) => {
                         info!(
                             other,
-                            "the key ceremony finished without this server; adopting the verified transcript"
+                            "the key ceremony finished without this server; adopting its result from another member's \
+                             verified transcript"
                         );
                         log.adopt(ceremony, transcript);
                     }
@@ -204,7 +207,8 @@ fn checked(own: &State, transcript: Transcript) -> Result<(Ceremony, Transcript)
     let (expected, found) = (own.ceremony.proposal().digest(), transcript.proposal().proposal().digest());
     if expected != found {
         return Err(format!(
-            "the key ceremony transcript belongs to cluster proposal {found}, but this server's is {expected}"
+            "the key ceremony transcript belongs to cluster proposal {found}, but this server was started with \
+             proposal {expected}"
         ));
     }
     let (ceremony, _) = transcript.check().map_err(|error| error.to_string())?;

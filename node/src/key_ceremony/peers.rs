@@ -46,7 +46,7 @@ impl Peers {
             while let Some(part) = parts.message().await? {
                 bytes.extend(part.bytes);
                 if bytes.len() > Transcript::MAX_BYTES {
-                    return Err(Status::out_of_range("the transcript exceeds the size limit"));
+                    return Err(Status::out_of_range("the key ceremony transcript exceeds the size limit"));
                 }
             }
             Ok(bytes)
@@ -85,7 +85,7 @@ impl PeerLinks for Peers {
                     debug!(
                         index,
                         status = describe(&status),
-                        "failed to send a member the complaints about the leader"
+                        "failed to send a member the signed reports that the leader is suspected of being faulty"
                     );
                 }
             }

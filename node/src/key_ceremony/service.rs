@@ -189,7 +189,7 @@ impl Service for CeremonyService {
         let (found, most) = (message.len(), orderer.most);
         if found > most {
             return Err(Status::invalid_argument(format!(
-                "the message has {found} bytes; the limit is {most}"
+                "the key ceremony message has {found} bytes; the limit is {most}"
             )));
         }
         if !passed_on {
@@ -207,7 +207,8 @@ impl Service for CeremonyService {
         let Stage::Running { orderer, .. } = &self.stage else { return Err(is_over()) };
         if message.len() > orderer.most || suspicions.len() > MAX_SUSPICIONS {
             return Err(Status::invalid_argument(format!(
-                "the message has {} bytes and {} complaints about the leader; the limits are {} and {MAX_SUSPICIONS}",
+                "the key ceremony message has {} bytes and {} reports of a faulty leader; the limits are {} and \
+                 {MAX_SUSPICIONS}",
                 message.len(),
                 suspicions.len(),
                 orderer.most

@@ -35,10 +35,11 @@ pub const PART_LABEL: &str = "FAIRPOST KEY PART";
 pub enum Error {
     #[error("the key share backup is damaged: {0}")]
     Cbor(#[from] cbor::Error),
-    #[error("the key share backup belongs to cluster {found}, but this is {expected}")]
+    #[error("the key share backup belongs to cluster {found}, but this cluster is {expected}")]
     Cluster { expected: ClusterId, found: ClusterId },
     #[error(
-        "the key share backup is from epoch {found}, but the cluster is in epoch {expected}, which has new shares"
+        "the key share backup is from epoch {found}, but the cluster is in epoch {expected}, whose reconfiguration \
+         replaced all key shares"
     )]
     Epoch { expected: u32, found: u32 },
     #[error(transparent)]

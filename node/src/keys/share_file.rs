@@ -47,7 +47,7 @@ pub enum Error {
     Malformed { path: PathBuf, problem: String },
     #[error("the share file {path} belongs to cluster {found}, but this server's is {expected}")]
     Cluster { path: PathBuf, expected: ClusterId, found: String },
-    #[error("the share file {path} is for member {found} in epoch {epoch}, and this is {expected}")]
+    #[error("the share file {path} is for member {found} in epoch {epoch}, but this server is {expected}")]
     Member { path: PathBuf, expected: String, found: String, epoch: u32 },
     #[error(
         "the data directory {data} is empty, but the key share in {share} was already used with databases there: is \
@@ -59,15 +59,18 @@ pub enum Error {
     NoShare,
     #[error("the key share in {path} is encrypted; unlock it with `fairpostctl share open`")]
     Encrypted { path: PathBuf },
-    #[error("the key share in {path} is erased: its epoch is over")]
+    #[error(
+        "the key share in {path} is erased: its epoch is over (a reconfiguration has replaced the share)"
+    )]
     Erased { path: PathBuf },
     #[error("the key share in {path} is not encrypted: it needs no passphrase")]
     NotEncrypted { path: PathBuf },
     #[error("{path}: {source}")]
     Passphrase { path: PathBuf, source: passphrase::Error },
     #[error(
-        "the key share {path} is a read-only systemd credential, and is not bound to a witness database yet: point \
-         `share` at a file, run the server once, then create the credential from that file"
+        "the key share {path} is a read-only systemd credential, and is not yet bound to the database that records \
+         this server's signatures: point `share` at a file, run the server once, then create the credential from that \
+         file"
     )]
     Credential { path: PathBuf },
     #[error("the key share in {path} does not match the cluster's public commitment: restore the right file")]
@@ -312,10 +315,24 @@ fn read(path: &Path, owner: &Owner) -> Result<(Content, Option<[u8; 16]>), Error
             Content::Encrypted(encrypted.map_err(|_| malformed(problem.into()))?)
         }
         (3, None, None) => Content::Erased,
-        (1, ..) => return Err(malformed("format 1 requires `share`, and no `encrypted_share`".into())),
-        (2, ..) => return Err(malformed("format 2 requires `encrypted_share`, and no `share`".into())),
-        (3, ..) => return Err(malformed("format 3 marks an erased share, and must not contain one".into())),
-        (found, ..) => return Err(malformed(format!("format {found}, expected 1 to 3"))),
+        (1, ..) => {
+            return Err(malformed(
+                "key share file format 1 requires `share`, and no `encrypted_share`".into(),
+            ));
+        }
+        (2, ..) => {
+            return Err(malformed(
+                "key share file format 2 requires `encrypted_share`, and no `share`".into(),
+            ));
+        }
+        (3, ..) => {
+            return Err(malformed(
+                "key share file format 3 marks an erased share, so the file must not contain a share".into(),
+            ));
+        }
+        (found, ..) => {
+            return Err(malformed(format!("unknown key share file format {found}, expected 1 to 3")));
+        }
     };
     Ok((content, witness))
 }

@@ -193,7 +193,7 @@ impl Rebuild {
         }
         if block.sequence > self.state.sequence {
             return Err(wrong(format!(
-                "received block {}, but the snapshot's state says that {} is the last",
+                "received block {} of a snapshot, but the snapshot declares that block {} is its last",
                 block.sequence, self.state.sequence
             )));
         }
@@ -208,7 +208,7 @@ impl Rebuild {
         for leaf in &block.leaves {
             if leaf.round == Round::FIRST && leaf.time != block.time {
                 return Err(wrong(format!(
-                    "exchange {} has time {}, but the snapshot's block that contains it has {}",
+                    "the snapshot's record of mail {} has time {}, but the block that contains the record has time {}",
                     leaf.exchange, leaf.time, block.time
                 )));
             }
@@ -224,7 +224,7 @@ impl Rebuild {
         }
         if block.raised < self.progress.raised {
             return Err(wrong(format!(
-                "the snapshot's block {} lowers the cluster's feature level",
+                "the snapshot's block {} lowers the cluster's feature level (cluster version), which can only increase",
                 block.sequence
             )));
         }
@@ -254,13 +254,13 @@ impl Rebuild {
             ((self.progress.last.0, self.progress.place), (exchange.sequence, exchange.place));
         if expected != found {
             return Err(wrong(format!(
-                "the snapshot's record of exchange {id} declares block and position {found:?}, expected {expected:?}"
+                "the snapshot's record of mail {id} declares block and position {found:?}, expected {expected:?}"
             )));
         }
         let leaf = self.progress.awaited.pop_front();
         if leaf != Some(exchange.leaf) {
             return Err(wrong(format!(
-                "the snapshot's record of exchange {id} has the Merkle leaf {:?}, but its block has {leaf:?}",
+                "the snapshot's record of mail {id} has the Merkle leaf {:?}, but its block has {leaf:?}",
                 exchange.leaf
             )));
         }
@@ -272,8 +272,8 @@ impl Rebuild {
                     ((exchange.leaf.nro, exchange.leaf.evidence), (Digest::of(&exchange.nro), evidence));
                 if expected != found {
                     return Err(wrong(format!(
-                        "the snapshot's record of exchange {id} has the evidence digests {found:?}, but its Merkle \
-                         leaf names {expected:?}"
+                        "the snapshot's record of mail {id} has the evidence digests {found:?}, but its Merkle leaf \
+                         names {expected:?}"
                     )));
                 }
             }
@@ -282,8 +282,8 @@ impl Rebuild {
                 let bytes = exchange.nro.len().saturating_add(exchange.evidence.as_ref().map_or(0, Vec::len));
                 if bytes > 0 || when < due || when > self.latest {
                     return Err(wrong(format!(
-                        "exchange {id} in the snapshot lacks its evidence, deleted at {when}, but deletion is allowed \
-                         only between the end of retention, {due}, and {}",
+                        "the snapshot says that the evidence of mail {id} was deleted at {when}, but deletion is \
+                         allowed only between {due} (the end of its retention period) and {}",
                         self.latest
                     )));
                 }
@@ -322,7 +322,8 @@ impl Rebuild {
         }
         if self.state.raised != self.progress.raised {
             return Err(wrong(
-                "the snapshot's state and its last block have different feature levels".into(),
+                "the snapshot is inconsistent: its state and its last block have different feature levels (cluster \
+                 versions)".into(),
             ));
         }
         Ok(self.state)
@@ -331,9 +332,10 @@ impl Rebuild {
     fn complete(&self) -> Result<(), Error> {
         match self.progress.awaited.front() {
             None => Ok(()),
-            Some(leaf) => {
-                Err(wrong(format!("exchange {} is in the evidence log but has no record", leaf.exchange)))
-            }
+            Some(leaf) => Err(wrong(format!(
+                "mail {} is listed in the snapshot's evidence log, but has no record in the snapshot",
+                leaf.exchange
+            ))),
         }
     }
 }

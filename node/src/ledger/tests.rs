@@ -385,7 +385,8 @@ fn more_than_the_state_says_is_refused_at_once() {
     let told = Told { state: whole.state, ..ledger.told() };
     let refused = told.rebuild(&world).unwrap_err().to_string();
     assert!(
-        refused.contains("received block 3, but the snapshot's state says that 2 is the last"),
+        refused
+            .contains("received block 3 of a snapshot, but the snapshot declares that block 2 is its last"),
         "{refused}"
     );
 }
@@ -405,7 +406,7 @@ fn evidence_may_be_missing_only_once_it_need_not_be_kept() {
     let second = Timestamp::from_millis(due.millis() - 1).unwrap();
     for (when, block) in [(second, 0), (due, 1), (Timestamp::from_millis(due.millis() + 1).unwrap(), 0)] {
         let refused = without(when, block).unwrap_err().to_string();
-        assert!(refused.contains("lacks its evidence"), "{refused}");
+        assert!(refused.contains("deletion is allowed only"), "{refused}");
     }
     // Whoever hands on the ledger as it was before the last entry may have dropped by that one's time what was due.
     let mut before = three_exchanges(&world).told();

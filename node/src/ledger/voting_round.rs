@@ -50,41 +50,46 @@ use crate::messages::signer::{SignerError, signed_by};
 pub enum Error {
     #[error("NRO: {0}")]
     Nro(cose::Error),
-    #[error("exchange {0} has no first voting round")]
+    #[error("cannot open another voting round on the outcome of mail {0}: it has had no first round")]
     NoFirst(ExchangeId),
-    #[error("exchange {0} is already decided in the same log entry")]
+    #[error("the outcome of mail {0} is already decided in the same log entry")]
     SameEntry(ExchangeId),
-    #[error("exchange {0} has reached the maximum number of voting rounds")]
+    #[error("the vote on the outcome of mail {0} has reached the maximum number of voting rounds")]
     NoMore(ExchangeId),
-    #[error("statement {place}: {source}")]
+    #[error("request {place} for a new voting round is invalid: {source}")]
     Statement { place: usize, source: cose::Error },
     /// The statements do not stand in ascending order of their signers, so that one may be there twice.
-    #[error("round-change statement {place} is out of order: its signer {found} must come after {before}")]
+    #[error(
+        "the requests for a new voting round are not sorted by signer: request {place} is signed by {found}, which \
+         must sort after {before}"
+    )]
     Order { place: usize, before: KeyId, found: KeyId },
-    #[error("statement {place}: {source}")]
+    #[error("request {place} for a new voting round is invalid: {source}")]
     Signer { place: usize, source: SignerError },
     #[error(
-        "round-change statement {place} is about exchange {found}, but the sender's signed evidence (NRO) is for \
+        "request {place} for a new voting round is about mail {found}, but the sender's signed evidence is for mail \
          {expected}"
     )]
     Exchange { place: usize, expected: ExchangeId, found: ExchangeId },
-    #[error("round-change statement {place} is for voting round {found}, expected {expected}")]
+    #[error("request {place} for a new voting round asks for round {found}, expected {expected}")]
     Round { place: usize, expected: Round, found: Round },
-    #[error("{found} statements, but {needed} are required")]
+    #[error("a new voting round has signed requests from {found} members, but {needed} are required")]
     Count { needed: usize, found: usize },
-    #[error("statement {place}: the quorum certificate: {source}")]
+    #[error("request {place} for a new voting round has an invalid quorum certificate: {source}")]
     Certificate { place: usize, source: vote::Error },
     #[error("{verdict} at {time}: {source}")]
     Evidence { verdict: Verdict, time: Timestamp, source: evidence::Error },
-    #[error("the quorum certificate refers to the evidence {expected:?}, but {found:?} was submitted")]
+    #[error(
+        "the quorum voted on evidence with the digests {expected:?}, but evidence with {found:?} was submitted"
+    )]
     ForeignEvidence {
         /// The digests that the leaf names: of the NRO and of the evidence.
         expected: (Digest, Option<Digest>),
         found: (Digest, Option<Digest>),
     },
     #[error(
-        "no verdict is possible at {time}: the mail has no timely receipt, withdrawal or refusal, and expires only at \
-         {due}"
+        "the mail's outcome cannot be decided at {time}: it was not accepted in time, withdrawn or refused, and \
+         expires only at {due}"
     )]
     Nothing { time: Timestamp, due: Timestamp },
 }

@@ -137,7 +137,7 @@ impl MemberClients {
                     debug!(
                         index,
                         status = describe(&status),
-                        "failed to send a member the complaints about the leader"
+                        "failed to send a member the signed reports that the leader is suspected of being faulty"
                     );
                 }
             }

@@ -37,7 +37,7 @@ pub fn precondition(reason: &'static str, message: String, metadata: &[(&str, St
 
 /// A receipt came after its exchange's deadline.
 pub fn too_late(expires: Timestamp, time: Timestamp) -> Status {
-    let message = format!("the receipt arrived at {time}, but the deadline was {expires}");
+    let message = format!("the recipient's signed receipt arrived at {time}, but the deadline was {expires}");
     precondition("too_late", message, &[("expires_millis", expires.millis().to_string())])
 }
 

@@ -50,7 +50,10 @@ pub const OWN: Duration = Duration::from_millis(100);
 pub enum Error {
     #[error("the quorum certificate: {0}")]
     Certificate(#[from] vote::Error),
-    #[error("the quorum certificate refers to the evidence {expected:?}, but came with {found:?}")]
+    #[error(
+        "the quorum voted on evidence with the digests {expected:?}, but its certificate came with evidence that has \
+         {found:?}"
+    )]
     Evidence { expected: (Digest, Option<Digest>), found: (Digest, Option<Digest>) },
     /// An acknowledgement is by nobody in the view, for something else, or there twice.
     #[error("the acknowledgement by {0} does not match this quorum certificate")]

@@ -132,7 +132,7 @@ impl ChangeDriver {
             match self.gather(&others, may_move).await {
                 Ok(Some(begun)) => {
                     if let Err(error) = Arc::clone(&self).take_next(begun).await {
-                        debug!(%error, "failed to adopt the next epoch's configuration");
+                        debug!(%error, "failed to adopt the new cluster configuration");
                     }
                 }
                 Ok(None) => debug!("too few servers have signed the same new configuration"),
@@ -218,8 +218,8 @@ impl ChangeDriver {
         end_epoch(self.ending.ledger.tenure(), signed.as_ref(), Some(begun));
         self.newest.send_replace(Arc::new(begun.trust.clone()));
         self.successor.succession.changed.notify_one();
-        info!(epoch = next.epoch(), from = %begun.from, "the new cluster configuration is signed: its members decide \
-            the exchanges created after it begins");
+        info!(epoch = next.epoch(), from = %begun.from, "the new cluster configuration is signed: its members handle \
+            the mails created after it takes effect");
         Ok(true)
     }
 
@@ -236,7 +236,7 @@ impl ChangeDriver {
     async fn tell(self: Arc<Self>, begun: ConfirmedView) {
         let own = Arc::clone(&self);
         if let Ok(Err(error)) = spawn_blocking(move || own.prepare_signed()).await {
-            debug!(%error, "failed to prepare the next epoch for the reconfiguration that this server signed");
+            debug!(%error, "failed to prepare this server to run the new cluster configuration that it signed");
         }
         let request = BeginEpochRequest { trust: begun.trust.to_bytes(), starts: begun.starts };
         let others = servers(self.ending.trust.view(), Some(self.index), &self.credentials);

@@ -86,17 +86,17 @@ impl ClaimFetcher<'_> {
                         self.tenure.hear(place, claims);
                         return info!(
                             member = member.name,
-                            "fetched the list of exchanges that a member of the previous epoch has voted on, or still \
-                             may"
+                            "fetched the list of mails on which a member of the previous cluster configuration has \
+                             voted or may still vote"
                         );
                     }
                     Err(Error::NotGiven(status)) => {
-                        debug!(member = member.name, %status, "failed to fetch a previous \
-                        member's list of claimed exchanges")
+                        debug!(member = member.name, %status, "failed to fetch the list of mails on which a member of \
+                            the previous cluster configuration has voted or may still vote")
                     }
                     Err(Error::NotKept(error)) => {
-                        warn!(member = member.name, %error, "failed to store the list of exchanges that a member of \
-                            the previous epoch has voted on, or still may");
+                        warn!(member = member.name, %error, "failed to store the list of mails on which a member of \
+                            the previous cluster configuration has voted or may still vote");
                         sleep(REST).await;
                     }
                 }
@@ -138,7 +138,11 @@ impl ClaimFetcher<'_> {
         for offset in (0..size).step_by(PIECE as usize) {
             let (_, piece) = self.ask(server, offset).await?;
             if piece.len() as u64 != PIECE.min(size - offset) {
-                return Err(io::Error::new(ErrorKind::InvalidData, "a chunk has the wrong size").into());
+                return Err(io::Error::new(
+                    ErrorKind::InvalidData,
+                    "a chunk downloaded from another member has the wrong size",
+                )
+                .into());
             }
             file.write_all(&piece).await?;
         }

@@ -187,7 +187,9 @@ impl EpochHandover {
         }
         match timeout(2 * DRAIN, self.is_frozen.subscribe().wait_for(|is_frozen| *is_frozen)).await {
             Ok(Ok(_)) => Ok(&self.closer),
-            _ => Err(Status::aborted("this server has not closed its epoch yet: retry")),
+            _ => Err(Status::aborted(
+                "this server has not yet stopped voting under the old cluster configuration: retry",
+            )),
         }
     }
 
@@ -258,7 +260,7 @@ impl EpochHandover {
         let files = files.clone();
         persist("recording that this epoch is frozen", move || files.put_frozen()).await;
         self.is_frozen.send_replace(true);
-        info!("epoch closed: the next epoch's members take over the undecided exchanges");
+        info!("epoch closed: the members of the new cluster configuration take over the pending mails");
     }
 
     /// Whether the tokens of the last entries have arrived. They need not be verified yet.
@@ -302,7 +304,10 @@ impl EpochHandover {
             }
             pauses.pause_briefly().await;
         }
-        warn!("no leader confirmed the end of this epoch's log: closing the epoch with the local log");
+        warn!(
+            "no leader confirmed the last log entry of the old cluster configuration: using this server's own log to \
+             close it"
+        );
     }
 
     async fn erase_share(&self) {
@@ -314,7 +319,10 @@ impl EpochHandover {
         let witness = self.own.witness.clone();
         persist("erasing the key share", move || witness.erase_share()).await;
         if self.own.witness.is_share_erased() {
-            info!("erased the key share of the ended epoch: it now only serves existing verdicts");
+            info!(
+                "erased the key share of the old cluster configuration, which from here on only serves the outcomes \
+                 already decided"
+            );
         } else {
             warn!(
                 "the old key share is no longer needed, but this server cannot erase a systemd credential: delete it \

@@ -38,12 +38,15 @@ use crate::keys::{
 /// Why a server can't join.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("{path}: {problem}; expected the approved change file that adds this server")]
+    #[error(
+        "{path}: {problem}; expected the approved reconfiguration file (change file) that adds this server"
+    )]
     Change { path: PathBuf, problem: String },
-    #[error("{path}: {problem}; expected the cluster's trust file from before the change")]
+    #[error("{path}: {problem}; expected the cluster's trust file from before the reconfiguration")]
     Trust { path: PathBuf, problem: String },
     #[error(
-        "the key resharing is for a different change file than this server's: give all servers the same file"
+        "the key resharing is for a different reconfiguration file (change file) than this server's: give all servers \
+         the same file"
     )]
     OtherChange,
     #[error(transparent)]
@@ -63,9 +66,9 @@ pub enum Error {
     NoLoss,
     #[error("this server's previous key share is encrypted: unlock it with `fairpostctl share open`")]
     Locked,
-    #[error("this server has no key share from this resharing")]
+    #[error("this server received no key share when the cluster key was redistributed (resharing)")]
     NotOfThese,
-    #[error("cannot begin the next epoch: {0}")]
+    #[error("cannot switch to the new cluster configuration: {0}")]
     Begun(String),
     #[error(transparent)]
     Files(#[from] epoch_files::Error),
@@ -215,7 +218,10 @@ impl JoiningServer {
         let share = before.map(|path| old_share(path, &trust, &identity));
         let share = share.transpose()?.flatten();
         if share.is_none() {
-            warn!("this server has no key share of the previous epoch: it will get a new one by resharing");
+            warn!(
+                "this server has no key share from the previous cluster configuration: it will get a new one when \
+                 the key is redistributed"
+            );
         }
         std::fs::create_dir_all(&config.data)
             .map_err(|source| Error::Io { path: config.data.clone(), source })?;
@@ -365,7 +371,7 @@ impl JoiningServer {
         let expected = self.0.change.change().epoch();
         if begun.trust.cluster() != self.0.trust.cluster() || view.epoch() != expected {
             return Err(Error::Begun(format!(
-                "the new cluster configuration is for epoch {}, but this server is waiting for {expected}",
+                "the new cluster configuration is for epoch {}, but this server is waiting for epoch {expected}",
                 view.epoch()
             )));
         }
@@ -407,7 +413,8 @@ impl JoiningServer {
         resharing_files::erase(&config.data)?;
         *kept = None;
         self.destroy_copied_share()?;
-        info!(epoch = view.epoch(), from = %begun.from, "reconfiguration complete: starting this server's new epoch");
+        info!(epoch = view.epoch(), from = %begun.from, "reconfiguration complete: starting this server with the new \
+            cluster configuration");
         Ok(())
     }
 

@@ -53,7 +53,8 @@ const DERIVED: &str = "# Derived at each start from the member's configuration: 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(
-        "no port from {first} to {last} is free for the next epoch; after `fairpostctl upgrade finish` none is needed"
+        "no port from {first} to {last} is free for running the new cluster configuration; after `fairpostctl upgrade \
+         finish`, a reconfiguration needs no additional port"
     )]
     NoPort { first: u16, last: u16 },
     #[error("this server is not listed as a member in the cluster configuration that it runs")]
@@ -126,7 +127,8 @@ impl SharedEpochState {
         if fs::read_to_string(&path).is_ok_and(|before| before != text)
             && let Err(error) = write(directory, CONFIG, &text)
         {
-            warn!(%error, "failed to update this epoch's configuration file: commands will see an outdated one");
+            warn!(%error, "failed to update the server's configuration file for this epoch: command-line tools will \
+                read outdated settings");
         }
         let inside = |path: &Path| directory.join(path);
         let joins = config.joins.map(|joins| JoinFiles {
@@ -273,7 +275,11 @@ impl NextEpoch {
         write(&directory, CHANGE, &armor::encode(armor::CHANGE, &approved.to_bytes()))?;
         // Last: with it the directory counts.
         write(&directory, CONFIG, &text(&directory, &config)?)?;
-        info!(epoch = change.epoch(), address = member.address, "prepared the directory of the next epoch");
+        info!(
+            epoch = change.epoch(),
+            address = member.address,
+            "prepared the directory for the next cluster configuration (epoch)"
+        );
         self.succession.changed.notify_one();
         Ok(true)
     }

@@ -55,7 +55,8 @@ pub enum Error {
     #[error(transparent)]
     Shares(#[from] NewSharesError),
     #[error(
-        "the next epoch would begin at {found}, but by this server's clock it must begin between {from} and {until}"
+        "the new cluster configuration would take effect at {found}, but by this server's clock that time must be \
+         between {from} and {until}"
     )]
     Start { found: Timestamp, from: Timestamp, until: Timestamp },
     #[error(transparent)]
@@ -244,7 +245,7 @@ impl NextViewSigner {
             return Err(error.into());
         }
         warn!(epoch = successor.view.epoch(), from = %asked.from, "signing the new cluster configuration: its members \
-            will decide newer exchanges");
+            will handle the mails created after it takes effect");
         Ok(successor)
     }
 

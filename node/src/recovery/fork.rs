@@ -120,7 +120,7 @@ pub(crate) fn step(
     ledger: &Ledger,
     log: &LogStore,
 ) -> Result<TruncationStep, Error> {
-    let purged = || Error::Purged { to, missing: "an entry of the forked branch" };
+    let purged = || Error::Purged { to, missing: "a Raft log entry of the forked branch" };
     let held = |sequence| {
         let (left, is_whole) = held(to, sequence, view, ledger, log)?;
         if is_whole { Ok(left) } else { Err(purged()) }
@@ -237,7 +237,7 @@ pub(crate) async fn truncate_fork_in_steps(
     if let Some(first) = ledger.block(to.saturating_add(1))?
         && log.first_seen(first.index)?.is_none()
     {
-        return Err(Error::Purged { to, missing: "an entry of the forked branch" });
+        return Err(Error::Purged { to, missing: "a Raft log entry of the forked branch" });
     }
     warn!(
         entries = ledger.state().sequence.saturating_sub(to),
@@ -369,8 +369,8 @@ async fn bring_in(
         }
         Handed::Missing => Ok(Some(Turn { from: clock::now(), exchange, expires: None })),
         Handed::Refused(problem) => {
-            warn!(%exchange, ?deadline, "a request that was resubmitted after a log truncation was rejected: expiry \
-                will be proposed after its deadline");
+            warn!(%exchange, ?deadline, "a request that was resubmitted after a log truncation was rejected: this \
+                server will propose that its mail expires once the deadline has passed");
             // What is wrong with a certificate may name its person.
             debug!(%exchange, problem, "reason for the rejection");
             Ok(deadline.map(|deadline| Turn { from: deadline, exchange, expires: Some(deadline) }))
@@ -389,8 +389,8 @@ async fn expire(
     let demand = PartyCommand { verdict: Verdict::Expired, nro, evidence: None };
     match order(&exchange, demand, ledger, orders).await? {
         Handed::Decided => {
-            info!(%exchange, "a request was rejected after a log truncation, but its exchange now has a verdict in the \
-                log")
+            info!(%exchange, "a request was rejected after a log truncation, but the log already records an outcome \
+                for its mail")
         }
         Handed::Missing => {
             return Ok(Some(Turn { from: clock::now(), exchange, expires: Some(deadline) }));
@@ -454,8 +454,8 @@ async fn openings(ledger: &Ledger, witness: &Store, orders: &impl Resubmitter) -
                             is open again")
                     }
                     Err(problem) => {
-                        debug!(%exchange, %round, problem, "a voting round from the truncated fork is not \
-                            open again yet")
+                        debug!(%exchange, %round, problem, "a voting round that was lost when a forked log was \
+                            truncated has not been reopened yet")
                     }
                 }
                 tried = true;

@@ -195,7 +195,9 @@ impl Handle {
         let beginning = match checked {
             Ok(Some(beginning)) => beginning,
             Ok(None) => return,
-            Err(problem) => return debug!(from, %problem, "a member sent an invalid log reset"),
+            Err(problem) => {
+                return debug!(from, %problem, "a member sent an invalid message about resetting the Raft log");
+            }
         };
         let accepted = self.0.calls.lock().begins(from, &beginning, witness.checkpoint(), clock::now());
         if !accepted || *begins.borrow() {
@@ -210,7 +212,7 @@ impl Handle {
                 );
                 begins.send_replace(true);
             }
-            Err(error) => error!(%error, "failed to store the log reset"),
+            Err(error) => error!(%error, "failed to store the members' decision to reset the Raft log"),
         }
     }
 
@@ -299,7 +301,11 @@ impl Handle {
         if own.as_ref().is_some_and(is_fresh) {
             return Ok(());
         }
-        info!(era = number, ?still, "the log is stalled: voting for a log reset");
+        info!(
+            era = number,
+            ?still,
+            "the log is stalled: voting for a log reset, which restarts Raft from the last common entry"
+        );
         let call =
             ResetVote { era: EraId::new(view, number), clock: clock::now(), landmarks: self.landmarks()? };
         *own = Some((Signed::sign(call, key_id(&identity.verifying_key()), identity), now));
@@ -352,7 +358,9 @@ impl Handle {
                     prompt += usize::from(took < PROMPT);
                     self.hear(member, news).await;
                 }
-                Err(problem) => debug!(member, problem, "failed to ask a member about log resets"),
+                Err(problem) => {
+                    debug!(member, problem, "failed to ask a member whether the Raft log has been reset")
+                }
             }
         }
         prompt

@@ -95,7 +95,10 @@ impl Supervisor {
         });
         deleting.await.map_err(|error| Error::Fatal(error.to_string()))??;
         self.slots.remove(&key);
-        info!(epoch, "retired an ended epoch and deleted its databases");
+        info!(
+            epoch,
+            "shut down a previous cluster configuration (epoch) permanently and deleted its databases"
+        );
         Ok(())
     }
 

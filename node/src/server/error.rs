@@ -47,7 +47,7 @@ pub enum Error {
     Telemetry(#[from] telemetry::Error),
     #[error(transparent)]
     Joining(#[from] reconfiguration::joining::Error),
-    #[error("cannot use the stored state of other epochs: {0}")]
+    #[error("cannot use the stored state of other cluster configurations (epochs): {0}")]
     Epochs(#[from] reconfiguration::epoch_files::Error),
     #[error("the history store: {0}")]
     History(#[from] crate::history_replication::Error),

@@ -81,7 +81,8 @@ pub(super) fn load_share(
     if let (ShareAvailability::Locked, Some(path)) = (share.held(), &config.passphrase) {
         let opened = keys::read_passphrase(path).and_then(|passphrase| share.unlock(Some(&passphrase)));
         if let Err(problem) = opened {
-            error!(%problem, "the key share remains locked");
+            error!(%problem, "failed to decrypt the key share with the configured passphrase file: the key share \
+                remains locked");
         }
     }
     Ok(Box::new(share))

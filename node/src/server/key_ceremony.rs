@@ -57,7 +57,8 @@ pub(super) async fn run(
     let owner = store::DataDirOwner { node: config.name.clone(), cluster: group };
     let folder = match DataDir::open(&paths.log, &owner) {
         Err(store::Error::OtherCluster { found, .. }) => {
-            warn!(proposal = %found, "the cluster proposal was replaced: discarding the state of its key ceremony");
+            warn!(proposal = %found, "the cluster proposal was replaced: discarding the key generation state of the \
+                previously proposed cluster");
             remove_log(paths)?;
             DataDir::open(&paths.log, &owner)?
         }

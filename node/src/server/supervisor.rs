@@ -106,7 +106,8 @@ impl Supervisor {
         self.find_later();
         if self.slots.is_empty() {
             return Err(Error::Fatal(
-                "its first epoch has retired, and its data directory has no later one".into(),
+                "its first cluster configuration (epoch) has been shut down permanently, and its data directory has no \
+                 later one".into(),
             ));
         }
         // Before anything is served: connections wait meanwhile, where calls would be refused.
@@ -148,7 +149,7 @@ impl Supervisor {
         self.engines().for_each(Engine::halt);
         halt.send_replace(true);
         if !serving.is_finished() && timeout(CLOSE, &mut serving).await.is_err() {
-            info!("closing the calls that are still open");
+            info!("shutting down: closing the gRPC calls that are still open");
             serving.abort();
         }
         Box::pin(self.close(ended)).await
@@ -183,7 +184,7 @@ impl Supervisor {
         self.follow_trust();
         self.promote();
         if let Err(error) = Box::pin(self.retire_oldest()).await {
-            warn!(%error, "failed to retire an ended epoch");
+            warn!(%error, "failed to shut down and delete a previous cluster configuration (epoch)");
         }
         Ok(true)
     }
@@ -242,7 +243,10 @@ impl Supervisor {
             let share = &before.unwrap_or(self.host.config()).share;
             match self.host.succession.config_of(&directory, &self.host.history.trust(), share) {
                 Ok(config) => self.add(epoch, epoch, config, Some(directory)),
-                Err(error) => error!(epoch, %error, "the directory of an epoch can't be used"),
+                Err(error) => {
+                    error!(epoch, %error, "cannot use the directory of one of this server's cluster \
+                        configurations (epochs)")
+                }
             }
         }
     }
@@ -276,7 +280,8 @@ impl Supervisor {
             Ok(state) => state,
             Err(error) if self.is_vital(key) => return Err(error),
             Err(error) => {
-                error!(%error, "an epoch other than the current one failed to start");
+                error!(%error, "the Raft group of a previous or upcoming cluster configuration (epoch) failed to \
+                    start");
                 counter!(FAILURES).increment(1);
                 State::Due(Instant::now() + RETRY)
             }
@@ -388,7 +393,7 @@ impl Supervisor {
         self.host.engines.remove(epoch);
         self.host.history.remove_engine(epoch);
         if let Err(error) = Box::pin(engine.close()).await {
-            error!(epoch, %error, "an epoch other than the current one has failed");
+            error!(epoch, %error, "the Raft group of a previous or upcoming cluster configuration (epoch) has failed");
         }
         let closed = async {
             while directory.strong_count() > 0 {
@@ -396,7 +401,7 @@ impl Supervisor {
             }
         };
         if timeout(DRAIN, closed).await.is_err() {
-            warn!(epoch, "the databases of a stopped epoch are still in use");
+            warn!(epoch, "the databases of a stopped cluster configuration (epoch) are still in use");
         }
     }
 
@@ -423,7 +428,7 @@ impl Supervisor {
             let State::Running(engine) = slot.state else { continue };
             match Box::pin(engine.close()).await {
                 Err(error) if Some(key) != vital => {
-                    error!(%error, "an epoch other than the current one has failed")
+                    error!(%error, "the Raft group of a previous or upcoming cluster configuration (epoch) has failed")
                 }
                 closed if matches!(ended, Ok(StopReason::Asked)) || closed.is_err() => ended = closed,
                 _ => {}

@@ -457,7 +457,8 @@ impl Actor {
             })
         });
         if let Err(Error::Refused(refusal)) = &stated {
-            debug!(%exchange, %round, %refusal, "refusing to give a statement for a new voting round");
+            debug!(%exchange, %round, %refusal, "refusing to sign a request for a new voting round on a mail's \
+                outcome");
             self.shared.refusals.add(
                 SignatureKind::Statement,
                 &exchange,
@@ -497,7 +498,9 @@ impl Actor {
                         Ok(newest) => return (member, newest),
                         Err(problem) => debug!(
                             member,
-                            problem, "rollback check: a member did not report this server's latest signature"
+                            problem,
+                            "checking whether this server's data was rolled back: a member did not report the \
+                             latest signature that it has from this server"
                         ),
                     }
                     tokio::time::sleep(pause).await;

@@ -386,7 +386,8 @@ impl Handle {
             Err(problem) => {
                 throttled!(
                     self.0.reported, (signer, None) => info,
-                    kind = kind.word(), %signer, %problem, "an apparent proof of misconduct failed verification"
+                    kind = kind.word(), %signer, %problem, "a supposed proof that a member misbehaved failed \
+                        verification"
                 );
                 return false;
             }

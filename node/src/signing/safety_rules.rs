@@ -14,7 +14,7 @@ use crate::ledger::Block;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error(
-        "this server already voted for verdict record {held} in round {round}, so cannot vote for {asked}"
+        "this server already voted for the mail outcome {held} in round {round}, so cannot vote for {asked}"
     )]
     AlreadyVoted { round: Round, held: Digest, asked: Digest },
     #[error(
@@ -25,27 +25,29 @@ pub enum Refusal {
     NotWitnessed { time: Timestamp, seen: Timestamp, skew: Span },
     #[error("this server does not know the arrival time of the log entry dated {time}")]
     NeverSeen { time: Timestamp },
-    #[error("the recipient's receipt arrived in time, at {seen}, but the proposed verdict is Expired")]
+    #[error(
+        "the recipient's receipt arrived in time, at {seen}, but the leader proposes to record the mail as expired"
+    )]
     ReceiptSeen { seen: Timestamp },
     #[error(
         "this server already signed the evidence log of size {held} with root {held_root}, so cannot sign size {asked} \
          with root {asked_root}"
     )]
     NotLonger { held: u64, held_root: Digest, asked: u64, asked_root: Digest },
-    #[error("no quorum certificate is stored for this exchange")]
+    #[error("this server has no quorum certificate (a quorum's signed votes) for this mail")]
     NotCertified,
     #[error(
         "{found} members have acknowledged the quorum certificate of round {round}, but {needed} are required"
     )]
     NotAcknowledged { round: Round, needed: usize, found: usize },
     #[error(
-        "this server already acknowledged verdict record {held} in round {round}, so cannot acknowledge {asked}"
+        "this server already acknowledged the mail outcome {held} in round {round}, so cannot acknowledge {asked}"
     )]
     AlreadyAcknowledged { round: Round, held: Digest, asked: Digest },
     #[error("this request applies only to voting rounds after the first, not to round {asked}")]
     FirstRound { asked: Round },
     #[error(
-        "a round-change statement for voting round {asked} was requested, but the last round in the log is {last}"
+        "this server was asked to agree to voting round {asked}, but the last round in the log is {last}"
     )]
     NotNext {
         /// The exchange's last round in the applied log; none if it has none.
@@ -54,18 +56,25 @@ pub enum Refusal {
     },
     #[error("the current voting round has been open for {waited}, and times out only after {patience}")]
     TooSoon { waited: Span, patience: Span },
-    #[error("the exchange is already decided: this server has its threshold signature")]
+    #[error("the mail's outcome is already decided: this server has the cluster's threshold signature on it")]
     Decided,
-    #[error("the stored quorum certificate of round {round} belongs to a different log than this ledger's")]
+    #[error(
+        "the stored quorum certificate of round {round} belongs to a different branch of the log than the one that \
+         this server has applied"
+    )]
     Elsewhere { round: Round },
     #[error(
-        "no verdict is possible yet: the mail has no quorum certificate, timely receipt, withdrawal or refusal, and \
-         has not expired"
+        "the mail's outcome cannot be decided yet: no quorum has voted on it, and it was not accepted in time, \
+         withdrawn or refused, nor has it expired"
     )]
     NothingYet,
-    #[error("the exchange was created in another epoch, whose members decide it")]
+    #[error(
+        "the mail was created under another cluster configuration (epoch), whose members decide its outcome"
+    )]
     OtherEpoch,
-    #[error("members of an earlier epoch have voted on this exchange: a new voting round is required")]
+    #[error(
+        "members of an earlier cluster configuration have voted on this mail's outcome: a new voting round is required"
+    )]
     Inherited,
 }
 

@@ -89,10 +89,13 @@ pub enum Problem {
     Signer(#[from] SignerError),
     #[error("the vote is on log entry {found}, expected {expected}")]
     Sequence { expected: u64, found: u64 },
-    #[error("the vote is signed for the Merkle root {expected}, but the verdicts that it lists give {found}")]
+    #[error(
+        "the vote is signed for the Merkle root {expected}, but the mail outcomes that it lists hash to {found}"
+    )]
     Ballot { expected: Digest, found: Digest },
     #[error(
-        "the acknowledgement is for verdict record {found} in voting round {round}, which is not in the log entry"
+        "a member acknowledged the mail outcome {found} in voting round {round}, but the log entry does not contain \
+         that outcome"
     )]
     NoLeaf { round: Round, found: Digest },
     #[error("{}", contradiction(both))]

@@ -224,7 +224,8 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
         let answer = match answer {
             Ok(answer) => answer,
             Err(problem) => {
-                debug!(%exchange, round = %next, problem, "a member gave no statement for a new voting round");
+                debug!(%exchange, round = %next, problem, "a member did not send its signed agreement to a new voting \
+                    round");
                 continue;
             }
         };
@@ -240,8 +241,8 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
                     .map_err(|error| fail(&error))?;
             }
             Err(problem) => {
-                debug!(%exchange, round = %next, member, %problem, "a member's statement for a new voting \
-                    round is invalid");
+                debug!(%exchange, round = %next, member, %problem, "a member's signed agreement to a new voting round \
+                    is invalid");
                 if problem.is_lie() && member != own_index {
                     options.witness.blame().statement(member, &exchange, &problem, &bytes);
                 }
@@ -260,7 +261,8 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
         }
     }
     Err(format!(
-        "the {} members' round-change statements for voting round {next} do not determine a verdict",
+        "the states that {} members reported for voting round {next} do not determine which outcome to propose for the \
+         mail",
         collected.statements.len()
     ))
 }

@@ -81,8 +81,8 @@ pub enum Error {
         "the snapshot is dated {found}, but the local time is {expected}: more than the allowed clock skew ahead"
     )]
     Ahead { expected: Timestamp, found: Timestamp },
-    #[error("{found} members confirmed the snapshot's log {root:?} within {} s, but {expected} \
-        are required", SIGNATURES_TIME.as_secs())]
+    #[error("{found} members confirmed the snapshot's Merkle root {root:?} within {} s, but {expected} are \
+        required", SIGNATURES_TIME.as_secs())]
     NotVouched { root: LogRoot, expected: usize, found: usize },
     #[error(
         "only {found} other members have committed entry {index} with the same history as the snapshot, but {expected} \
@@ -91,7 +91,7 @@ pub enum Error {
     NotCommitted { index: u64, expected: usize, found: usize },
     #[error("the snapshot's last block is from entry {found}, but it claims to end at entry {expected}")]
     Beyond { expected: u64, found: u64 },
-    #[error("the snapshot has voting round {found} of exchange {exchange} out of order, after {} \
+    #[error("the snapshot has voting round {found} of mail {exchange} out of order, after {} \
         rounds", last.map_or(0, Round::get))]
     Round { exchange: ExchangeId, last: Option<Round>, found: Round },
     #[error("fork detected: the snapshot has the log {found:?}, but this server has {expected:?}")]
@@ -291,9 +291,10 @@ impl SnapshotReader {
             Some((&EXCHANGE, bytes)) => {
                 self.rebuild.exchange(bytes).map(VerifiedRecord::Exchange).map_err(Error::Record)
             }
-            other => {
-                Err(Error::Kind { expected: "a block or an exchange", found: other.map(|(kind, _)| *kind) })
-            }
+            other => Err(Error::Kind {
+                expected: "a block of the log or a mail's record",
+                found: other.map(|(kind, _)| *kind),
+            }),
         };
         step.map_err(|problem| problem.in_record(self.records))
     }

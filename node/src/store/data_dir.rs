@@ -122,7 +122,9 @@ impl DataDir {
         match read_file(&path)? {
             None => Ok(1),
             Some(bytes) => match serde_json::from_slice(&bytes) {
-                Ok(Current { generation: 0 }) => Err(corrupt("generation 0, expected 1 or more".into())),
+                Ok(Current { generation: 0 }) => {
+                    Err(corrupt("the database generation number is 0, expected 1 or more".into()))
+                }
                 Ok(Current { generation }) => Ok(generation),
                 Err(error) => Err(corrupt(error.to_string())),
             },

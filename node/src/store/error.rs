@@ -23,8 +23,8 @@ pub enum Error {
     #[error("the disk of {} is full: {reason}; free some space and restart this server", path.display())]
     DiskFull { path: PathBuf, reason: String },
     #[error(
-        "the disk of {} is almost full, with {free_mib} MiB free: this server accepts no new exchanges, but still \
-         serves verdicts and proofs. Free some space, and it resumes automatically", path.display()
+        "the disk of {} is almost full, with {free_mib} MiB free: this server accepts no new mails, but still serves \
+         the outcomes and proofs of existing ones. Free some space, and it resumes automatically", path.display()
     )]
     NoRoom { path: PathBuf, free_mib: u64 },
     #[error(

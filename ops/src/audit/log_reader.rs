@@ -151,7 +151,7 @@ fn verifier<'t>(
 ) -> Result<Verifier<'t>, String> {
     if let Some(node) = source.node.as_ref().filter(|node| **node != header.node) {
         return Err(format!(
-            "the file contains the log of {:?}, but that of {node} was requested",
+            "the file contains the log of {:?}, but the log of {node} was requested",
             header.node
         ));
     }

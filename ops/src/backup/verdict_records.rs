@@ -52,7 +52,7 @@ impl Header {
         map.key(&mut reader, 3)?;
         let replaces_log = match reader.uint()? {
             flag @ (0 | 1) => flag == 1,
-            other => return Err(value("whether it replaces the log", "0 or 1", other)),
+            other => return Err(value("the backup header's `replaces_log` flag", "0 or 1", other)),
         };
         map.finish(&reader)?;
         reader.finish()?;

@@ -59,7 +59,7 @@ pub(super) const MOST_TOKENS: usize = 128;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// No exchange was prepared.
-    #[error("no prepared exchange is available for the measurement")]
+    #[error("no test mail was prepared for the benchmark")]
     Nothing,
     /// A signed object does not hold.
     #[error(transparent)]

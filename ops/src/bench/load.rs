@@ -49,7 +49,7 @@ pub enum Error {
     #[error(transparent)]
     Identity(#[from] identity::Error),
     /// A node refused what it should have taken, or never took it.
-    #[error("{node} did not {method} exchange {exchange}: {problem}")]
+    #[error("{node} failed the {method} request for test mail {exchange}: {problem}")]
     Call {
         node: String,
         /// What it was asked for.
@@ -207,7 +207,13 @@ impl ServerConnections {
         turn: &mut usize,
     ) -> Result<(), Error> {
         if self.proof(work, sender, exchange, turn).await?.token != done.token {
-            return Err(self.fault(*turn, Method::Proof, exchange, "it returned a different token".into()));
+            return Err(self.fault(
+                *turn,
+                Method::Proof,
+                exchange,
+                "the server's proof contains a different threshold signature than its earlier response"
+                    .into(),
+            ));
         }
         let redeemed = std::mem::replace(&mut done.at, Instant::now());
         done.proof = Some(done.at - redeemed);

@@ -108,7 +108,7 @@ pub enum Error {
     #[error("a response from the cluster failed verification: {0}")]
     Check(#[from] verify::Error),
     /// Nothing was measured.
-    #[error("no exchange was answered within {0:?}; give it more time")]
+    #[error("the cluster answered no test mail within {0:?}; run the benchmark for longer")]
     Nothing(Duration),
     /// The runtime does not start, or a task of it ended early.
     #[error("can't start the async runtime: {0}")]

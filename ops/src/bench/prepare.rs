@@ -43,7 +43,7 @@ pub enum Error {
     #[error(transparent)]
     Seal(#[from] seal::Error),
     /// A thread ended before its work was done.
-    #[error("a thread that prepared exchanges panicked")]
+    #[error("a thread that prepared the benchmark's test mails panicked")]
     Panicked,
 }
 

@@ -21,17 +21,18 @@ const TOGETHER: usize = 128;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A token is none.
-    #[error("the token of exchange {exchange}: {source}")]
+    #[error("the threshold signature for test mail {exchange} is invalid: {source}")]
     Token { exchange: ExchangeId, source: threshold_signing::Error },
     /// A token is not the cluster's.
     #[error(transparent)]
     Verify(#[from] Box<verify::Error>),
     /// A certificate is none.
-    #[error("the certificate of exchange {exchange}: {source}")]
+    #[error("the quorum certificate for test mail {exchange} is invalid: {source}")]
     Certificate { exchange: ExchangeId, source: vote::Error },
     /// A proof convinces, and is of something else.
     #[error(
-        "the proof of exchange {exchange} has the unexpected verdict {found} or content check result {opening:?}"
+        "the proof for test mail {exchange} is not as expected: its outcome is {found}, and its content check gave \
+         {opening:?}"
     )]
     Other {
         exchange: ExchangeId,

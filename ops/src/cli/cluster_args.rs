@@ -30,7 +30,7 @@ pub(crate) struct ClusterArgs {
 fn seconds(text: &str) -> Result<Duration, String> {
     let seconds: f64 = text.parse().map_err(|_| format!("{text:?} is not a number of seconds"))?;
     if !(0.05..=300.0).contains(&seconds) {
-        return Err(format!("{text} s; expected 0.05 to 300"));
+        return Err(format!("{text} s is out of range; expected 0.05 to 300 seconds"));
     }
     Ok(Duration::from_secs_f64(seconds))
 }

@@ -84,7 +84,10 @@ impl RunCommand for Alarm {
                 let said = block_on(wanted.acknowledge(&cluster, until, &comment))??;
                 for (node, answer) in &said {
                     if let Err(problem) = answer {
-                        writeln!(io::stderr(), "fairpostctl: {node} did not store the update: {problem}")?;
+                        writeln!(
+                            io::stderr(),
+                            "fairpostctl: {node} did not store the change to the alarm's acknowledgement: {problem}"
+                        )?;
                     }
                 }
                 if said.iter().all(|(_, answer)| answer.is_err()) {

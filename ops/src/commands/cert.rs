@@ -185,8 +185,8 @@ fn revoke(files: &ClusterFileArgs, only_approve: bool, parts: &[PathBuf]) -> any
             Ok(()) => format!("and in epoch {epoch}\n"),
             Err(problem) => {
                 format!(
-                    "not revoked in epoch {epoch}, which may still decide mails that were sealed during it: \
-                    {problem}\n"
+                    "the certificate is not revoked in epoch {epoch}, an earlier cluster configuration that may still \
+                     decide the mails sent under it: {problem}\n"
                 )
             }
         })?;

@@ -282,7 +282,7 @@ fn cancel(files: &ClusterFileArgs, file: &Path) -> anyhow::Result<ExitCode> {
     };
     Err(ExitError::new(
         if signed { ERROR } else { TEMPORARY_FAILURE },
-        format!("the change is not cancelled, and can still be applied: {advice}"),
+        format!("the reconfiguration is not cancelled, and can still be applied: {advice}"),
     )
     .into())
 }

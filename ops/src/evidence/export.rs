@@ -57,7 +57,7 @@ pub enum Error {
     #[error(transparent)]
     Stranger(#[from] OperatorKeyRejected),
     /// The cluster has not come so far.
-    #[error("there is no epoch {epoch} yet")]
+    #[error("there is no epoch {epoch} yet: the cluster has not been reconfigured that often")]
     NoEpoch { epoch: u32 },
     /// All current members answer, and no server has the log.
     #[error("no server has the whole log of epoch {epoch}: {advice}")]
@@ -186,7 +186,8 @@ pub async fn export(
         Err(Error::Unreached { .. } | Error::Lacks { .. }) if is_lost => {
             let advice = match (holders.has_only_records(epoch), stored.is_empty()) {
                 (true, _) => {
-                    "version 0.1.0-2 archived it as verdict records, which `fairpostctl backup save` saves"
+                    "version 0.1.0-2 archived this log only as individual delivery records: save them with \
+                     `fairpostctl backup save`"
                 }
                 (_, false) => "use --node to export the part that one member has",
                 (_, true) => "look for it in a backup",

@@ -64,7 +64,7 @@ pub fn cleared(member: &str, said: &[MemberResponse<u64>]) -> String {
             Ok(records) => {
                 format!("{node}: cleared {records} kinds of recorded misbehaviour (blame) against {member}\n")
             }
-            Err(error) => format!("{node}: not cleared: {error}\n"),
+            Err(error) => format!("{node}: failed to clear the recorded misbehaviour: {error}\n"),
         });
     }
     text

@@ -67,7 +67,8 @@ pub enum Error {
     },
     /// The trust file has the epoch to which the change leads.
     #[error(
-        "epoch {epoch} has already started, through this reconfiguration or another: see `fairpostctl status`"
+        "the new cluster configuration (epoch {epoch}) has already started, through this reconfiguration or another: \
+         see `fairpostctl status`"
     )]
     Begun { epoch: u32 },
     /// What a server was asked with has no new shares.
@@ -253,7 +254,7 @@ async fn begin(
         }
         if begun.elapsed() > plan.timeout {
             return Err(Error::Waiting(format!(
-                "{ready} servers of the next epoch are ready, but {needed} are required"
+                "{ready} servers of the new cluster configuration are ready, but {needed} are required"
             )));
         }
         tokio::time::sleep(RETRY_INTERVAL).await;

@@ -143,6 +143,6 @@ async fn next_card(operator: &Operator, member: &Member) -> Result<Member, Error
     if next.identity == member.identity {
         Ok(next)
     } else {
-        Err(silent("it returned the card of a different server".into()))
+        Err(silent("the server returned the public key and address of a different server".into()))
     }
 }

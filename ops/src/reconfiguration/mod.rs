@@ -36,7 +36,7 @@ pub enum Error {
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: std::io::Error },
     /// A file is no change.
-    #[error("{path}: expected a change file: {problem}")]
+    #[error("{path}: expected a change file (a proposed reconfiguration): {problem}")]
     File { path: PathBuf, problem: String },
     /// There is no such member.
     #[error("{name} is not a member; the members are {members}")]
@@ -60,8 +60,8 @@ pub enum Error {
     },
     /// A member does not say where its next server will be.
     #[error(
-        "can't get the server card (its public key and address) of {name} for the next epoch: {problem}. Start that \
-         server, or replace it first"
+        "can't get the server card (its public key and address) of {name} for the new cluster configuration: \
+         {problem}. Start that server, or replace it first"
     )]
     NoCard { name: String, problem: String },
     /// A card, a key or a certificate is none.

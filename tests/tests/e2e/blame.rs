@@ -147,7 +147,7 @@ async fn story() {
             && said.contains("n1: cleared 3 kinds of recorded misbehaviour (blame) against n4"),
         "{said}"
     );
-    assert!(said.contains("n4: not cleared"), "{said}");
+    assert!(said.contains("n4: failed to clear"), "{said}");
     assert!(blames(&cluster).await.iter().all(|[node, ..]| node != "n1"));
     assert!(cluster.log(0).contains("an operator cleared a member's record of misbehaviour"));
 }

@@ -154,7 +154,7 @@ async fn behind_a_purged_log_nodes_come_back_by_verified_snapshots() {
     level(&cluster, leader, other).await;
     let log = cluster.log(leader);
     assert!(log.contains("the ledger (state machine) was lost and the Raft log is already purged"), "{log}");
-    assert!(log.contains("the ledger is restored: this server has rejoined"), "{log}");
+    assert!(log.contains("the ledger (state machine) is restored: this server has rejoined"), "{log}");
     for sealed in missed.iter().chain([&early, &together]) {
         has_proof(&cluster, leader, &people, sealed).await;
     }
@@ -225,7 +225,7 @@ async fn a_node_killed_while_it_takes_a_snapshot_starts_with_the_old_ledger_or_t
     for step in [
         "receiving a snapshot whose log a quorum has signed",
         "a snapshot was verified",
-        "the ledger is restored",
+        "the ledger (state machine) is restored",
         "serving",
     ] {
         cluster.stop(victim).await.unwrap();

@@ -159,7 +159,7 @@ async fn files(wrong: &Wrong, other: &Config, foreign: &Cluster) {
     refused(&config, &[&path(&other.tls), "n1"]).await;
 
     let config = wrong.config(|config| config.share = other.share.clone());
-    refused(&config, &[&path(&other.share), "for member n2", "this is n1"]).await;
+    refused(&config, &[&path(&other.share), "for member n2", "this server is n1"]).await;
     let config = wrong.config(|config| config.share = foreigner.share.clone());
     refused(&config, &[&path(&foreigner.share), &ours, &theirs]).await;
     for secret in [&wrong.right.share, &wrong.right.identity, &wrong.right.tls] {

@@ -97,7 +97,7 @@ impl Audit for AuditService {
         let GetExchangeRequest { exchange, addresses } = request.into_inner();
         let exchange = wire::exchange(&exchange)?;
         if addresses {
-            info!(%operator, %exchange, "an operator viewed the mail addresses of an exchange");
+            info!(%operator, %exchange, "an operator viewed the sender and recipient addresses of a certified mail");
         }
         let (engines, history) = (self.engines.clone(), self.history.clone());
         let reading = off_thread(place, move || search(&engines, &history, &exchange, addresses));

@@ -49,7 +49,7 @@ impl Forwarder {
     ) -> Result<Self, Status> {
         let (from, metadata) = (engine.epoch(), request.metadata());
         if metadata.contains_key(FORWARDED) {
-            return Err(error::unavailable("this server does not have the exchange"));
+            return Err(error::unavailable("this server has no record of the requested mail"));
         }
         let sender = metadata.get(FROM_EPOCH).and_then(|epoch| epoch.to_str().ok()?.parse::<u32>().ok());
         let mut peers = history.peers();

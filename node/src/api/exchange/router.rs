@@ -99,7 +99,7 @@ impl ExchangeRouter {
                 }
                 Owner::Next => {
                     return Err(error::unavailable(
-                        "a reconfiguration is moving this exchange to the new members: retry",
+                        "a reconfiguration is moving this mail to the cluster's new members: retry",
                     ));
                 }
                 Owner::Before => {}

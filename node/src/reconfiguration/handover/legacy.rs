@@ -67,7 +67,7 @@ impl EpochHandover {
         tenure.taken_over().await;
         self.quorum_says(|| true, |status| status.has_taken_over).await;
         tenure.quorum_has_taken_over();
-        info!("this epoch has taken over the previous epoch's undecided exchanges");
+        info!("the new cluster configuration has taken over the previous one's pending mails");
     }
 
     pub(super) async fn close(&self) {
@@ -92,8 +92,8 @@ impl EpochHandover {
                 .await;
         info!(
             bytes = claims.size(),
-            "epoch closed: the next epoch's members take over all exchanges except those that this server has voted \
-             on, or still may"
+            "epoch closed: the members of the new cluster configuration take over all mails except those on which this \
+             server has voted or may still vote"
         );
         ledger.tenure().reach(HandoverStage::Closed(Arc::new(claims)));
     }

@@ -46,7 +46,8 @@ impl StateImporter {
             if !self.history.is_catching_up(self.epoch())
                 && let Err(error) = Box::pin(self.try_to_complete()).await
             {
-                debug!(%error, "the import of exchanges from the previous epoch is not complete yet");
+                debug!(%error, "the import of mail records from the previous cluster configuration is not complete \
+                    yet");
             }
         }
     }
@@ -86,7 +87,10 @@ impl StateImporter {
         let completion = (combine::since(times, quorum.f()), verdicts);
         self.store.put_completion(completion).await?;
         let _ = self.completion.set(completion);
-        info!(epoch, "imported all exchanges from the previous epoch: its servers are no longer needed");
+        info!(
+            epoch,
+            "imported all mail records from the previous cluster configuration: its servers are no longer needed"
+        );
         Ok(())
     }
 
@@ -99,8 +103,9 @@ impl StateImporter {
             let read = background::spawn_for(last - next, move || {
                 let (mut leaves, mut sequence) = (Vec::new(), next);
                 while sequence <= last && leaves.len() < IdPage::SIZE {
-                    let entry =
-                        store.entry(epoch, sequence)?.ok_or(Error::Invalid("the log was replaced"))?;
+                    let entry = store.entry(epoch, sequence)?.ok_or(Error::Invalid(
+                        "the archived log of the previous cluster configuration was replaced while it was being read",
+                    ))?;
                     leaves.extend(entry.leaves.iter().map(|leaf| leaf.exchange));
                     sequence += 1;
                 }
@@ -113,7 +118,9 @@ impl StateImporter {
         if prefix(store, epoch, last)?.as_ref() == held.first() {
             Ok(())
         } else {
-            Err(Error::Invalid("the log was replaced"))
+            Err(Error::Invalid(
+                "the archived log of the previous cluster configuration was replaced while it was being read",
+            ))
         }
     }
 
@@ -128,7 +135,8 @@ impl StateImporter {
                 Ok(since) => return since,
                 Err(Error::Call(status)) if status.code() == Code::InvalidArgument => request.cursor.clear(),
                 Err(error) => {
-                    debug!(place, %error, "a member of the previous epoch sent an incomplete list of exchanges")
+                    debug!(place, %error, "a member of the previous cluster configuration sent an incomplete list of \
+                        its mails")
                 }
             }
             pauses.pause().await;

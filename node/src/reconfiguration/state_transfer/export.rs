@@ -155,7 +155,7 @@ impl StateExporter {
                     while self.ledger.edition() == edition && changed.changed().await.is_ok() {}
                 }
                 Err(error) => {
-                    warn!(%error, "failed to list this epoch's exchanges for the next epoch's members")
+                    warn!(%error, "failed to list this server's mails for the members of the new cluster configuration")
                 }
             }
             pauses.pause().await;
@@ -201,7 +201,9 @@ impl StateExporter {
         let cursor = Cursor::parse(&request.cursor, outside.name).ok_or_else(outdated)?;
         let (ids, next) = self.page(request, cursor, &outside.exchanges).map_err(error::internal)?;
         if self.ledger.edition() != outside.edition {
-            return Err(Status::aborted("the ledger was replaced: retry"));
+            return Err(Status::aborted(
+                "this server's ledger (state machine) was replaced during the listing: retry",
+            ));
         }
         Ok(ListExchangeIdsResponse {
             exchanges: ids.iter().flat_map(ExchangeId::as_bytes).copied().collect(),
@@ -275,7 +277,9 @@ fn unknown_until(inheritance: &StateImporter, has_given_up: bool) -> Option<Time
 }
 
 fn not_inherited() -> Status {
-    Status::aborted("this server is still indexing the exchanges of its epoch: retry")
+    Status::aborted(
+        "this server is still indexing its mails for transfer to the new cluster configuration: retry",
+    )
 }
 
 #[cfg(test)]

@@ -154,7 +154,7 @@ impl StateImporter {
             return Ok(());
         }
         let verdict = certificate.as_ref().map(|certificate| certificate.leaf().verdict);
-        info!(%exchange, ?verdict, is_blocked, "importing an undecided exchange from the previous epoch");
+        info!(%exchange, ?verdict, is_blocked, "importing a pending mail from the previous cluster configuration");
         Ok(self.store.inherit(&exchange, &inherited, &evidence, receipt).await?)
     }
 
@@ -180,8 +180,8 @@ impl StateImporter {
                 }
                 Err(status) if is_own && is_transient(&status) => return Err(status.into()),
                 Err(status) => {
-                    debug!(%exchange, place, %status, "a member of the previous epoch did not report the state of \
-                        an exchange")
+                    debug!(%exchange, place, %status, "a member of the previous cluster configuration did not report \
+                        the state of a mail")
                 }
             }
         }
@@ -320,7 +320,8 @@ impl PreviousEpochState for StateImporter {
             // It goes on if the caller gives up, or a slow host would never learn anything.
             let inheriting = tokio::spawn(async move {
                 if let Err(error) = self.inherit(exchange).await {
-                    debug!(%exchange, %error, "failed to get the state of an exchange from the previous epoch");
+                    debug!(%exchange, %error, "failed to get the state of a mail from the members of the previous \
+                        cluster configuration");
                 }
                 drop(place);
             });
@@ -336,7 +337,9 @@ pub(super) fn client(member: &Channel) -> EpochsClient<Channel> {
 pub(super) async fn answered<T>(
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, Status> {
-    let answer = timeout(ANSWER, call).await.map_err(|_| Status::deadline_exceeded("no answer in time"))?;
+    let answer = timeout(ANSWER, call)
+        .await
+        .map_err(|_| Status::deadline_exceeded("the other server did not answer in time"))?;
     answer.map(Response::into_inner)
 }
 

@@ -45,7 +45,7 @@ use crate::{history_replication, signing, store};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("{found} members of the previous epoch have answered, but {needed} are required")]
+    #[error("{found} members of the previous cluster configuration have answered, but {needed} are required")]
     TooFew { found: usize, needed: usize },
     #[error("{}", .0.message())]
     Call(#[from] Status),

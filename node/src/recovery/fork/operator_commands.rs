@@ -71,7 +71,11 @@ pub(super) async fn resubmit(
                      committed again"
                 ),
                 Err(problem) => {
-                    debug!(problem, "an operator command from the truncated fork is not committed again yet")
+                    debug!(
+                        problem,
+                        "an operator command that was lost when a forked log was truncated has not been \
+                         committed again yet"
+                    )
                 }
             }
         }

@@ -77,7 +77,10 @@ impl<F: EngineInputs> Engine<F> {
         self.state = state;
         if self.may_sign() {
             metrics::share_usable(true);
-            info!(own, "rollback check passed: this server votes and signs");
+            info!(
+                own,
+                "rollback check passed: this server's data is not an outdated copy, so this server votes and signs"
+            );
         }
         Ok(self.may_sign())
     }
@@ -89,7 +92,8 @@ impl<F: EngineInputs> Engine<F> {
         match checked.and_then(|object| object.check(view, own)) {
             Ok(number) => number,
             Err(problem) => {
-                warn!(member, %problem, "rollback check: a member presented a signature that this server never made");
+                warn!(member, %problem, "checking whether this server's data was rolled back: a member presented a \
+                    signature that this server never made");
                 0
             }
         }

@@ -108,7 +108,11 @@ impl<F: EngineInputs> Engine<F> {
             let signed = match self.past.facts.signed(&exchange, round) {
                 Ok(signed) => signed,
                 Err(problem) => {
-                    error!(?problem, "failed to read acknowledgements from the witness database");
+                    error!(
+                        ?problem,
+                        "failed to read this server's signed acknowledgements from its signature database \
+                         (witness database)"
+                    );
                     continue;
                 }
             };
@@ -222,7 +226,7 @@ impl<F: EngineInputs> Engine<F> {
         }
         // A certificate that was still to be written would be missing in the statement, and a share could be given on it before the promise is on disk.
         if self.has_writes() {
-            return Err(SigningDisabled("an earlier write is still in progress".into()).into());
+            return Err(SigningDisabled("an earlier database write is still in progress".into()).into());
         }
         let (contested, stated) = self.look_at(exchange)?;
         if contested.last.is_some() && !self.past.facts.is_of_this_epoch(exchange)? {
@@ -230,8 +234,8 @@ impl<F: EngineInputs> Engine<F> {
         }
         let signed = self.past.facts.signed(exchange, round)?;
         safety_rules::may_state(&signed, &contested, round, span(ROUND_TIME))?;
-        info!(%exchange, %round, "joining a new voting round: reporting this server's state, and promising not to sign \
-            in earlier rounds");
+        info!(%exchange, %round, "joining a new voting round on a mail's outcome: reporting this server's state, and \
+            promising not to sign in earlier rounds");
         metrics::stated();
         let openings = self.unvouched_openings(exchange)?;
         self.writes.push_back(Write::Statement { exchange: *exchange, round, stated, openings });

@@ -80,7 +80,11 @@ impl<F: EngineInputs> Engine<F> {
             self.messages.push(Message::WakeAll);
             if self.may_sign() {
                 let to = from - 1;
-                info!(from = next, to, "not voting on entries that arrived in a snapshot");
+                info!(
+                    from = next,
+                    to,
+                    "not voting on log entries that arrived in a snapshot instead of by normal replication"
+                );
                 metrics::skipped(from - next);
             }
         }

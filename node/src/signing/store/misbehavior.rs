@@ -27,15 +27,19 @@ impl Store {
         let (mut records, mut cleared) = (Vec::new(), Vec::new());
         for entry in self.database.range(BLAMED, &[], None, Order::Ascending)? {
             let (key, value) = entry?;
-            let (member, kind) = key.split_at_checked(32).ok_or_else(|| damaged("a blame record's key"))?;
-            let member = KeyId::from_slice(member).ok_or_else(|| damaged("a blame record's key"))?;
+            let (member, kind) = key
+                .split_at_checked(32)
+                .ok_or_else(|| damaged("the database key of a misbehaviour record"))?;
+            let member = KeyId::from_slice(member)
+                .ok_or_else(|| damaged("the database key of a misbehaviour record"))?;
             match kind {
                 [CLEARED] => cleared.push((member, ClearedBlame::parse(&value)?)),
                 [kind] => {
-                    let kind = Kind::from_code(*kind).ok_or_else(|| damaged("a blame record's kind"))?;
+                    let kind =
+                        Kind::from_code(*kind).ok_or_else(|| damaged("the kind of a misbehaviour record"))?;
                     records.push(Record::parse(member, kind, &value)?);
                 }
-                _ => return Err(damaged("a blame record's key")),
+                _ => return Err(damaged("the database key of a misbehaviour record")),
             }
         }
         Ok((records, cleared))

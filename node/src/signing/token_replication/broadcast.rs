@@ -34,7 +34,10 @@ pub(super) async fn run(
             // One that is slow or away delays nobody: the call ends in time, and it will ask.
             tokio::spawn(async move {
                 if let Err(problem) = handed.await {
-                    debug!(member, problem, "failed to replicate tokens to a member");
+                    debug!(
+                        member,
+                        problem, "failed to replicate the cluster's threshold signatures to a member"
+                    );
                 }
             });
         }

@@ -129,7 +129,7 @@ impl RepairScan {
                 if look % WRITTEN == 0 { self.write().await } else { Ok(()) }
             };
             if let Err(error) = looked.await {
-                warn!(%error, "failed to scan the ledger for missing proofs");
+                warn!(%error, "failed to scan this server's delivery records for missing proofs");
             }
             let missing = || self.lacking.values().filter(|lacking| !lacking.comes);
             let oldest = missing().map(|lacking| lacking.since.elapsed()).max();
@@ -265,7 +265,7 @@ impl RepairScan {
             if self.written == 1 {
                 info!(
                     entries = first - 1,
-                    "this server has complete proofs for all verdicts in this many log entries"
+                    "this server has a complete proof for every mail outcome in the log entries checked so far"
                 );
             }
             self.written = first;

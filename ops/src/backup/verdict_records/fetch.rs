@@ -51,7 +51,7 @@ pub(crate) async fn fetch(
             return file.sync_all().map_err(failed);
         }
         if page.records.is_empty() {
-            return Err(wrong("the server returned an empty page of verdict records".into()));
+            return Err(wrong("the server returned an empty page of mail delivery records".into()));
         }
         cursor = page.cursor;
     }

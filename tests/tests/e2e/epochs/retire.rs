@@ -67,7 +67,7 @@ async fn one_process_and_port_serve_every_epoch() {
     open(&client(), &people, &mut early).await.unwrap();
     let config = text(&cluster.nodes[0].config);
     let retire = ["node", "retire", "--config", &config, "--epoch", "0"];
-    assert!(ctl(1, &retire).await.contains("only an epoch that a reconfiguration has ended"));
+    assert!(ctl(1, &retire).await.contains("that a reconfiguration has replaced"));
 
     refresh(&mut cluster).await;
     let (mut second, after_one) = (seal(), resources(&cluster, 0));

@@ -212,7 +212,7 @@ async fn a_snapshot_that_does_not_hold_is_refused_and_the_node_goes_on() {
     };
     let lies: [(&str, &str, Lie<'_>); 8] = [
         ("another NRO", "evidence", &|told| edit_exchange(told, &|exchange| exchange.nro.push(0))),
-        ("no evidence", "lacks its evidence", &|told| {
+        ("no evidence", "deletion is allowed only", &|told| {
             let now = told.state.time;
             edit_exchange(told, &|exchange| *exchange = exchange.clone().drop_bytes(now));
         }),
