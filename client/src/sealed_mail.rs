@@ -31,7 +31,7 @@ use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::exchange_terms::ExchangeTerms;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
-use fairpost_proto::key_encryption::LockedKey;
+use fairpost_proto::key_encryption::EncryptedFileKey;
 use fairpost_proto::mail_sealing::{self, SealingKey};
 use fairpost_proto::request::WINDOW;
 use fairpost_proto::sealed_mail_header;
@@ -202,7 +202,7 @@ impl SealedMail {
     }
 
     /// The lock. In CMP2 it is decrypted from the copy for `key`.
-    pub fn lock_for(&self, key: &SealingKey) -> Result<LockedKey, mail_sealing::Error> {
+    pub fn lock_for(&self, key: &SealingKey) -> Result<EncryptedFileKey, mail_sealing::Error> {
         match &self.lock {
             Some(lock) => lock.stanza.lock_for(key),
             None => Err(io::Error::other(CUT).into()),
@@ -242,7 +242,7 @@ impl SealedMail {
     /// returns `Ok`.
     pub fn unlock(
         &mut self,
-        lock: &LockedKey,
+        lock: &EncryptedFileKey,
         token: &Token,
         out: impl Write,
     ) -> Result<u64, mail_sealing::Error> {

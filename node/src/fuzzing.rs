@@ -18,13 +18,13 @@ use prost::Message;
 use crate::config::Config;
 use crate::keys::ShareFile;
 use crate::ledger::tests::Memory as LedgerMemory;
-use crate::ledger::{Block, ClaimedExchanges, Exchange, State};
+use crate::ledger::{Block, Exchange, State, VotedMails};
 use crate::signing;
 use crate::signing::misbehavior::{ClearedBlame, Kind, Record};
 use crate::signing::store::{
-    Error as StoreError, Receipt, Store as WitnessStore, StoredStatement, stored_number,
+    Error as StoreError, Receipt, Store as WitnessStore, StoredRoundChange, stored_number,
 };
-use crate::signing::vote_tally::{CountedVote, LeafSet, Tally};
+use crate::signing::vote_tally::{CountedVote, Tally, VerdictBitmap};
 use crate::state_machine::{IntakeError, SnapshotReader};
 use crate::store::{
     self, Column, DataDir, DataDirOwner, Database, DatabaseKind, Durability, Handle, MemoryBudget, WriteOps,
@@ -214,7 +214,7 @@ fn values_in_the_witnesss_database() {
 
     let certificate = world.certificate(block.leaves[0], &[0, 1, 2]);
     let leaf = Leaf { round: Round::new(2).unwrap(), ..block.leaves[0] };
-    let leaves = LeafSet::of(block.leaves.len(), [0]);
+    let leaves = VerdictBitmap::of(block.leaves.len(), [0]);
     let vote = world.ballot(0, &block, &leaves, 1).vote;
     let acknowledgement = world.acknowledgement(0, &leaf, |_| {});
     let statement = world.statement(0, (1, 2), after(4), |statement| {
@@ -228,7 +228,7 @@ fn values_in_the_witnesss_database() {
         tally.add(&world.view, CountedVote { vote: vote.clone(), leaves: leaves.clone() }).unwrap();
         store.put_certificates(&[(tally, leaves)]).await?;
         let (certificate, clock) = (Some(certificate.clone()), after(4));
-        let stated = StoredStatement { number: 0, certificate, receipt: None, clock };
+        let stated = StoredRoundChange { number: 0, certificate, receipt: None, clock };
         store.state(&leaf.exchange, leaf.round, stated, &[]).await?;
         store.acknowledge(&[leaf]).await?;
         store.put_acknowledgements(&[(leaf.exchange, leaf.round, vec![acknowledgement.clone()])]).await?;
@@ -300,7 +300,7 @@ fn values_in_the_witnesss_database() {
             .places(places)
             .longest(300_000),
         stored("witness-db-counter", &disk, "meta", b"number", move || {
-            runtime.block_on(store.choose(&[(block.clone(), LeafSet::none(3))], &[]))
+            runtime.block_on(store.choose(&[(block.clone(), VerdictBitmap::none(3))], &[]))
         })
         .seed(7_u64.to_be_bytes())
         .places(places),
@@ -342,8 +342,8 @@ fn files_of_a_node() {
         file("share-file", "share.toml", move |path| ShareFile::open(path, &view, &name))
             .seed(fs::read(&path).unwrap())
             .memory(160, 512 << 10),
-        file("claims", "claims", ClaimedExchanges::open)
-            .seed(ClaimedExchanges::encode(after(0), vec![world.nro(1).payload().terms.exchange()]))
+        file("claims", "claims", VotedMails::open)
+            .seed(VotedMails::encode(after(0), vec![world.nro(1).payload().terms.exchange()]))
             .places(&["claimed exchanges"]),
         file("node-json", "node.json", move |path| {
             DataDir::open(path.parent().unwrap(), &identity).map(drop)

@@ -31,7 +31,7 @@ use crate::host::systemd_notify::SystemdNotifier;
 use crate::key_ceremony::Paths;
 use crate::key_ceremony::install_results::complete;
 use crate::recovery::{fork, log_reset, retention};
-use crate::signing::{self, token_replication};
+use crate::signing::{self, verdict_signature_replication};
 use crate::telemetry::{self, Lifecycle};
 use crate::{consensus, disk_space, history_replication, state_machine, store};
 pub use error::Error;
@@ -121,7 +121,7 @@ fn describe_metrics() {
     history_replication::metrics::describe();
     crate::ledger::metrics::describe();
     signing::metrics::describe();
-    token_replication::metrics::describe();
+    verdict_signature_replication::metrics::describe();
     crate::api::metrics::describe();
     telemetry::health::describe();
     telemetry::sampled_gauges::describe();

@@ -11,10 +11,10 @@ use ed25519_dalek::pkcs8::EncodePrivateKey as _;
 use fairpost_proto::cert_chain::{self, Anchor, Chain};
 use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters, View};
 use fairpost_proto::cose::{Payload, Signed};
-use fairpost_proto::evidence::{ExchangeReference, Nro, Nrr, Refusal, Withdrawal};
+use fairpost_proto::evidence::{MailReference, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::exchange_terms::{Address, ExchangeTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Protocol, Span, Timestamp, Verdict};
-use fairpost_proto::log_entry::{self, Command, EntryHeader, PartyCommand, RoundOpening};
+use fairpost_proto::log_entry::{self, ClientCommand, Command, EntryHeader, NewRoundJustification};
 use fairpost_proto::merkle;
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::threshold_signing::{self, KeyShare, Message, Token};
@@ -30,7 +30,7 @@ use tonic::codegen::Bytes;
 
 use crate::ledger::{Block, State};
 use crate::messages::ReceivedVote;
-use crate::signing::vote_tally::{self, LeafSet};
+use crate::signing::vote_tally::{self, VerdictBitmap};
 use crate::store::{DataDir, DataDirOwner, Ledger, LedgerLocation, MemoryBudget};
 
 /// How long a test waits for what must come.
@@ -205,7 +205,13 @@ impl World {
         self.sign(member, vote)
     }
 
-    pub(crate) fn ballot(&self, member: usize, block: &Block, leaves: &LeafSet, number: u64) -> ReceivedVote {
+    pub(crate) fn ballot(
+        &self,
+        member: usize,
+        block: &Block,
+        leaves: &VerdictBitmap,
+        number: u64,
+    ) -> ReceivedVote {
         let vote = self.vote(member, block.sequence, |vote| {
             (vote.log_size, vote.log_root) = (block.log_size, block.log_root);
             (vote.ballot, vote.number) = (vote_tally::root(block, leaves), number);
@@ -297,16 +303,16 @@ impl World {
     }
 
     /// The command for this verdict on exchange number `number`.
-    pub(crate) fn command(&self, number: u8, verdict: Verdict) -> PartyCommand {
+    pub(crate) fn command(&self, number: u8, verdict: Verdict) -> ClientCommand {
         let nro = self.nro(number);
-        let answer = ExchangeReference::to(&nro);
+        let answer = MailReference::to(&nro);
         let evidence = match verdict {
             Verdict::Released => Some(self.recipient.sign(Nrr(answer))),
             Verdict::Withdrawn => Some(self.sender.sign(Withdrawal(answer))),
             Verdict::Refused => Some(self.recipient.sign(Refusal(answer))),
             Verdict::Expired => None,
         };
-        PartyCommand { verdict, nro: nro.bytes().to_vec(), evidence }
+        ClientCommand { verdict, nro: nro.bytes().to_vec(), evidence }
     }
 
     /// An entry by the member at `leader` that follows `state`, as it stands in the log.
@@ -374,14 +380,14 @@ impl World {
         number: u8,
         statements: &[Signed<RoundChangeStatement>],
         verdicts: &[Verdict],
-    ) -> RoundOpening {
+    ) -> NewRoundJustification {
         let mut statements = statements.to_vec();
         statements.sort_by_key(|statement| *statement.signer());
         let evidence = |verdict| {
             let evidence = self.command(number, verdict).evidence;
             evidence.filter(|_| verdicts.contains(&verdict))
         };
-        RoundOpening {
+        NewRoundJustification {
             nro: self.nro(number).bytes().to_vec(),
             statements: statements.iter().map(|statement| statement.bytes().to_vec()).collect(),
             receipt: evidence(Verdict::Released),

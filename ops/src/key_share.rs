@@ -21,7 +21,7 @@ use fairpost_node::keys::{
 use fairpost_node::reconfiguration::joining::{self, JoinStage};
 use fairpost_proto::armor;
 use fairpost_proto::cluster_view::{Member, View};
-use fairpost_proto::escrow::KeyPart;
+use fairpost_proto::key_share_escrow::KeyPart;
 use fairpost_proto::threshold_signing::KeyShare;
 use fairpost_proto::trust::Trust;
 use tonic::Code;

@@ -28,7 +28,8 @@
 //!   the last, or is the last. Else a signer could add certificates of its own making, over which judges differ;
 //! - and that anchor is valid at that time itself.
 //!
-//! Those are the rules of the newest [`Level`]. The first one's are narrower, and are in the module `feature_level1`.
+//! Those are the rules of the newest [`Level`]. The first one's are narrower, and are in the module
+//! `legacy_validation`.
 //!
 //! Revocation is not checked here: that is for the servers' log ([`crate::revocation`]).
 //!
@@ -58,9 +59,9 @@ mod constraints;
 mod crl;
 mod der;
 mod error;
-mod feature_level1;
 mod fields;
 mod key;
+mod legacy_validation;
 mod names;
 mod path;
 mod signature;
@@ -92,7 +93,7 @@ struct Parsed {
     key: Key,
     parsed: Vec<Certificate>,
     /// What the first level reads of the certificates, or why it refuses them, once somebody has asked.
-    first: OnceLock<Result<Vec<feature_level1::Certificate>, Error>>,
+    first: OnceLock<Result<Vec<legacy_validation::Certificate>, Error>>,
 }
 
 /// How many parsed chains are cached.
@@ -240,14 +241,14 @@ impl Chain {
     ) -> Result<VerifiedCertificatePath, Error> {
         let certificates = &self.0.certificates;
         if level == Level::FIRST {
-            feature_level1::find_path(certificates, self.first()?, anchors, at)
+            legacy_validation::find_path(certificates, self.first()?, anchors, at)
         } else {
             path::find(certificates, &self.0.parsed, anchors, at)
         }
     }
 
-    fn first(&self) -> Result<&[feature_level1::Certificate], Error> {
-        let read = self.0.first.get_or_init(|| feature_level1::parse(&self.0.certificates));
+    fn first(&self) -> Result<&[legacy_validation::Certificate], Error> {
+        let read = self.0.first.get_or_init(|| legacy_validation::parse(&self.0.certificates));
         read.as_deref().map_err(Clone::clone)
     }
 }

@@ -34,7 +34,7 @@ use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Span, Timestamp, Verdict}
 
 // The released names, which programs may use.
 #[doc(hidden)]
-pub use self::{ExchangeReference as Answer, VerifiedEvidence as Checked};
+pub use self::{MailReference as Answer, MailReference as ExchangeReference, VerifiedEvidence as Checked};
 
 /// Why evidence is rejected.
 #[derive(Debug, thiserror::Error)]
@@ -208,14 +208,14 @@ impl Payload for Nro {
 
 /// What the three answers to an NRO have in common: the exchange, and which NRO.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ExchangeReference {
+pub struct MailReference {
     /// The exchange.
     pub exchange: ExchangeId,
     /// SHA-256 of the NRO, as it came.
     pub nro: Digest,
 }
 
-impl ExchangeReference {
+impl MailReference {
     /// The answer to this NRO.
     pub fn to(nro: &Signed<Nro>) -> Self {
         Self { exchange: nro.payload().terms.exchange(), nro: nro.digest() }
@@ -228,7 +228,7 @@ macro_rules! answer {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub struct $name(
             /// Exchange and NRO.
-            pub ExchangeReference,
+            pub MailReference,
         );
 
         impl Payload for $name {
@@ -241,7 +241,7 @@ macro_rules! answer {
                 map.key(reader, 1)?;
                 let exchange = ExchangeId::new(reader.bytes32("the exchange id")?);
                 map.key(reader, 2)?;
-                Ok(Self(ExchangeReference { exchange, nro: Digest::new(reader.bytes32("the NRO's digest")?) }))
+                Ok(Self(MailReference { exchange, nro: Digest::new(reader.bytes32("the NRO's digest")?) }))
             }
 
             fn write(&self, writer: &mut Writer) {
@@ -249,8 +249,8 @@ macro_rules! answer {
             }
         }
 
-        impl AsRef<ExchangeReference> for $name {
-            fn as_ref(&self) -> &ExchangeReference {
+        impl AsRef<MailReference> for $name {
+            fn as_ref(&self) -> &MailReference {
                 &self.0
             }
         }
@@ -402,7 +402,7 @@ pub fn check_nro_at(level: Level, view: &View, bytes: &[u8], at: Timestamp) -> R
     Ok(nro)
 }
 
-fn check_answer<P: Payload<Signer = Chain> + AsRef<ExchangeReference>>(
+fn check_answer<P: Payload<Signer = Chain> + AsRef<MailReference>>(
     level: Level,
     view: &View,
     what: Kind,
@@ -411,7 +411,7 @@ fn check_answer<P: Payload<Signer = Chain> + AsRef<ExchangeReference>>(
     at: Timestamp,
 ) -> Result<Digest, Error> {
     let answer: Signed<P> = parse(level, what, bytes)?;
-    let (expected, found) = (ExchangeReference::to(nro), *answer.payload().as_ref());
+    let (expected, found) = (MailReference::to(nro), *answer.payload().as_ref());
     if found.exchange != expected.exchange {
         return Err(Error::ForeignExchange { what, expected: expected.exchange, found: found.exchange });
     }

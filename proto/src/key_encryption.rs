@@ -23,20 +23,20 @@
 //!            between 0 and the group's order
 //! ```
 //!
-//! A [`LockedKey`] is U || V || W. In H2, g is written as twelve base-field elements of 48 bytes, big-endian, the
-//! highest coefficient first at every level of the tower (Fp12 over Fp6 over Fp2 over Fp).
+//! An [`EncryptedFileKey`] is U || V || W. In H2, g is written as twelve base-field elements of 48 bytes, big-endian,
+//! the highest coefficient first at every level of the tower (Fp12 over Fp6 over Fp2 over Fp).
 //!
 //! To open it with a token T: sigma = V xor H2(e(U, T)), file key = W xor H4(sigma), and then U must equal rP.
 //!
 //! # Relies on
 //!
-//! The caller of [`LockedKey::unlock`] has verified the token ([`PublicKey::verify`]): only then does a failure say
-//! that the lock is bad.
+//! The caller of [`EncryptedFileKey::unlock`] has verified the token ([`PublicKey::verify`]): only then does a failure
+//! say that the lock is bad.
 //!
 //! # Guarantees
 //!
-//! - What opens is what was locked: any change to the 80 bytes, or another token, is refused ([`LockedKey::unlock`]
-//!   checks U = rP; test `no_changed_byte_opens`).
+//! - What opens is what was locked: any change to the 80 bytes, or another token, is refused
+//!   ([`EncryptedFileKey::unlock`] checks U = rP; test `no_changed_byte_opens`).
 //! - It is the published construction (test `a_lock_made_by_tlock_opens`).
 
 use core::fmt;
@@ -50,9 +50,9 @@ use zeroize::Zeroizing;
 use crate::ids::Digest;
 use crate::threshold_signing::{self, Message, PublicKey, SUITE, Token, parse_g1};
 
-// The released name, which programs may use.
+// The released names, which programs may use.
 #[doc(hidden)]
-pub use LockedKey as Locked;
+pub use self::{EncryptedFileKey as Locked, EncryptedFileKey as LockedKey};
 
 /// The length of a file key, and of V and W.
 const KEY: usize = 16;
@@ -87,13 +87,13 @@ pub enum Error {
 
 /// A file key, locked: U || V || W.
 #[derive(Clone, PartialEq, Eq)]
-pub struct LockedKey {
+pub struct EncryptedFileKey {
     u: G1Affine,
     v: [u8; KEY],
     w: [u8; KEY],
 }
 
-impl LockedKey {
+impl EncryptedFileKey {
     /// Its length in bytes.
     pub const SIZE: usize = 48 + 2 * KEY;
 
@@ -142,7 +142,7 @@ impl LockedKey {
     }
 }
 
-impl fmt::Debug for LockedKey {
+impl fmt::Debug for EncryptedFileKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Locked({})", hex::encode(self.to_bytes()))
     }
@@ -154,7 +154,7 @@ pub fn lock<R: RngCore + CryptoRng>(
     message: &Message,
     file_key: &[u8; KEY],
     rng: &mut R,
-) -> LockedKey {
+) -> EncryptedFileKey {
     loop {
         let mut sigma = Zeroizing::new([0; KEY]);
         rng.fill_bytes(&mut *sigma);
@@ -166,14 +166,19 @@ pub fn lock<R: RngCore + CryptoRng>(
 }
 
 /// [`lock`] with a given sigma, to raw bytes; none if this sigma has no r.
-fn lock_with(key: &PublicKey, message: &[u8], file_key: &[u8; KEY], sigma: &[u8; KEY]) -> Option<LockedKey> {
+fn lock_with(
+    key: &PublicKey,
+    message: &[u8],
+    file_key: &[u8; KEY],
+    sigma: &[u8; KEY],
+) -> Option<EncryptedFileKey> {
     let r = h3(sigma, file_key)?;
     let mut u = G1Affine::default();
     *u.as_mut() = r.sk_to_pk().into();
     // rQ is what r would sign, and e(PK, rQ) = e(rPK, Q).
     let mut masked = G2Affine::default();
     *masked.as_mut() = r.sign(message, SUITE, &[]).into();
-    Some(LockedKey { u, v: *xor(sigma, &h2(key.point(), &masked)), w: *xor(file_key, &h4(sigma)) })
+    Some(EncryptedFileKey { u, v: *xor(sigma, &h2(key.point(), &masked)), w: *xor(file_key, &h4(sigma)) })
 }
 
 /// H2 of the pairing of the two points.

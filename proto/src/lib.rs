@@ -14,7 +14,6 @@ pub mod config_change;
 pub mod cose;
 pub mod election_vote;
 pub mod epoch;
-pub mod escrow;
 pub mod evidence;
 pub mod evidence_log;
 mod excerpt;
@@ -23,6 +22,7 @@ pub mod feature_level;
 pub mod ids;
 pub mod key_ceremony;
 pub mod key_encryption;
+pub mod key_share_escrow;
 pub mod leader_suspicion;
 pub mod leader_transfer;
 pub mod log_entry;
@@ -56,8 +56,9 @@ pub mod voting_round;
 pub use self::{
     cert_chain as chain, cluster_proposal as proposal, cluster_view as view, config_change as change,
     election_vote as grant, exchange_terms as terms, feature_level as level, key_ceremony as ceremony,
-    key_encryption as lock, leader_suspicion as suspicion, leader_transfer as transfer, log_entry as entry,
-    log_reset as era, mail_sealing as sealed, node_identity_card as node_card, proof_of_posting as posting,
-    proposal_approval as approval, public_key_card as card, sealed_mail_header as letter,
-    threshold_signing as threshold, tls_binding as binding, verdict_leaf as leaf, voting_round as round,
+    key_encryption as lock, key_share_escrow as escrow, leader_suspicion as suspicion,
+    leader_transfer as transfer, log_entry as entry, log_reset as era, mail_sealing as sealed,
+    node_identity_card as node_card, proof_of_posting as posting, proposal_approval as approval,
+    public_key_card as card, sealed_mail_header as letter, threshold_signing as threshold,
+    tls_binding as binding, verdict_leaf as leaf, voting_round as round,
 };

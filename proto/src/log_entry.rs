@@ -19,7 +19,10 @@ use crate::{exchange_terms, vote};
 
 // The released names, which programs may use.
 #[doc(hidden)]
-pub use self::{EntryHeader as Head, RoundOpening as Opening};
+pub use self::{
+    ClientCommand as PartyCommand, EntryHeader as Head, NewRoundJustification as Opening,
+    NewRoundJustification as RoundOpening,
+};
 
 /// The largest entry that is read at all.
 pub const MAX_BYTES: usize = 8 * 1024 * 1024;
@@ -111,9 +114,9 @@ impl Payload for EntryHeader {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Command {
     /// What a party asks for.
-    Party(PartyCommand),
+    Party(ClientCommand),
     /// A later round for an exchange whose votes were split.
-    Round(RoundOpening),
+    Round(NewRoundJustification),
     /// The cluster goes to a higher level: an [`ApprovedUpgrade`](crate::upgrade::ApprovedUpgrade).
     Upgrade(Vec<u8>),
     /// A certificate is revoked: an [`ApprovedRevocation`](crate::revocation::ApprovedRevocation).
@@ -122,7 +125,7 @@ pub enum Command {
 
 /// What a party asks of the cluster: [`crate::evidence::check`] checks it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct PartyCommand {
+pub struct ClientCommand {
     /// The verdict asked for.
     pub verdict: Verdict,
     /// The sender's NRO.
@@ -133,7 +136,7 @@ pub struct PartyCommand {
 
 /// What opens a later round: what a quorum states, and the evidence that there is for one verdict or another.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct RoundOpening {
+pub struct NewRoundJustification {
     /// The sender's NRO.
     pub nro: Vec<u8>,
     /// Statements of members: [`crate::voting_round::RoundChangeStatement`].
@@ -146,7 +149,7 @@ pub struct RoundOpening {
     pub refusal: Option<Vec<u8>>,
 }
 
-impl RoundOpening {
+impl NewRoundJustification {
     /// How many bytes that others have signed are in it.
     pub fn size(&self) -> usize {
         let evidence = [&self.receipt, &self.withdrawal, &self.refusal].into_iter().flatten();
@@ -164,8 +167,8 @@ impl RoundOpening {
     }
 }
 
-impl From<PartyCommand> for Command {
-    fn from(demand: PartyCommand) -> Self {
+impl From<ClientCommand> for Command {
+    fn from(demand: ClientCommand) -> Self {
         Self::Party(demand)
     }
 }
@@ -234,7 +237,7 @@ impl Command {
                 }
             },
             Some(verdict) => {
-                Self::Party(PartyCommand { verdict, nro, evidence: owned(reader.bytes_or_null()?) })
+                Self::Party(ClientCommand { verdict, nro, evidence: owned(reader.bytes_or_null()?) })
             }
             None => {
                 let count = reader.array_from_one("the statements", Quorum::MAX_SERVERS as u64)?;
@@ -246,7 +249,7 @@ impl Command {
                 let withdrawal = owned(reader.bytes_or_null()?);
                 map.key(reader, 5)?;
                 let refusal = owned(reader.bytes_or_null()?);
-                Self::Round(RoundOpening { nro, statements, receipt, withdrawal, refusal })
+                Self::Round(NewRoundJustification { nro, statements, receipt, withdrawal, refusal })
             }
         };
         map.finish(reader)?;

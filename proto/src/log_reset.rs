@@ -26,7 +26,7 @@ use crate::vote;
 
 // The released names, which programs may use.
 #[doc(hidden)]
-pub use self::{EraStart as Start, ResetVote as Call};
+pub use self::{EraStart as Start, ResetStartingPoint as EraOrigin, ResetVote as Call};
 
 /// The last era that there can be.
 pub const LAST: u32 = (1 << 14) - 1;
@@ -241,7 +241,7 @@ impl Payload for EraStart {
 
 /// Where an era begins, according to a verified [`EraStart`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EraOrigin {
+pub struct ResetStartingPoint {
     /// The era.
     pub era: u32,
     /// The entry at which it begins, and some before it, the last one first. None: it begins before the first entry.
@@ -286,7 +286,7 @@ fn signed<P: Payload<Signer = KeyId>>(
 /// # Errors
 ///
 /// If it is invalid.
-pub fn check(view: &View, start: &Signed<EraStart>) -> Result<EraOrigin, Error> {
+pub fn check(view: &View, start: &Signed<EraStart>) -> Result<ResetStartingPoint, Error> {
     let EraStart { era: id, chosen, calls } = start.payload();
     let era = id.number;
     let (found, expected) = (signed(view, start, *id, era)?, starter(view, era));
@@ -312,7 +312,9 @@ pub fn check(view: &View, start: &Signed<EraStart>) -> Result<EraOrigin, Error> 
     let named = usize::try_from(*chosen).ok().and_then(|place| parsed.into_iter().nth(place));
     let found = named.as_ref().map_or(0, ResetVote::furthest);
     match named {
-        Some(ResetVote { landmarks, .. }) if found == expected => Ok(EraOrigin { era, landmarks, called }),
+        Some(ResetVote { landmarks, .. }) if found == expected => {
+            Ok(ResetStartingPoint { era, landmarks, called })
+        }
         _ => Err(Error::Behind { expected, found }),
     }
 }

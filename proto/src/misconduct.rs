@@ -30,9 +30,9 @@ use crate::trust::{self, Trust};
 use crate::verdict_leaf::{self, Leaf};
 use crate::vote::{self, Vote};
 
-// The released name, which programs may use.
+// The released names, which programs may use.
 #[doc(hidden)]
-pub use self::VerdictSignature as Signature;
+pub use self::{VerdictSignature as Signature, VerdictVote as LeafVote};
 
 /// Key 0 of the file.
 pub const TAG: &str = "fairpost/misconduct/v1";
@@ -118,7 +118,7 @@ pub enum Error {
 
 /// A vote for a leaf.
 #[derive(Clone, Debug)]
-pub struct LeafVote {
+pub struct VerdictVote {
     /// The leaf.
     pub leaf: Leaf,
     /// The vote.
@@ -142,7 +142,7 @@ pub struct VerdictSignature {
 #[derive(Clone, Debug)]
 pub enum Equivocation {
     /// A member voted for two leaves of one exchange in one round (perhaps in one ballot).
-    Leaves(Box<[LeafVote; 2]>),
+    Leaves(Box<[VerdictVote; 2]>),
     /// A member signed two roots for one size of the evidence log.
     Roots(Box<[Signed<Vote>; 2]>),
     /// A leader stamped two entries for one term and sequence.
@@ -203,7 +203,7 @@ pub struct Misconduct {
     pub act: Equivocation,
 }
 
-impl LeafVote {
+impl VerdictVote {
     fn write(&self) -> Vec<u8> {
         let proved = self.vote.with_proof(&vote::write_proof(&self.proof));
         Writer::new().array(2).bytes(&self.leaf.to_bytes()).bytes(&proved).finish()
@@ -301,7 +301,7 @@ impl Misconduct {
             return Err(Error::Order);
         }
         let act = match kind {
-            1 => Equivocation::Leaves(Box::new([LeafVote::parse(first)?, LeafVote::parse(second)?])),
+            1 => Equivocation::Leaves(Box::new([VerdictVote::parse(first)?, VerdictVote::parse(second)?])),
             2 => Equivocation::Roots(Box::new([Signed::parse(first)?, Signed::parse(second)?])),
             3 => Equivocation::Entries(Box::new([Signed::parse(first)?, Signed::parse(second)?])),
             4 => Equivocation::Tokens(Box::new([
@@ -329,7 +329,7 @@ impl Equivocation {
 
     fn statements(&self) -> [Vec<u8>; 2] {
         match self {
-            Self::Leaves(both) => both.each_ref().map(LeafVote::write),
+            Self::Leaves(both) => both.each_ref().map(VerdictVote::write),
             Self::Roots(both) => both.each_ref().map(|vote| vote.bytes().to_vec()),
             Self::Entries(both) => both.each_ref().map(|head| head.bytes().to_vec()),
             Self::Tokens(both) => both.each_ref().map(VerdictSignature::write),
@@ -350,7 +350,7 @@ pub fn verify(misconduct: &Misconduct, trusted: &Trust) -> Result<VerifiedMiscon
     }
     match &misconduct.act {
         Equivocation::Leaves(both) => {
-            let said = |voted: &LeafVote| {
+            let said = |voted: &VerdictVote| {
                 voted.proof.verify(&voted.leaf.hash(), &voted.vote.payload().ballot)?;
                 let Leaf { exchange, round, verdict, time, .. } = voted.leaf;
                 let subject = format!("exchange {exchange}, round {round}");

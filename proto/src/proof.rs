@@ -10,7 +10,7 @@
 
 use crate::cbor::{self, Reader, Writer};
 use crate::ids::ClusterId;
-use crate::key_encryption::{self, LockedKey};
+use crate::key_encryption::{self, EncryptedFileKey};
 use crate::threshold_signing::{self, Token};
 use crate::trust::{self, Trust};
 use crate::vote::{self, QuorumCertificate};
@@ -78,7 +78,7 @@ pub struct Proof {
     /// The cluster's token.
     pub token: Token,
     /// CMP2: the lock out of a party's own copy.
-    pub disclosure: Option<LockedKey>,
+    pub disclosure: Option<EncryptedFileKey>,
 }
 
 impl Proof {
@@ -89,7 +89,7 @@ impl Proof {
         writer.uint(1).bytes(&self.trust.to_bytes()).uint(2).bytes(&self.nro);
         writer.uint(3).bytes_or_null(self.evidence.as_deref());
         writer.uint(4).bytes(&self.certificate.to_bytes()).uint(5).bytes(&self.token.to_bytes());
-        let disclosure = self.disclosure.as_ref().map(LockedKey::to_bytes);
+        let disclosure = self.disclosure.as_ref().map(EncryptedFileKey::to_bytes);
         writer.uint(6).bytes_or_null(disclosure.as_ref().map(|bytes| bytes.as_slice()));
         writer.finish()
     }
@@ -131,7 +131,7 @@ impl Proof {
         map.key(&mut reader, 5)?;
         let token = Token::parse(reader.bytes()?)?;
         map.key(&mut reader, 6)?;
-        let disclosure = reader.bytes_or_null()?.map(LockedKey::parse).transpose()?;
+        let disclosure = reader.bytes_or_null()?.map(EncryptedFileKey::parse).transpose()?;
         map.finish(&reader)?;
         reader.finish()?;
         Ok(Self { claim, trust, nro, evidence, certificate, token, disclosure })

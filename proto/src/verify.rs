@@ -31,7 +31,7 @@ use crate::cluster_view::View;
 use crate::evidence::{self, VerifiedEvidence};
 use crate::exchange_terms::ExchangeTerms;
 use crate::ids::{ClusterId, Digest, ExchangeId, Protocol, Timestamp, Verdict};
-use crate::key_encryption::LockedKey;
+use crate::key_encryption::EncryptedFileKey;
 use crate::mail_sealing::{self, MalformedContent};
 use crate::proof::{Claim, Proof};
 use crate::threshold_signing::{self, Message, PublicKey, Token};
@@ -281,7 +281,7 @@ pub fn open<R: Read + Seek, W: Write>(
     mut container: R,
     terms: &ExchangeTerms,
     sealed_digest: Digest,
-    lock: Option<&LockedKey>,
+    lock: Option<&EncryptedFileKey>,
     token: &Token,
     out: W,
 ) -> Result<u64, Error> {
@@ -294,7 +294,9 @@ pub fn open<R: Read + Seek, W: Write>(
             let expected = stanza.lock_digest();
             match lock {
                 Some(lock) if lock.digest() == expected => lock.clone(),
-                other => return Err(Error::Disclosure { expected, found: other.map(LockedKey::digest) }),
+                other => {
+                    return Err(Error::Disclosure { expected, found: other.map(EncryptedFileKey::digest) });
+                }
             }
         }
     };

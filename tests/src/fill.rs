@@ -19,19 +19,19 @@ use fairpost_node::config::Config;
 use fairpost_node::consensus::LogStore;
 use fairpost_node::host::clock;
 use fairpost_node::keys::ShareFile;
-use fairpost_node::ledger::{self, AppliedEntry, Block, Exchange, ExchangeStatus, Exchanges, State};
+use fairpost_node::ledger::{self, AppliedEntry, Block, DecidedMails, Exchange, ExchangeStatus, State};
 use fairpost_node::signing::store::Store as WitnessStore;
-use fairpost_node::signing::vote_tally::{self, CountedVote, LeafSet, Tally};
+use fairpost_node::signing::vote_tally::{self, CountedVote, Tally, VerdictBitmap};
 use fairpost_node::store::{
     self, DataDir, Database, DatabaseKind, Ledger, LedgerLocation, MemoryBudget, Writer,
 };
 use fairpost_ops::operator;
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence::{ExchangeReference, Nro, Nrr};
+use fairpost_proto::evidence::{MailReference, Nro, Nrr};
 use fairpost_proto::exchange_terms::{Address, ExchangeTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::ids::{Digest, ExchangeId, Protocol, Span, Verdict};
-use fairpost_proto::log_entry::{self, Command, Entry, EntryHeader, PartyCommand};
+use fairpost_proto::log_entry::{self, ClientCommand, Command, Entry, EntryHeader};
 use fairpost_proto::threshold_signing::{self, KeyShare, Message, Token};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verdict_leaf::{Leaf, Round};
@@ -200,7 +200,7 @@ fn token(trust: &Trust, key: &KeyShare, leaf: &Leaf) -> anyhow::Result<(Exchange
 }
 
 /// A command that releases a new exchange.
-fn command(trust: &Trust, people: &[Identity]) -> anyhow::Result<PartyCommand> {
+fn command(trust: &Trust, people: &[Identity]) -> anyhow::Result<ClientCommand> {
     let pick = || people.get(OsRng.next_u32() as usize % people.len()).context("nobody is there");
     let (sender, recipient) = (pick()?, pick()?);
     let (mut nonce, mut content) = ([0; 16], [0; 32]);
@@ -218,9 +218,9 @@ fn command(trust: &Trust, people: &[Identity]) -> anyhow::Result<PartyCommand> {
         expires: created.plus(LIFETIME.min(trust.view().parameters().longest_lifetime)),
     })?;
     let nro = sender.sign(Nro { terms, sealed: Digest::of(&content) })?;
-    let nrr = recipient.sign(Nrr(ExchangeReference::to(&nro)))?;
+    let nrr = recipient.sign(Nrr(MailReference::to(&nro)))?;
     let (nro, evidence) = (nro.bytes().to_vec(), Some(nrr.bytes().to_vec()));
-    Ok(PartyCommand { verdict: Verdict::Released, nro, evidence })
+    Ok(ClientCommand { verdict: Verdict::Released, nro, evidence })
 }
 
 /// What an entry with these commands does.
@@ -228,7 +228,7 @@ fn apply(
     view: &View,
     leader: &SigningKey,
     state: &State,
-    commands: &[PartyCommand],
+    commands: &[ClientCommand],
 ) -> anyhow::Result<AppliedEntry> {
     let batch: Vec<Command> = commands.iter().cloned().map(Command::Party).collect();
     let batch = log_entry::write_batch(&batch);
@@ -273,7 +273,7 @@ fn apply(
 /// No exchange was decided before.
 struct Nothing;
 
-impl Exchanges for Nothing {
+impl DecidedMails for Nothing {
     type Error = Infallible;
 
     fn standing(&self, _: &ExchangeId) -> Result<Option<ExchangeStatus>, Infallible> {
@@ -340,11 +340,12 @@ impl Witness {
     /// Votes for all leaves of these blocks, and keeps the votes of a quorum.
     async fn vote(&self, view: &View, members: &[Member], blocks: &[Block]) -> anyhow::Result<()> {
         let all = |block: &Block| {
-            let mut leaves = LeafSet::none(block.leaves.len());
+            let mut leaves = VerdictBitmap::none(block.leaves.len());
             (0..block.leaves.len()).for_each(|place| leaves.insert(place));
             leaves
         };
-        let choices: Vec<(Block, LeafSet)> = blocks.iter().map(|block| (block.clone(), all(block))).collect();
+        let choices: Vec<(Block, VerdictBitmap)> =
+            blocks.iter().map(|block| (block.clone(), all(block))).collect();
         self.store.choose(&choices, &[]).await?;
         let voters = members.get(..view.quorum().q()).context("fewer members than a quorum")?;
         let mut tallies = Vec::new();

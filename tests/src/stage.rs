@@ -10,7 +10,7 @@ use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_proto::evidence::{self, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_proto::log_entry::{Command, PartyCommand};
+use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::request::Method;
 
 use crate::rogue::{Branch, LEASE, Page, Reign, Rogue};
@@ -130,19 +130,19 @@ impl Stage {
 
     /// The recipient's receipt, for the leader.
     pub fn receipt(&self, sealed: &SealedMail) -> anyhow::Result<Command> {
-        let signed = self.people.recipient.sign(Nrr(evidence::ExchangeReference::to(sealed.nro())))?;
+        let signed = self.people.recipient.sign(Nrr(evidence::MailReference::to(sealed.nro())))?;
         Ok(demand(Verdict::Released, sealed, Some(signed.bytes())))
     }
 
     /// The sender's withdrawal, for the leader.
     pub fn withdrawal(&self, sealed: &SealedMail) -> anyhow::Result<Command> {
-        let signed = self.people.sender.sign(Withdrawal(evidence::ExchangeReference::to(sealed.nro())))?;
+        let signed = self.people.sender.sign(Withdrawal(evidence::MailReference::to(sealed.nro())))?;
         Ok(demand(Verdict::Withdrawn, sealed, Some(signed.bytes())))
     }
 
     /// The recipient's refusal, for the leader.
     pub fn refusal(&self, sealed: &SealedMail) -> anyhow::Result<Command> {
-        let signed = self.people.recipient.sign(Refusal(evidence::ExchangeReference::to(sealed.nro())))?;
+        let signed = self.people.recipient.sign(Refusal(evidence::MailReference::to(sealed.nro())))?;
         Ok(demand(Verdict::Refused, sealed, Some(signed.bytes())))
     }
 
@@ -220,7 +220,7 @@ pub fn patient(first: usize) -> Options {
 /// A party's command for the leader.
 pub fn demand(verdict: Verdict, sealed: &SealedMail, evidence: Option<&[u8]>) -> Command {
     let nro = sealed.nro().bytes().to_vec();
-    Command::Party(PartyCommand { verdict, nro, evidence: evidence.map(<[u8]>::to_vec) })
+    Command::Party(ClientCommand { verdict, nro, evidence: evidence.map(<[u8]>::to_vec) })
 }
 
 /// Waits until these nodes have the same log, and have applied all of it.

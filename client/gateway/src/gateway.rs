@@ -14,7 +14,7 @@ use crate::customers::Customers;
 use crate::i18n::{Catalog, Texts};
 use crate::oidc::OpenIdProvider;
 use crate::pdf_seal::PdfSealer;
-use crate::recipient_keys::Cards;
+use crate::recipient_keys::RecipientKeyLookup;
 use crate::sms::SmsService;
 use crate::smtp::Relay;
 use crate::store::Store;
@@ -31,7 +31,7 @@ pub struct Gateway {
     /// The identities of the provider's customers.
     pub customers: Customers,
     /// The cards of recipients who are no customers.
-    pub cards: Cards,
+    pub cards: RecipientKeyLookup,
     /// The way to Postfix.
     pub relay: Relay,
     /// The way to Postfix for what outsiders wrote, where nothing is signed.
@@ -74,7 +74,7 @@ impl Gateway {
         check_days(&config, &clusters)?;
         let customers = Customers::new(&config, store.clone(), vault.clone(), Arc::clone(&clusters))
             .context("customers")?;
-        let cards = Cards::new(&config.cards, &store).context("cards")?;
+        let cards = RecipientKeyLookup::new(&config.cards, &store).context("cards")?;
         let (relay, inbound_relay) = (Relay::new(&config.relay), Relay::for_inbound(&config.relay));
         let webhooks = Webhooks::new(config.api.as_ref(), &store, &vault).context("api")?;
         let (is_stopping, _) = watch::channel(false);

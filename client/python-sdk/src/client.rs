@@ -14,7 +14,7 @@ use crate::error::{Error, Result, saved_text};
 use crate::evidence::{self, Pdf};
 use crate::identity::Identity;
 use crate::job::Job;
-use crate::mail::{Mail, Sealing};
+use crate::mail::{Mail, SealArguments};
 use crate::process::{self, PerProcess, inline, lock};
 use crate::stream::{Source, Spool};
 
@@ -108,7 +108,7 @@ impl Client {
         Ok(Job::waiting(async move { Ok(trust::to_text(&client.latest_trust().await).into_bytes()) }))
     }
 
-    fn seal(&self, sender: &Identity, sealing: Sealing) -> Job {
+    fn seal(&self, sender: &Identity, sealing: SealArguments) -> Job {
         let (sender, trust) = (Arc::clone(&sender.0), self.trust());
         Job::blocking(move |cancel| sealing.run(&sender, &trust, cancel))
     }

@@ -12,7 +12,7 @@ use pyo3::prelude::*;
 use tokio::sync::watch;
 
 use crate::error::{Error, Result};
-use crate::process::{self, Busy, PerProcess, lock};
+use crate::process::{self, PerProcess, WorkInProgressGuard, lock};
 
 /// A result that is converted once Python asks for it.
 type Output = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
@@ -22,7 +22,7 @@ type Work = Box<dyn FnOnce(Cancel) -> Pin<Box<dyn Future<Output = Result<Output>
 #[derive(Clone)]
 pub(crate) struct Cancel {
     job: watch::Receiver<()>,
-    _busy: Busy,
+    _busy: WorkInProgressGuard,
 }
 
 impl Cancel {

@@ -55,7 +55,7 @@ impl Mail {
 
 #[derive(FromPyObject)]
 #[pyo3(from_item_all)]
-pub(crate) struct Sealing {
+pub(crate) struct SealArguments {
     content: Source,
     /// None: seal to `address`.
     card: Option<String>,
@@ -67,7 +67,7 @@ pub(crate) struct Sealing {
     as_is: bool,
 }
 
-impl Sealing {
+impl SealArguments {
     pub(crate) fn run(
         self,
         sender: &Identity,

@@ -13,18 +13,19 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use crate::error::{Error, Result};
 
 /// Locked only under the GIL, which `os.fork` holds too.
-static STATE: LazyLock<Mutex<State>> =
-    LazyLock::new(|| Mutex::new(State { pid: process::id(), runtime: None, busy: Busy::default() }));
+static STATE: LazyLock<Mutex<State>> = LazyLock::new(|| {
+    Mutex::new(State { pid: process::id(), runtime: None, busy: WorkInProgressGuard::default() })
+});
 
 struct State {
     pid: u32,
     runtime: Option<Runtime>,
-    busy: Busy,
+    busy: WorkInProgressGuard,
 }
 
 /// Work is in progress while a clone of this exists.
 #[derive(Clone, Default)]
-pub(crate) struct Busy(Arc<()>);
+pub(crate) struct WorkInProgressGuard(Arc<()>);
 
 fn state(_gil: Python<'_>) -> Result<MutexGuard<'static, State>> {
     let mut state = lock(&STATE);
@@ -38,7 +39,7 @@ fn state(_gil: Python<'_>) -> Result<MutexGuard<'static, State>> {
     Ok(state)
 }
 
-pub(crate) fn busy(py: Python<'_>) -> Result<Busy> {
+pub(crate) fn busy(py: Python<'_>) -> Result<WorkInProgressGuard> {
     Ok(state(py)?.busy.clone())
 }
 

@@ -20,6 +20,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 use tonic_types::StatusExt as _;
 
+use super::answer_quorum::{AgreedResponse, ResponseTally, UnprovenResponse};
 use super::collect_shares::ShareCollector;
 use super::error::{Error, FailureKind, Rejection};
 use super::nodes::Node;
@@ -27,7 +28,6 @@ use super::reason::Reason;
 use super::response::CheckedResponse;
 use super::schedule::Schedule;
 use super::signature_shares::FromShares;
-use super::tally::{AgreedResponse, ResponseTally, UnprovenResponse};
 use super::{Client, FRESH, collect_shares};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;

@@ -26,11 +26,11 @@ use tokio::time::{Instant, timeout};
 use tonic::Status;
 
 use super::Client;
+use super::answer_quorum::UnprovenResponse;
 use super::call::{self, LONGEST_PAUSE};
 use super::error::{Error, Failure, FailureKind};
 use super::schedule::Schedule;
 use super::signature_shares::{CombinedToken, Shares};
-use super::tally::UnprovenResponse;
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 

@@ -12,15 +12,15 @@
 //!
 //! When no verified answer arrives within twice the hedge delay, or a server times out, makes no progress or gives an
 //! invalid answer, all servers are also asked for their signature shares, and the client combines the token itself
-//! (`collect_shares`, `signature_shares`). It then submits the token to the servers (`publish_token`). From then on,
-//! queries for an existing verdict go to all servers at once, since any surviving one may have the answer.
+//! (`collect_shares`, `signature_shares`). It then submits the token to the servers (`publish_verdict_signature`). From
+//! then on, queries for an existing verdict go to all servers at once, since any surviving one may have the answer.
 //!
 //! A client that servers reject as overloaded neither hedges nor asks for shares, and has a retry budget (`throttle`).
 //! Receipts near their deadline are exempt.
 //!
-//! Answers that can't be verified are trusted by count (`tally`). A rejection is trusted when more than `f` servers
-//! give it, and is explained in the SDK's own words (`reason`). "Undecided" is trusted when so many servers say it that
-//! at least one of them would be honest and know of a token if there were one
+//! Answers that can't be verified are trusted by count (`answer_quorum`). A rejection is trusted when more than `f`
+//! servers give it, and is explained in the SDK's own words (`reason`). "Undecided" is trusted when so many servers say
+//! it that at least one of them would be honest and know of a token if there were one
 //! ([`Quorum::denials`](fairpost_proto::quorum::Quorum::denials), `q` of `3f + 1`). With fewer, the state is unknown,
 //! and the call fails.
 //!
@@ -47,19 +47,19 @@
 //!   `calls_and_clones_share_one_connection_to_each_node`), and one more for all watches, so that they never starve the
 //!   calls (test `whoever_watches_many_mails_can_still_ask`).
 
+mod answer_quorum;
 mod call;
 mod collect_shares;
 mod error;
 mod membership_refresh;
 mod nodes;
 mod proof_of_posting;
-mod publish_token;
+mod publish_verdict_signature;
 mod reason;
 mod response;
 mod revocation;
 mod schedule;
 mod signature_shares;
-mod tally;
 mod throttle;
 mod watch;
 
@@ -67,9 +67,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_proto::evidence::{ExchangeReference, Nrr, Refusal, Withdrawal};
+use fairpost_proto::evidence::{MailReference, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Protocol, Verdict};
-use fairpost_proto::key_encryption::LockedKey;
+use fairpost_proto::key_encryption::EncryptedFileKey;
 use fairpost_proto::mail_sealing;
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::request::Method;
@@ -88,10 +88,10 @@ pub use watch::{Event, Watch};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 use crate::spool::Spool;
+use answer_quorum::ResponseTally;
 use membership_refresh::LatestView;
 use nodes::NodeList;
 use response::CheckedResponse;
-use tally::ResponseTally;
 
 // The released name, which programs may use.
 #[doc(hidden)]
@@ -232,7 +232,7 @@ impl Client {
     /// is signed.
     pub async fn redeem(&self, identity: &Identity, mail: &SealedMail) -> Result<Outcome, Error> {
         self.check_for_receipt(identity, mail).await?;
-        let receipt = identity.sign(Nrr(ExchangeReference::to(mail.nro())))?;
+        let receipt = identity.sign(Nrr(MailReference::to(mail.nro())))?;
         self.submit(Method::Redeem, identity, mail, receipt.bytes().to_vec()).await
     }
 
@@ -286,7 +286,7 @@ impl Client {
     pub async fn refuse(&self, identity: &Identity, mail: &SealedMail) -> Result<Outcome, Error> {
         self.check_mail(mail).await?;
         check_party(identity, mail, Party::Recipient)?;
-        let refusal = identity.sign(Refusal(ExchangeReference::to(mail.nro())))?;
+        let refusal = identity.sign(Refusal(MailReference::to(mail.nro())))?;
         self.submit(Method::Refuse, identity, mail, refusal.bytes().to_vec()).await
     }
 
@@ -300,7 +300,7 @@ impl Client {
     pub async fn withdraw(&self, identity: &Identity, mail: &SealedMail) -> Result<Outcome, Error> {
         self.check_mail(mail).await?;
         check_party(identity, mail, Party::Sender)?;
-        let withdrawal = identity.sign(Withdrawal(ExchangeReference::to(mail.nro())))?;
+        let withdrawal = identity.sign(Withdrawal(MailReference::to(mail.nro())))?;
         self.submit(Method::Withdraw, identity, mail, withdrawal.bytes().to_vec()).await
     }
 
@@ -413,7 +413,11 @@ impl Client {
     }
 
     /// All that a recipient checks before it signs. Gives the lock.
-    async fn check_for_receipt(&self, identity: &Identity, mail: &SealedMail) -> Result<LockedKey, Error> {
+    async fn check_for_receipt(
+        &self,
+        identity: &Identity,
+        mail: &SealedMail,
+    ) -> Result<EncryptedFileKey, Error> {
         if !mail.is_whole() {
             let message =
                 "only the header of this mail was read: signing a receipt requires the whole sealed mail";
@@ -459,7 +463,7 @@ impl Client {
 /// # Errors
 ///
 /// [`Error::Stranger`] and [`Error::Sealed`].
-pub fn lock_for_recipient(identity: &Identity, mail: &SealedMail) -> Result<LockedKey, Error> {
+pub fn lock_for_recipient(identity: &Identity, mail: &SealedMail) -> Result<EncryptedFileKey, Error> {
     check_party(identity, mail, Party::Recipient)?;
     Ok(mail.lock_for(identity.sealing_key())?)
 }

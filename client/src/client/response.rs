@@ -3,9 +3,9 @@
 use fairpost_api::v1::{self, ProofParts, State};
 use fairpost_proto::cert_chain::Chain;
 use fairpost_proto::cose::{Payload, Signed};
-use fairpost_proto::evidence::{ExchangeReference, Nro, Nrr, Refusal, Withdrawal};
+use fairpost_proto::evidence::{MailReference, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
-use fairpost_proto::key_encryption::LockedKey;
+use fairpost_proto::key_encryption::EncryptedFileKey;
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::request::WINDOW;
 use fairpost_proto::threshold_signing::Token;
@@ -97,7 +97,7 @@ pub(super) fn proof(
     trust: &Trust,
     exchange: ExchangeId,
     claim: Claim,
-    lock: Option<&LockedKey>,
+    lock: Option<&EncryptedFileKey>,
     given: ProofParts,
 ) -> Result<(Proof, Report), String> {
     let expected = verdict(given.state())?;
@@ -141,10 +141,10 @@ pub(super) fn verdict(state: State) -> Result<Verdict, String> {
 /// recorded is in the proof.
 fn check<P>(bytes: &[u8], expected: ExchangeId, key: Option<KeyId>) -> Result<Digest, String>
 where
-    P: Payload<Signer = Chain> + AsRef<ExchangeReference>,
+    P: Payload<Signer = Chain> + AsRef<MailReference>,
 {
     let evidence = Signed::<P>::parse(bytes).map_err(|error| error.to_string())?;
-    let ExchangeReference { exchange: found, nro } = *evidence.payload().as_ref();
+    let MailReference { exchange: found, nro } = *evidence.payload().as_ref();
     if found != expected {
         return Err(format!(
             "the server's evidence is about the mail with exchange ID {found}, not {expected}"

@@ -53,6 +53,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::{Response, Status, Streaming};
 
+use super::answer_quorum::{AgreedResponse, ResponseTally, UnprovenResponse};
 use super::call;
 use super::collect_shares::{self, ShareBackoff, ShareCollector};
 use super::error::{Error, FailureKind};
@@ -60,7 +61,6 @@ use super::membership_refresh::{self, POLL};
 use super::response::{self, CheckedResponse};
 use super::schedule::Schedule;
 use super::signature_shares::FromShares as _;
-use super::tally::{AgreedResponse, ResponseTally, UnprovenResponse};
 use super::{Client, FRESH, Outcome, Party, check_party};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;

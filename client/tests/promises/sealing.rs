@@ -52,7 +52,7 @@ fn an_address_alone_opens_for_any_valid_certificate() {
     let newcomer = certified(&world, recipient);
     assert_ne!(newcomer.key_id(), world.recipient.key_id());
     for (who, may) in [(&newcomer, true), (&world.recipient, true), (&world.sender, false)] {
-        let receipt = who.sign(evidence::Nrr(evidence::ExchangeReference::to(&sealed.nro))).unwrap();
+        let receipt = who.sign(evidence::Nrr(evidence::MailReference::to(&sealed.nro))).unwrap();
         let (released, receipt) = (Verdict::Released, Some(receipt.bytes()));
         let checked = evidence::check_evidence(view, released, &sealed.nro, receipt, fairpost::now());
         assert_eq!(checked.is_ok(), may, "{checked:?}");

@@ -1,6 +1,6 @@
 //! The service for senders and recipients, within one epoch. [`router`] finds the epoch.
 
-pub mod early_shed;
+pub mod early_load_shedding;
 mod forward;
 pub mod router;
 
@@ -18,7 +18,7 @@ use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::exchange_terms::ExchangeTerms;
 use fairpost_proto::ids::{self, ExchangeId, Timestamp, Verdict};
-use fairpost_proto::log_entry::PartyCommand;
+use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::proof_of_posting::PostingConfirmation;
 use fairpost_proto::request::Method;
 use fairpost_proto::vote::QuorumCertificate;
@@ -38,7 +38,7 @@ use crate::host::clock;
 use crate::host::trace_spans::{TARGET, step};
 use crate::ledger::{Exchange, ExchangeStatus};
 use crate::signing;
-use crate::store::VerifiedToken;
+use crate::store::VerifiedVerdictSignature;
 
 /// A receipt is urgent so long before its deadline, at least: longer than the SDK retries.
 const URGENT: ids::Span = ids::Span::from_seconds(60);
@@ -55,7 +55,7 @@ pub struct ExchangeService {
 struct Taken {
     admitted: VerifiedRequest,
     /// What to have ordered, if anything was asked for and nothing stands yet.
-    demand: Option<PartyCommand>,
+    demand: Option<ClientCommand>,
     source: Source,
     _turn: WorkPermit,
 }
@@ -182,7 +182,11 @@ impl ExchangeService {
     }
 
     /// The verdict that stands, with its token. Making that takes a place in the window.
-    async fn finish(&self, taken: &Taken, method: Method) -> Result<(Exchange, VerifiedToken), Status> {
+    async fn finish(
+        &self,
+        taken: &Taken,
+        method: Method,
+    ) -> Result<(Exchange, VerifiedVerdictSignature), Status> {
         let exchange = &taken.admitted.exchange;
         let is_stored = self.has_token(exchange)?;
         let _permit =
@@ -227,9 +231,9 @@ impl ExchangeService {
     async fn decide(
         &self,
         admitted: &VerifiedRequest,
-        demand: &PartyCommand,
+        demand: &ClientCommand,
         permit: Permit,
-    ) -> Result<(Exchange, VerifiedToken), Status> {
+    ) -> Result<(Exchange, VerifiedVerdictSignature), Status> {
         self.contact.decide(admitted, demand).await.inspect(|_| permit.complete())
     }
 
@@ -237,7 +241,7 @@ impl ExchangeService {
     async fn received_bundle(
         &self,
         exchange: &ExchangeId,
-    ) -> Result<Option<(Exchange, QuorumCertificate, VerifiedToken)>, Status> {
+    ) -> Result<Option<(Exchange, QuorumCertificate, VerifiedVerdictSignature)>, Status> {
         self.contact.collector.received_bundle(exchange).await.map_err(error::internal)
     }
 
@@ -246,7 +250,7 @@ impl ExchangeService {
         &self,
         taken: &Taken,
         method: Method,
-    ) -> Result<Option<(Exchange, VerifiedToken)>, Status> {
+    ) -> Result<Option<(Exchange, VerifiedVerdictSignature)>, Status> {
         let admitted = &taken.admitted;
         if let Some((exchange, _, token)) = self.received_bundle(&admitted.exchange).await? {
             return Ok(Some((exchange, token)));
@@ -415,7 +419,7 @@ fn claimed_terms(request: &PartyRequest) -> Option<ExchangeTerms> {
     cose::unverified_payload::<Nro>(&request.nro).ok().map(|nro| nro.terms)
 }
 
-fn proof(exchange: Exchange, certificate: &QuorumCertificate, token: VerifiedToken) -> ProofParts {
+fn proof(exchange: Exchange, certificate: &QuorumCertificate, token: VerifiedVerdictSignature) -> ProofParts {
     ProofParts {
         state: state(exchange.leaf.verdict).into(),
         nro: exchange.nro,
@@ -451,7 +455,7 @@ const fn state(verdict: Verdict) -> State {
     }
 }
 
-pub(super) fn outcome(decided: Option<(Exchange, VerifiedToken)>) -> Outcome {
+pub(super) fn outcome(decided: Option<(Exchange, VerifiedVerdictSignature)>) -> Outcome {
     let server_time_millis = clock::now().millis();
     match decided {
         None => Outcome { state: State::Undecided.into(), server_time_millis, ..Outcome::default() },

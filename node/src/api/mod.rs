@@ -6,7 +6,7 @@
 //! | `Cluster` | anybody | [`cluster`] |
 //! | `Revocations` | anybody | [`revocation_status`] |
 //! | `Peer`, `Consensus` | members of the view, by TLS client certificate | [`peer`], [`raft`] |
-//! | `Tokens` | members; anybody who has combined a token may submit it | [`verdict_tokens`] |
+//! | `Tokens` | members; anybody who has combined a token may submit it | [`verdict_signatures`] |
 //! | `History` | members and operators of the newest view | [`history`] |
 //! | `Epochs` | operators and members | [`reconfiguration`] |
 //! | `Audit` | operators only | [`audit`] |
@@ -35,7 +35,7 @@ pub mod raft;
 pub mod reconfiguration;
 mod revocation;
 pub mod revocation_status;
-pub mod verdict_tokens;
+pub mod verdict_signatures;
 pub mod watch;
 
 pub use crate::coordinator::{self, leader_probes};

@@ -14,7 +14,7 @@ use fairpost_api::v1::{
 };
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
-use fairpost_proto::log_entry::{self, Command, EntryHeader, RoundOpening};
+use fairpost_proto::log_entry::{self, Command, EntryHeader, NewRoundJustification};
 use fairpost_proto::threshold_signing::SignatureShare;
 use fairpost_proto::verdict_leaf::Round;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
@@ -41,7 +41,7 @@ use crate::messages::quorum_certificate::OWN;
 use crate::recovery::fork::equivocation::EntryHeaders;
 use crate::recovery::log_reset;
 use crate::signing::{self, Handle};
-use crate::store::{self, VerifiedToken};
+use crate::store::{self, VerifiedVerdictSignature};
 
 /// The most items in one request.
 const MOST: usize = 1024;
@@ -79,7 +79,7 @@ impl PeerService {
             Command::Round(opening) => Some(opening.clone()),
             _ => None,
         });
-        let openings: Vec<RoundOpening> = openings.collect();
+        let openings: Vec<NewRoundJustification> = openings.collect();
         if openings.is_empty() {
             return Ok(());
         }
@@ -379,7 +379,7 @@ fn tell(witness: &Handle, sequences: Vec<u64>) -> Result<VotesAndAcks, signing::
 /// What there is to give for an exchange.
 enum Ready {
     /// Its token, whatever this node has promised.
-    Decided(Verdict, VerifiedToken),
+    Decided(Verdict, VerifiedVerdictSignature),
     /// A share: it is certified.
     Certified(ExchangeStatus),
     /// Perhaps a share, on a certificate that was handed over, or on the own one.

@@ -27,12 +27,12 @@ use crate::host::background;
 use crate::host::clock;
 use crate::keys::Passphrase;
 use crate::reconfiguration::change_driver::ChangeDriver;
-use crate::reconfiguration::epoch_files::ConfirmedView;
+use crate::reconfiguration::epoch_files::ConfirmedConfig;
 use crate::reconfiguration::handover::EpochHandover;
 use crate::reconfiguration::joining::{self, JoiningServer};
 use crate::reconfiguration::next_epoch::SharedEpochState;
-use crate::reconfiguration::sign_next_view::Caller;
-use crate::reconfiguration::{fetch_voted_exchanges, sign_next_view};
+use crate::reconfiguration::sign_next_config::Caller;
+use crate::reconfiguration::{fetch_previous_epoch_votes, sign_next_config};
 
 const NOT_YET: &str = "this server's epoch (cluster configuration) has not begun yet";
 
@@ -189,8 +189,8 @@ impl Epochs for EpochService {
         let ends = Arc::clone(member);
         let given = off(move || {
             ends.ending.end(&request, caller, clock::now()).map_err(|error| match error {
-                sign_next_view::Error::Malformed { field, problem } => malformed(field, &problem),
-                sign_next_view::Error::Witness(error) => error::unavailable(error.to_string()),
+                sign_next_config::Error::Malformed { field, problem } => malformed(field, &problem),
+                sign_next_config::Error::Witness(error) => error::unavailable(error.to_string()),
                 error => not_now(&error),
             })
         });
@@ -210,7 +210,7 @@ impl Epochs for EpochService {
         let known = self.history.trust();
         let begun = off(move || {
             let trust = Trust::parse_after(&trust, &known).map_err(|error| malformed("trust", &error))?;
-            ConfirmedView::new(trust, starts).map_err(|error| malformed("starts", &error))
+            ConfirmedConfig::new(trust, starts).map_err(|error| malformed("starts", &error))
         });
         let begun = begun.await?;
         let epoch = begun.trust.view().epoch();
@@ -242,7 +242,8 @@ impl Epochs for EpochService {
         })?;
         let size = claims.size();
         let piece =
-            off(move || claims.piece(offset, fetch_voted_exchanges::PIECE).map_err(error::internal)).await?;
+            off(move || claims.piece(offset, fetch_previous_epoch_votes::PIECE).map_err(error::internal))
+                .await?;
         Ok(Response::new(GetClaimsResponse { size, piece }))
     }
 

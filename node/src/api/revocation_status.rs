@@ -7,7 +7,7 @@ use tonic::{Request, Response};
 
 use super::epoch_engines::{Engines, not_begun};
 use super::error::{self, Answer};
-use crate::ledger::Exchanges as _;
+use crate::ledger::DecidedMails as _;
 
 pub struct RevocationsService {
     pub engines: Engines,

@@ -52,7 +52,7 @@ use crate::config::Limits;
 use crate::host::clock;
 use crate::host::shutdown::halted;
 use crate::ledger::{Exchange, HandoverStage, Owner};
-use crate::store::VerifiedToken;
+use crate::store::VerifiedVerdictSignature;
 
 /// How often undecided is said again.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
@@ -188,7 +188,7 @@ impl Drop for WatchPermit {
     }
 }
 
-type Decided = (Exchange, VerifiedToken);
+type Decided = (Exchange, VerifiedVerdictSignature);
 
 struct Watching {
     verdict: BoxFuture<'static, Result<Decided, Status>>,

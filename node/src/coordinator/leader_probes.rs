@@ -33,7 +33,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
-use fairpost_proto::log_entry::{Command, PartyCommand};
+use fairpost_proto::log_entry::{ClientCommand, Command};
 use tracing::debug;
 
 use super::RequestCoordinator;
@@ -59,7 +59,7 @@ impl LeaderProbes {
         &self,
         contact: &RequestCoordinator,
         exchange: ExchangeId,
-        demand: &PartyCommand,
+        demand: &ClientCommand,
         timer: Timer,
         followed: Option<(u64, u64)>,
     ) {
@@ -87,7 +87,7 @@ impl LeaderProbes {
         &self,
         contact: &RequestCoordinator,
         member: u16,
-        demand: PartyCommand,
+        demand: ClientCommand,
     ) -> Result<(), evidence::Error> {
         let view = &contact.view;
         let exchange = check(contact.ledger.level(view), view, &demand, clock::now())?;
@@ -108,7 +108,7 @@ impl LeaderProbes {
         &self,
         contact: &RequestCoordinator,
         member: u16,
-        (exchange, demand): (ExchangeId, PartyCommand),
+        (exchange, demand): (ExchangeId, ClientCommand),
         (timer, waited): (Timer, Duration),
         ask: impl Future<Output = ()> + Send + 'static,
     ) {
@@ -139,7 +139,7 @@ impl LeaderProbes {
 }
 
 /// Hands the command in until it is refused for a reason, or this epoch takes it no more.
-async fn submit_with_retry(contact: &RequestCoordinator, demand: &PartyCommand) {
+async fn submit_with_retry(contact: &RequestCoordinator, demand: &ClientCommand) {
     let command = Command::Party(demand.clone());
     while !contact.ledger.tenure().rejects(&demand.nro) {
         match contact.submit_command(&command).await {
@@ -160,7 +160,7 @@ pub(super) fn settles(
     level: Level,
     view: &View,
     result: &CommandResult,
-    demand: &PartyCommand,
+    demand: &ClientCommand,
     now: Timestamp,
 ) -> bool {
     let Ok(nro) = Signed::<Nro>::parse(&demand.nro) else { return true };
@@ -182,7 +182,7 @@ pub(super) fn settles(
 fn check(
     level: Level,
     view: &View,
-    demand: &PartyCommand,
+    demand: &ClientCommand,
     at: Timestamp,
 ) -> Result<ExchangeId, evidence::Error> {
     let (nro, evidence) = (&demand.nro, demand.evidence.as_deref());
@@ -205,7 +205,7 @@ mod tests {
         let world = World::new();
         let parameters = world.view.parameters();
         let (skew, grace) = (parameters.skew.millis() / 1000, parameters.grace.millis() / 1000);
-        let says = |kind: Kind, demand: &PartyCommand, now| {
+        let says = |kind: Kind, demand: &ClientCommand, now| {
             let result = CommandResult { kind: kind.into(), ..CommandResult::default() };
             settles(Level::NEWEST, &world.view, &result, demand, after(now))
         };

@@ -24,7 +24,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{ExchangeId, KeyId, Timestamp, Verdict};
-use fairpost_proto::log_entry::{Command, PartyCommand};
+use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::request::{self, Method};
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;
@@ -36,13 +36,13 @@ use crate::consensus::{self, Leader, sequencer};
 use crate::host::clock;
 use crate::host::drain::Drain;
 use crate::host::trace_spans::step;
-use crate::ledger::{Exchange, Exchanges as _, HandoverStage, revoked};
+use crate::ledger::{DecidedMails as _, Exchange, HandoverStage, revoked};
 use crate::members::{MemberClients, error};
 use crate::recovery::fork::Resubmitter;
 use crate::recovery::log_reset::PendingCommands;
 use crate::signing::collect_shares::{self, Collector};
 use crate::signing::voting_rounds::{self, LeaderAccess};
-use crate::store::{Ledger, VerifiedToken};
+use crate::store::{Ledger, VerifiedVerdictSignature};
 use crate::{disk_space, signing};
 
 /// How long to wait before a command is handed in again, when there is no leader to hand it to.
@@ -140,7 +140,7 @@ impl RequestCoordinator {
         admitted: &VerifiedRequest,
         verdict: Verdict,
         evidence: Option<Vec<u8>>,
-    ) -> Result<PartyCommand, Status> {
+    ) -> Result<ClientCommand, Status> {
         let (level, nro) = (self.ledger.level(&self.view), &admitted.nro);
         evidence::check_evidence_at(level, &self.view, verdict, nro, evidence.as_deref(), admitted.now)
             .map_err(|fault| error::evidence("evidence", &fault))?;
@@ -151,15 +151,15 @@ impl RequestCoordinator {
                 format!("certificate {certificate} was revoked: new requests that rely on it are rejected");
             return Err(error::bad_field("evidence", "certificate", message));
         }
-        Ok(PartyCommand { verdict, nro: admitted.nro.bytes().to_vec(), evidence })
+        Ok(ClientCommand { verdict, nro: admitted.nro.bytes().to_vec(), evidence })
     }
 
     /// Brings about a verdict, for which [`Self::demand`] found the evidence to hold, or finds the one that stands.
     pub async fn decide(
         &self,
         admitted: &VerifiedRequest,
-        demand: &PartyCommand,
-    ) -> Result<(Exchange, VerifiedToken), Status> {
+        demand: &ClientCommand,
+    ) -> Result<(Exchange, VerifiedVerdictSignature), Status> {
         if self.stands(&admitted.exchange)? {
             return self.finish(&admitted.exchange).await;
         }
@@ -212,7 +212,7 @@ impl RequestCoordinator {
     }
 
     /// Rejects a receipt here that every node would reject later, and keeps when a late one was first seen.
-    pub async fn check_time(&self, admitted: &VerifiedRequest, demand: &PartyCommand) -> Result<(), Status> {
+    pub async fn check_time(&self, admitted: &VerifiedRequest, demand: &ClientCommand) -> Result<(), Status> {
         if demand.verdict != Verdict::Released {
             return Ok(());
         }
@@ -239,7 +239,7 @@ impl RequestCoordinator {
 
     /// Has a command ordered, by whoever leads, until the ledger has decided on it, or has a verdict on `exchange`.
     /// Takes as long as it takes.
-    async fn order(&self, exchange: Option<&ExchangeId>, demand: &PartyCommand) -> Result<(), Status> {
+    async fn order(&self, exchange: Option<&ExchangeId>, demand: &ClientCommand) -> Result<(), Status> {
         let (command, _waits) = (Command::Party(demand.clone()), self.waiting.enter());
         loop {
             // Only the leader's answer may have been lost.
@@ -282,7 +282,7 @@ impl RequestCoordinator {
     }
 
     /// Whether what a leader says became of a command is an end of it, as far as this node can tell.
-    pub(super) fn settles(&self, result: &CommandResult, demand: &PartyCommand) -> bool {
+    pub(super) fn settles(&self, result: &CommandResult, demand: &ClientCommand) -> bool {
         // It may have been revoked since this node took the command.
         let nro = Signed::<Nro>::parse(&demand.nro).ok();
         let revoked =
@@ -309,7 +309,10 @@ impl RequestCoordinator {
     }
 
     /// Waits until the verdict is certified, and gives it with its token.
-    pub async fn finish(&self, exchange: &ExchangeId) -> Result<(Exchange, VerifiedToken), Status> {
+    pub async fn finish(
+        &self,
+        exchange: &ExchangeId,
+    ) -> Result<(Exchange, VerifiedVerdictSignature), Status> {
         self.finish_since(exchange, Instant::now()).await
     }
 
@@ -318,7 +321,7 @@ impl RequestCoordinator {
         &self,
         exchange: &ExchangeId,
         since: Instant,
-    ) -> Result<(Exchange, VerifiedToken), Status> {
+    ) -> Result<(Exchange, VerifiedVerdictSignature), Status> {
         let started = Instant::now();
         let mut missing = None;
         loop {
@@ -369,7 +372,7 @@ impl LeaderAccess for RequestCoordinator {
 }
 
 impl Resubmitter for RequestCoordinator {
-    fn bring_in(&self, demand: PartyCommand) -> BoxFuture<'static, Result<(), String>> {
+    fn bring_in(&self, demand: ClientCommand) -> BoxFuture<'static, Result<(), String>> {
         let contact = self.clone();
         Box::pin(async move {
             let ordered = Self::order(&contact, None, &demand).await;

@@ -8,7 +8,9 @@ use fairpost_api::limits;
 use fairpost_api::v1::history_client::HistoryClient;
 use fairpost_api::v1::{ExportEvidenceResponse, ExportLogRequest, Holding, ListVerdictRecordsRequest};
 use fairpost_proto::cluster_view::View;
-use fairpost_proto::evidence_log::{Entry, Header, PendingTokens, Record, VerdictRecord, Verifier, split};
+use fairpost_proto::evidence_log::{
+    Entry, Header, PendingSignatures, Record, VerdictRecord, Verifier, split,
+};
 use fairpost_proto::trust::Trust;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use rand::rngs::OsRng;
@@ -249,7 +251,8 @@ impl Batches {
 impl Batch {
     fn verify(self, trust: &Trust) -> Result<Vec<LoggedEntry>, Error> {
         let mut verifier = Verifier::new(self.header, trust, 0).map_err(invalid)?;
-        let (mut tokens, mut entries) = (PendingTokens::new(trust.cluster(), trust.public_key()), Vec::new());
+        let (mut tokens, mut entries) =
+            (PendingSignatures::new(trust.cluster(), trust.public_key()), Vec::new());
         for (entry, encoded) in self.entries {
             verifier.take(Record::Entry(entry.clone()), &mut tokens);
             let mut kept = Vec::new();

@@ -17,8 +17,8 @@ use crate::ledger::Block;
 use crate::reconfiguration::epoch_files::Files;
 use crate::reconfiguration::handover::EpochHandover;
 use crate::signing::vote_tally::Tally;
-use crate::signing::{self, token_replication};
-use crate::store::{self, AppendMode, Archive, Completeness, Ledger, LoggedEntry, StoredLeaf};
+use crate::signing::{self, verdict_signature_replication};
+use crate::store::{self, AppendMode, Archive, Completeness, Ledger, LoggedEntry, StoredVerdictRecord};
 
 /// How many entries, leaves or records are written at once, about.
 const BATCH: usize = 1024;
@@ -29,7 +29,7 @@ pub struct LocalEpoch {
     pub view: Arc<View>,
     pub ledger: Ledger,
     pub witness: signing::Handle,
-    pub copies: token_replication::Handle,
+    pub copies: verdict_signature_replication::Handle,
     pub hand_over: EpochHandover,
     pub files: Files,
 }
@@ -50,10 +50,10 @@ pub(crate) fn kept_of(
     ledger: &Ledger,
     tally: &Tally,
     place: usize,
-) -> Result<Option<StoredLeaf>, store::Error> {
+) -> Result<Option<StoredVerdictRecord>, store::Error> {
     let Some(leaf) = tally.block().leaves.get(place) else { return Ok(None) };
     let Some(exchange) = ledger.exchange_in(&leaf.exchange, leaf.round)? else { return Ok(None) };
-    Ok(Some(StoredLeaf {
+    Ok(Some(StoredVerdictRecord {
         nro: exchange.dropped.is_none().then_some(exchange.nro),
         evidence: exchange.evidence,
         dropped: exchange.dropped,

@@ -15,8 +15,8 @@ use ed25519_dalek::SigningKey;
 use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_view::{Member, View};
-use fairpost_proto::escrow::{self, Escrow, KeyPart};
 use fairpost_proto::ids::ClusterId;
+use fairpost_proto::key_share_escrow::{self, Escrow, KeyPart};
 use fairpost_proto::threshold_signing::KeyShare;
 use fairpost_proto::vote;
 use rand::rngs::OsRng;
@@ -45,7 +45,7 @@ pub enum Error {
     #[error(transparent)]
     Passphrase(#[from] passphrase::Error),
     #[error(transparent)]
-    Escrow(#[from] escrow::Error),
+    Escrow(#[from] key_share_escrow::Error),
     #[error("the key share backup is encrypted with a passphrase, not with the operators' keys")]
     UnderPassphrase,
     #[error(

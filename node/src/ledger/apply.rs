@@ -6,7 +6,7 @@ use fairpost_proto::cluster_view::View;
 use fairpost_proto::evidence;
 use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
-use fairpost_proto::log_entry::{Command, Entry, PartyCommand, RoundOpening};
+use fairpost_proto::log_entry::{ClientCommand, Command, Entry, NewRoundJustification};
 use fairpost_proto::revocation::{self, ApprovedRevocation};
 use fairpost_proto::upgrade::{self, ApprovedUpgrade};
 use fairpost_proto::verdict_leaf::{Leaf, Round};
@@ -16,7 +16,7 @@ use super::{Block, Decision, Exchange, State, decide, voting_round};
 use crate::messages::signer::{SignerError, signed_by};
 
 /// The exchanges decided so far.
-pub trait Exchanges {
+pub trait DecidedMails {
     type Error;
 
     /// How an exchange stands, if it was decided.
@@ -114,7 +114,7 @@ pub struct AppliedEntry {
 /// Applies `entry`, at `index` of Raft's log, to the ledger at `state`. [`InvalidEntry`] means that it changes nothing;
 /// the outer error,
 /// that the exchanges can't be read, and nothing is known.
-pub fn apply<E: Exchanges>(
+pub fn apply<E: DecidedMails>(
     view: &View,
     state: &State,
     entry: &Entry,
@@ -164,8 +164,8 @@ struct Batch<'a, E> {
     revocations: Vec<Vec<u8>>,
 }
 
-impl<E: Exchanges> Batch<'_, E> {
-    fn decide(&mut self, demand: &PartyCommand) -> Result<Outcome, E::Error> {
+impl<E: DecidedMails> Batch<'_, E> {
+    fn decide(&mut self, demand: &ClientCommand) -> Result<Outcome, E::Error> {
         let time = self.state.time;
         let (nro, evidence) = (&demand.nro, demand.evidence.as_deref());
         let checked = match evidence::check_at(self.level, self.view, demand.verdict, nro, evidence, time) {
@@ -194,7 +194,7 @@ impl<E: Exchanges> Batch<'_, E> {
         })
     }
 
-    fn open(&mut self, opening: &RoundOpening) -> Result<Outcome, E::Error> {
+    fn open(&mut self, opening: &NewRoundJustification) -> Result<Outcome, E::Error> {
         let nro = match voting_round::nro(opening) {
             Ok(nro) => nro,
             Err(error) => return Ok(Outcome::NotOpened(error)),

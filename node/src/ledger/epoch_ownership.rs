@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
-use super::voted_exchanges::{ClaimedExchanges, EarlierClaims};
+use super::votes_at_epoch_end::{MailsKeptByEarlierEpochs, VotedMails};
 
 /// The time of an epoch, as far as it is known. It has neither beginning nor end at first.
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ pub struct EpochOwnership {
     /// Set if the epoch before has handed over by closings, and not by claims.
     closings: OnceLock<Weak<dyn PreviousEpochState>>,
     /// The claims of the members before, by their places in their view.
-    before: watch::Sender<BTreeMap<u16, Arc<ClaimedExchanges>>>,
+    before: watch::Sender<BTreeMap<u16, Arc<VotedMails>>>,
     /// Whether a quorum of this epoch has enough of those to vote by them.
     is_taken_over: watch::Sender<bool>,
     stage: watch::Sender<HandoverStage>,
@@ -63,7 +63,7 @@ pub enum HandoverStage {
     /// Nor does it vote, until its claims are on disk.
     Closing,
     /// It votes for these exchanges, and never for another.
-    Closed(Arc<ClaimedExchanges>),
+    Closed(Arc<VotedMails>),
     /// From level 4 on, in place of the last two: it gives no vote and no share any more.
     Frozen,
 }
@@ -185,13 +185,13 @@ impl EpochOwnership {
     }
 
     /// These are the claims of the member at this place of the view before.
-    pub fn hear(&self, member: u16, claims: ClaimedExchanges) {
+    pub fn hear(&self, member: u16, claims: VotedMails) {
         self.before.send_modify(|before| {
             before.entry(member).or_insert_with(|| Arc::new(claims));
         });
     }
 
-    pub fn claims_before(&self, member: u16) -> Option<Arc<ClaimedExchanges>> {
+    pub fn claims_before(&self, member: u16) -> Option<Arc<VotedMails>> {
         self.before.borrow().get(&member).cloned()
     }
 
@@ -241,11 +241,15 @@ impl EpochOwnership {
     }
 
     /// What earlier epochs have kept by their claims, or because they never handed over.
-    pub fn claimed_before(&self) -> EarlierClaims {
-        let Some(begins) = self.begins.get() else { return EarlierClaims::until(Timestamp::EPOCH) };
-        let kept = EarlierClaims::by(self.before.borrow().values().cloned().collect(), begins.quorum);
+    pub fn claimed_before(&self) -> MailsKeptByEarlierEpochs {
+        let Some(begins) = self.begins.get() else {
+            return MailsKeptByEarlierEpochs::until(Timestamp::EPOCH);
+        };
+        let kept =
+            MailsKeptByEarlierEpochs::by(self.before.borrow().values().cloned().collect(), begins.quorum);
         // The members before say what they like of later times.
-        kept.filter(|kept| kept.since < begins.behind).unwrap_or(EarlierClaims::until(begins.behind))
+        kept.filter(|kept| kept.since < begins.behind)
+            .unwrap_or(MailsKeptByEarlierEpochs::until(begins.behind))
     }
 }
 
@@ -314,7 +318,7 @@ impl EpochOwnership {
     }
 
     /// This server's claims, once it has closed.
-    pub async fn closed(&self) -> Arc<ClaimedExchanges> {
+    pub async fn closed(&self) -> Arc<VotedMails> {
         let mut stages = self.stage.subscribe();
         loop {
             if let HandoverStage::Closed(claims) = self.stage() {
@@ -338,7 +342,7 @@ pub fn created(nro: &[u8]) -> Option<Timestamp> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::voted_exchanges::tests::claims;
+    use crate::ledger::votes_at_epoch_end::tests::claims;
     use crate::testing::{CREATED, World, after};
 
     #[test]

@@ -37,10 +37,10 @@ mod round_tests;
 mod snapshot_rebuild;
 #[cfg(test)]
 pub(crate) mod tests;
-pub mod voted_exchanges;
+pub mod votes_at_epoch_end;
 pub mod voting_round;
 
-pub use apply::{AppliedEntry, ExchangeStatus, Exchanges, InvalidEntry, Outcome, apply};
+pub use apply::{AppliedEntry, DecidedMails, ExchangeStatus, InvalidEntry, Outcome, apply};
 pub use decide::{Decision, decide};
 pub use epoch_ownership::{
     EpochEnd, EpochOwnership, HandoverStage, Owner, Ownership, PreviousEpochState, created,
@@ -49,4 +49,4 @@ pub use record::{Block, Error, Exchange, State};
 pub(crate) use record::{read_place, read_time};
 pub use revocation_check::revoked;
 pub use snapshot_rebuild::{ClaimedPosition, LedgerPosition, LogRoot, Progress, Rebuild, VerifiedBlock};
-pub use voted_exchanges::ClaimedExchanges;
+pub use votes_at_epoch_end::VotedMails;

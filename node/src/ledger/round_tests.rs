@@ -2,7 +2,7 @@
 
 use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
-use fairpost_proto::log_entry::{Command, RoundOpening};
+use fairpost_proto::log_entry::{Command, NewRoundJustification};
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use proptest::prelude::*;
 
@@ -17,7 +17,7 @@ fn second() -> Round {
     Round::new(2).unwrap()
 }
 
-fn opened(world: &World, last: u32, opening: &RoundOpening) -> Result<Leaf, Error> {
+fn opened(world: &World, last: u32, opening: &NewRoundJustification) -> Result<Leaf, Error> {
     open(Level::NEWEST, &world.view, &nro(opening)?, Round::new(last).unwrap(), opening, Timestamp::EPOCH)
 }
 
@@ -129,7 +129,7 @@ fn what_the_leaf_names_must_be_handed_in() {
         payload.sealed = Digest::of(b"another sealed mail");
         let other =
             fairpost_proto::cose::Signed::sign_as(payload, world.sender.chain.clone(), &world.sender.key);
-        let swapped = RoundOpening { nro: other.unwrap().bytes().to_vec(), ..whole };
+        let swapped = NewRoundJustification { nro: other.unwrap().bytes().to_vec(), ..whole };
         let refused = opened(&world, 1, &swapped).unwrap_err();
         assert!(matches!(refused, Error::ForeignEvidence { .. }), "{refused}");
     }
@@ -213,7 +213,7 @@ fn what_holds_whatever_the_ledger_has_is_known_beforehand() {
     // Nothing to decide yet: that depends on the receipts and clocks, and a leader may have others.
     check(&world.view, &world.opening(1, &good, &[])).unwrap();
     let refused = |statements: Vec<Vec<u8>>| {
-        let wrong = RoundOpening { statements, ..opening.clone() };
+        let wrong = NewRoundJustification { statements, ..opening.clone() };
         let (beforehand, later) =
             (check(&world.view, &wrong).unwrap_err(), opened(&world, 4, &wrong).unwrap_err());
         assert_eq!(beforehand.to_string(), later.to_string());
@@ -228,7 +228,9 @@ fn what_holds_whatever_the_ledger_has_is_known_beforehand() {
     let few = Some(world.certificate(leaf, &[0, 1]));
     let holding = world.statement(0, (1, 5), after(40), |statement| statement.certificate = few);
     refused(world.opening(1, &[holding, good[1].clone(), good[2].clone()], &[]).statements);
-    assert!(check(&world.view, &RoundOpening { nro: b"no NRO".to_vec(), ..opening.clone() }).is_err());
+    assert!(
+        check(&world.view, &NewRoundJustification { nro: b"no NRO".to_vec(), ..opening.clone() }).is_err()
+    );
     let mixed = [world.statement(0, (1, 4), after(40), |_| {}), good[1].clone(), good[2].clone()];
     assert!(matches!(check(&world.view, &world.opening(1, &mixed, &[])), Err(Error::Round { .. })));
 }

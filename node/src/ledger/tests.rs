@@ -5,7 +5,7 @@ use std::convert::Infallible;
 
 use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
-use fairpost_proto::log_entry::{Command, Entry, PartyCommand};
+use fairpost_proto::log_entry::{ClientCommand, Command, Entry};
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use proptest::prelude::*;
@@ -24,7 +24,7 @@ pub(crate) struct Memory {
     pub(crate) earlier: Vec<Exchange>,
 }
 
-impl Exchanges for Memory {
+impl DecidedMails for Memory {
     type Error = Infallible;
 
     fn has_revocations(&self) -> bool {
@@ -134,8 +134,8 @@ fn forged_commands_change_nothing() {
     if let Some(last) = forged.evidence.as_mut().and_then(|evidence| evidence.last_mut()) {
         *last ^= 1;
     }
-    let as_receipt = |verdict| PartyCommand { verdict: Verdict::Released, ..world.command(1, verdict) };
-    let swapped = PartyCommand { evidence: world.command(2, Verdict::Released).evidence, ..good.clone() };
+    let as_receipt = |verdict| ClientCommand { verdict: Verdict::Released, ..world.command(1, verdict) };
+    let swapped = ClientCommand { evidence: world.command(2, Verdict::Released).evidence, ..good.clone() };
     for bad in [
         forged,
         as_receipt(Verdict::Refused),
@@ -429,7 +429,7 @@ proptest! {
         let mut first: HashMap<ExchangeId, Verdict> = HashMap::new();
         for (commands, step) in batches {
             time += step;
-            let commands: Vec<PartyCommand> = commands
+            let commands: Vec<ClientCommand> = commands
                 .into_iter()
                 .map(|(number, verdict)| world.command(number, Verdict::ALL[verdict]))
                 .collect();

@@ -38,7 +38,7 @@ use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
-use fairpost_proto::log_entry::{Command, Entry, RoundOpening};
+use fairpost_proto::log_entry::{Command, Entry, NewRoundJustification};
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::vote::{self, QuorumCertificate};
 use fairpost_proto::voting_round::RoundChangeStatement;
@@ -110,13 +110,13 @@ impl Error {
 }
 
 /// The NRO that was handed in, which says what exchange it is about. It is not checked yet.
-pub fn nro(opening: &RoundOpening) -> Result<Signed<Nro>, Error> {
+pub fn nro(opening: &NewRoundJustification) -> Result<Signed<Nro>, Error> {
     Signed::parse(&opening.nro).map_err(Error::Nro)
 }
 
 /// Whether the NRO is one and the statements are a quorum's about its exchange, all for one round: what everybody finds alike who
 /// has the view, whatever the ledger has. A leader orders nothing that fails here.
-pub fn check(view: &View, opening: &RoundOpening) -> Result<(), Error> {
+pub fn check(view: &View, opening: &NewRoundJustification) -> Result<(), Error> {
     let exchange = nro(opening)?.payload().terms.exchange();
     let first = opening.statements.first().map(|bytes| Signed::<RoundChangeStatement>::parse(bytes));
     let first = first.transpose().map_err(|source| Error::Statement { place: 0, source })?;
@@ -131,7 +131,7 @@ pub fn open(
     view: &View,
     nro: &Signed<Nro>,
     last: Round,
-    opening: &RoundOpening,
+    opening: &NewRoundJustification,
     now: Timestamp,
 ) -> Result<Leaf, Error> {
     let (exchange, expires) = (nro.payload().terms.exchange(), nro.payload().terms.expires);
@@ -187,7 +187,7 @@ pub fn open(
 
 /// What a statement says, without its signatures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StatementContent {
+pub struct RoundChangeContent {
     /// The leaf of the highest certificate that its author holds.
     pub certified: Option<Leaf>,
     /// The same, if that certificate is of an earlier epoch. It counts as its author's word and no more, since the
@@ -198,7 +198,7 @@ pub struct StatementContent {
     pub clock: Timestamp,
 }
 
-impl StatementContent {
+impl RoundChangeContent {
     pub fn of(view: &View, statement: &RoundChangeStatement) -> Self {
         let RoundChangeStatement { certificate, receipt, clock, .. } = statement;
         let is_inherited = |certificate: &&QuorumCertificate| {
@@ -221,7 +221,7 @@ pub enum RoundDecision {
 }
 
 /// The choice that is in the statements of a quorum, for terms that expire at `expires`.
-pub fn choose(stated: &[StatementContent], expires: Timestamp, f: usize) -> RoundDecision {
+pub fn choose(stated: &[RoundChangeContent], expires: Timestamp, f: usize) -> RoundDecision {
     // Two certificates of one round have one leaf: any two quorums share an honest member.
     let highest = stated.iter().filter_map(|stated| stated.certified).max_by_key(|leaf| leaf.round);
     if let Some(certified) = highest {
@@ -254,12 +254,13 @@ fn statements(
     exchange: ExchangeId,
     round: Round,
     statements: &[Vec<u8>],
-) -> Result<Vec<StatementContent>, Error> {
+) -> Result<Vec<RoundChangeContent>, Error> {
     let (needed, found) = (view.quorum().q(), statements.len());
     if needed != found {
         return Err(Error::Count { needed, found });
     }
-    let (mut before, mut stated): (Option<KeyId>, Vec<StatementContent>) = (None, Vec::with_capacity(needed));
+    let (mut before, mut stated): (Option<KeyId>, Vec<RoundChangeContent>) =
+        (None, Vec::with_capacity(needed));
     for (place, bytes) in statements.iter().enumerate() {
         let signed = Signed::<RoundChangeStatement>::parse(bytes)
             .map_err(|source| Error::Statement { place, source })?;
@@ -279,7 +280,7 @@ fn statement(
     round: Round,
     place: usize,
     signed: &Signed<RoundChangeStatement>,
-) -> Result<StatementContent, Error> {
+) -> Result<RoundChangeContent, Error> {
     let statement = signed.payload();
     signed_by(view, signed).map_err(|source| Error::Signer { place, source })?;
     let (expected, found) = (exchange, statement.exchange);
@@ -290,7 +291,7 @@ fn statement(
     if expected != found {
         return Err(Error::Round { place, expected, found });
     }
-    let known = StatementContent::of(view, statement);
+    let known = RoundChangeContent::of(view, statement);
     if let Some(certificate) = statement.certificate.as_ref().filter(|_| known.certified.is_some()) {
         certificate.check(view).map_err(|source| Error::Certificate { place, source })?;
     }
@@ -309,7 +310,7 @@ pub fn holds(
 
 /// What opened this leaf's round in this entry, with only the evidence that the leaf names. Nobody has read the rest: it may be anything, and so large that
 /// no leader could order it again.
-pub fn opening(view: &View, leaf: &Leaf, entry: &Entry) -> Option<RoundOpening> {
+pub fn opening(view: &View, leaf: &Leaf, entry: &Entry) -> Option<NewRoundJustification> {
     let last = leaf.round.get().checked_sub(1).and_then(Round::new)?;
     let time = entry.head.payload().time;
     let openings = entry.commands.iter().filter_map(|command| match command {
@@ -329,7 +330,7 @@ pub fn opening(view: &View, leaf: &Leaf, entry: &Entry) -> Option<RoundOpening> 
         let evidence = opened.evidence(verdict).filter(|_| verdict == leaf.verdict);
         evidence.map(<[u8]>::to_vec)
     };
-    Some(RoundOpening {
+    Some(NewRoundJustification {
         nro: opened.nro.clone(),
         statements: opened.statements.clone(),
         receipt: named(Verdict::Released),

@@ -35,8 +35,8 @@ use super::{CallFuture, LogResetStatus, Members, VoteReceiver, wire};
 use crate::host::trace_spans::RemoteParent;
 use crate::ledger::ClaimedPosition;
 use crate::messages::{
-    CertificateBundle, EVIDENCE, ReceivedVote, ReplicatedToken, ShareReply, ShareRequestError,
-    StatementReply, TOKENS,
+    CertificateBundle, EVIDENCE, ReceivedVote, ReplicatedVerdictSignature, RoundChangeReply, ShareReply,
+    ShareRequestError, TOKENS,
 };
 
 /// How long a call to a member may take.
@@ -287,7 +287,7 @@ impl Members for MemberClients {
         })
     }
 
-    fn statement(&self, member: u16, exchange: ExchangeId, round: Round) -> CallFuture<StatementReply> {
+    fn statement(&self, member: u16, exchange: ExchangeId, round: Round) -> CallFuture<RoundChangeReply> {
         let client = self.of(member, |member| &member.peer);
         Box::pin(async move {
             let (exchange, round) = (exchange.as_bytes().to_vec(), round.get());
@@ -300,7 +300,7 @@ impl Members for MemberClients {
                     Ok(Command::Party(demand)) => Some(demand),
                     _ => None,
                 });
-            Ok(StatementReply { statement, evidence: evidence.collect() })
+            Ok(RoundChangeReply { statement, evidence: evidence.collect() })
         })
     }
 
@@ -327,7 +327,7 @@ impl Members for MemberClients {
         })
     }
 
-    fn send_tokens(&self, member: u16, copies: Vec<ReplicatedToken>) -> CallFuture<()> {
+    fn send_tokens(&self, member: u16, copies: Vec<ReplicatedVerdictSignature>) -> CallFuture<()> {
         let client = self.of(member, |member| &member.tokens);
         Box::pin(async move {
             let tokens = copies.iter().map(wire::token).collect();
@@ -336,7 +336,7 @@ impl Members for MemberClients {
         })
     }
 
-    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> CallFuture<Vec<ReplicatedToken>> {
+    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> CallFuture<Vec<ReplicatedVerdictSignature>> {
         let client = self.of(member, |member| &member.tokens);
         Box::pin(async move {
             let exchanges = exchanges.iter().map(|exchange| exchange.as_bytes().to_vec()).collect();

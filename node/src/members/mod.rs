@@ -1,7 +1,7 @@
 //! All calls from this server to the other members.
 //!
 //! Callers depend on the trait [`Members`], of which tests implement only what they need. A new call needs a method
-//! here, a client in `calls`, and a handler in [`crate::api::peer`] or [`crate::api::verdict_tokens`]. Both sides
+//! here, a client in `calls`, and a handler in [`crate::api::peer`] or [`crate::api::verdict_signatures`]. Both sides
 //! convert messages with `wire`.
 
 pub mod auth;
@@ -22,7 +22,8 @@ use futures::future::BoxFuture;
 pub use self::calls::{EpochChannel, Error, MemberClients, for_epoch};
 use crate::ledger::ClaimedPosition;
 use crate::messages::{
-    CertificateBundle, ReceivedVote, ReplicatedToken, ShareReply, ShareRequestError, StatementReply,
+    CertificateBundle, ReceivedVote, ReplicatedVerdictSignature, RoundChangeReply, ShareReply,
+    ShareRequestError,
 };
 
 /// Whoever takes in what members say of entries.
@@ -79,7 +80,7 @@ pub trait Members: Send + Sync + 'static {
     }
 
     /// A member's statement for a round of an exchange, with the evidence that it has.
-    fn statement(&self, member: u16, exchange: ExchangeId, round: Round) -> CallFuture<StatementReply> {
+    fn statement(&self, member: u16, exchange: ExchangeId, round: Round) -> CallFuture<RoundChangeReply> {
         let _ = (member, exchange, round);
         unreached()
     }
@@ -95,12 +96,12 @@ pub trait Members: Send + Sync + 'static {
         Box::pin(ready(Err(ShareRequestError::None(UNREACHED.to_owned()))))
     }
 
-    fn send_tokens(&self, member: u16, copies: Vec<ReplicatedToken>) -> CallFuture<()> {
+    fn send_tokens(&self, member: u16, copies: Vec<ReplicatedVerdictSignature>) -> CallFuture<()> {
         let _ = (member, copies);
         unreached()
     }
 
-    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> CallFuture<Vec<ReplicatedToken>> {
+    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> CallFuture<Vec<ReplicatedVerdictSignature>> {
         let _ = (member, exchanges);
         unreached()
     }

@@ -24,7 +24,7 @@ use super::calls::EpochChannel;
 use super::calls::{TIMEOUT, answered, describe, timed, within};
 use super::{VoteReceiver, wire};
 use crate::host::trace_spans::{self, RemoteParent};
-use crate::messages::{ReceivedVote, ShareOrToken, ShareReply, ShareRequestError};
+use crate::messages::{PartialOrFullSignature, ReceivedVote, ShareReply, ShareRequestError};
 
 /// How many votes go in one message.
 const VOTES: usize = 1024;
@@ -263,9 +263,9 @@ pub(super) fn read_share(result: &ShareResult) -> ShareReply {
     let other = || ShareRequestError::None(format!("verdict {}, expected 1 to 4", result.verdict));
     let verdict = verdict.ok_or_else(other)?;
     let gift = if result.token.is_empty() {
-        SignatureShare::parse(bytes).map(ShareOrToken::Share)
+        SignatureShare::parse(bytes).map(PartialOrFullSignature::Share)
     } else {
-        Token::parse(bytes).map(ShareOrToken::Token)
+        Token::parse(bytes).map(PartialOrFullSignature::Token)
     };
     let malformed = |error: threshold_signing::Error| ShareRequestError::Malformed {
         bytes: bytes.clone(),

@@ -11,7 +11,7 @@ use fairpost_proto::voting_round::CertificateAcknowledgement;
 use tonic::Status;
 
 use super::error;
-use crate::messages::{CertificateBundle, ReceivedVote, ReplicatedToken};
+use crate::messages::{CertificateBundle, ReceivedVote, ReplicatedVerdictSignature};
 
 /// Of how many entries the votes are read from disk for one answer. They are proved and signed anew: that takes a thread its time.
 pub(crate) const OLD: usize = 64;
@@ -66,7 +66,7 @@ pub(crate) fn bounded(field: &'static str, found: usize, most: usize) -> Result<
     Err(error::bad_field(field, "too_many", format!("{field} has {found} items; the limit is {most}")))
 }
 
-pub(crate) fn token(copy: &ReplicatedToken) -> VerdictToken {
+pub(crate) fn token(copy: &ReplicatedVerdictSignature) -> VerdictToken {
     VerdictToken {
         exchange: copy.exchange.as_bytes().to_vec(),
         verdict: copy.verdict.code().into(),
@@ -75,13 +75,13 @@ pub(crate) fn token(copy: &ReplicatedToken) -> VerdictToken {
 }
 
 /// A token as it comes in: not checked.
-pub(crate) fn token_copy(message: &VerdictToken) -> Result<ReplicatedToken, Status> {
+pub(crate) fn token_copy(message: &VerdictToken) -> Result<ReplicatedVerdictSignature, Status> {
     let malformed = |fault: &str| error::bad_field("tokens", "malformed", fault.to_owned());
     let verdict = u8::try_from(message.verdict).ok().and_then(Verdict::from_code);
     let verdict = verdict.ok_or_else(|| malformed("a verdict code must be 1 to 4"))?;
     let token =
         message.token.as_slice().try_into().map_err(|_| malformed("a token must be 96 bytes long"))?;
-    Ok(ReplicatedToken { exchange: exchange(&message.exchange)?, verdict, token })
+    Ok(ReplicatedVerdictSignature { exchange: exchange(&message.exchange)?, verdict, token })
 }
 
 pub(crate) fn exchange(id: &[u8]) -> Result<ExchangeId, Status> {

@@ -6,7 +6,7 @@ pub mod signer;
 
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{ExchangeId, Verdict};
-use fairpost_proto::log_entry::PartyCommand;
+use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::threshold_signing::{SignatureShare, Token};
 use fairpost_proto::vote::Vote;
 use fairpost_proto::voting_round::RoundChangeStatement;
@@ -26,10 +26,10 @@ pub struct ReceivedVote {
 }
 
 /// What a member gives of its share of a token, and for which verdict.
-pub type ShareReply = Result<(Verdict, ShareOrToken), ShareRequestError>;
+pub type ShareReply = Result<(Verdict, PartialOrFullSignature), ShareRequestError>;
 
 #[derive(Clone, Copy, Debug)]
-pub enum ShareOrToken {
+pub enum PartialOrFullSignature {
     Share(SignatureShare),
     /// The token: it has it already.
     Token(Token),
@@ -46,7 +46,7 @@ pub enum ShareRequestError {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReplicatedToken {
+pub struct ReplicatedVerdictSignature {
     pub exchange: ExchangeId,
     /// The verdict that it is said to prove.
     pub verdict: Verdict,
@@ -55,7 +55,7 @@ pub struct ReplicatedToken {
 
 /// A member's statement for a round, and the evidence that it has.
 #[derive(Clone, Debug)]
-pub struct StatementReply {
+pub struct RoundChangeReply {
     pub statement: Signed<RoundChangeStatement>,
-    pub evidence: Vec<PartyCommand>,
+    pub evidence: Vec<ClientCommand>,
 }

@@ -35,7 +35,7 @@ use std::time::Duration;
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, KeyId};
-use fairpost_proto::log_entry::PartyCommand;
+use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::vote::{self, QuorumCertificate};
 use fairpost_proto::voting_round::CertificateAcknowledgement;
@@ -68,7 +68,7 @@ pub enum Error {
 #[derive(Clone, Debug)]
 pub struct CertificateBundle {
     certificate: QuorumCertificate,
-    demand: PartyCommand,
+    demand: ClientCommand,
     acknowledgements: Vec<Signed<CertificateAcknowledgement>>,
 }
 
@@ -114,7 +114,7 @@ impl CertificateBundle {
         evidence: Option<Vec<u8>>,
         acknowledgements: Vec<Signed<CertificateAcknowledgement>>,
     ) -> Self {
-        let demand = PartyCommand { verdict: certificate.leaf().verdict, nro, evidence };
+        let demand = ClientCommand { verdict: certificate.leaf().verdict, nro, evidence };
         Self { certificate, demand, acknowledgements }
     }
 
@@ -127,7 +127,7 @@ impl CertificateBundle {
     }
 
     /// The NRO and the evidence that the leaf names.
-    pub const fn demand(&self) -> &PartyCommand {
+    pub const fn demand(&self) -> &ClientCommand {
         &self.demand
     }
 

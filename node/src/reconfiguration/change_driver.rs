@@ -27,14 +27,14 @@ use tonic::transport::Channel;
 use tonic::{Code, Request};
 use tracing::{debug, info};
 
-use super::epoch_files::{self, ConfirmedView};
+use super::epoch_files::{self, ConfirmedConfig};
 use super::handover::EpochHandover;
+use super::next_config_signatures::{self, ConfigSignature};
 use super::next_epoch::{self, NextEpoch};
-use super::sign_next_view::{self, Caller, NextViewSigner, ViewSignatureShare};
-use super::view_signatures::{self, ViewSignature};
+use super::sign_next_config::{self, Caller, ConfigSignatureShare, NextConfigSigner};
 use crate::host::clock;
 use crate::host::shutdown::halted;
-use crate::ledger::{ClaimedExchanges, EpochEnd, EpochOwnership, HandoverStage};
+use crate::ledger::{EpochEnd, EpochOwnership, HandoverStage, VotedMails};
 use crate::members;
 use crate::members::calls::connect;
 
@@ -54,9 +54,9 @@ pub enum Error {
     #[error(transparent)]
     Members(#[from] members::Error),
     #[error(transparent)]
-    Ending(#[from] sign_next_view::Error),
+    Ending(#[from] sign_next_config::Error),
     #[error(transparent)]
-    Words(#[from] view_signatures::Error),
+    Words(#[from] next_config_signatures::Error),
     #[error(transparent)]
     Stopped(#[from] JoinError),
 }
@@ -64,7 +64,7 @@ pub enum Error {
 /// A server of the epoch that runs.
 pub struct ChangeDriver {
     pub index: u16,
-    pub ending: NextViewSigner,
+    pub ending: NextConfigSigner,
     pub hand_over: EpochHandover,
     pub credentials: Credentials,
     pub successor: NextEpoch,
@@ -73,8 +73,8 @@ pub struct ChangeDriver {
     pub halted: watch::Receiver<bool>,
 }
 
-impl From<ViewSignatureShare> for EndEpochResponse {
-    fn from(given: ViewSignatureShare) -> Self {
+impl From<ConfigSignatureShare> for EndEpochResponse {
+    fn from(given: ConfigSignatureShare) -> Self {
         Self {
             view: given.view.bytes().to_vec(),
             share: given.share.to_bytes().to_vec(),
@@ -105,8 +105,8 @@ impl ChangeDriver {
     }
 
     /// What this member has claimed at the end of that epoch: this server's, or the one before, whose server may have retired.
-    pub fn claims(&self, epoch: u32) -> Option<Arc<ClaimedExchanges>> {
-        let NextViewSigner { trust, ledger, witness, identity, .. } = &self.ending;
+    pub fn claims(&self, epoch: u32) -> Option<Arc<VotedMails>> {
+        let NextConfigSigner { trust, ledger, witness, identity, .. } = &self.ending;
         match (trust.view().epoch().checked_sub(epoch)?, ledger.tenure().stage()) {
             // Whoever was set back does not know all that it has voted for.
             (0, HandoverStage::Closed(claims)) if !witness.is_rolled_back() => Some(claims),
@@ -153,17 +153,17 @@ impl ChangeDriver {
         self: &Arc<Self>,
         others: &[(u16, EpochsClient<Channel>)],
         may_move: bool,
-    ) -> Result<Option<ConfirmedView>, Error> {
+    ) -> Result<Option<ConfirmedConfig>, Error> {
         let own = Arc::clone(self);
         let own = spawn_blocking(move || {
             let (now, skew) = (clock::now(), own.ending.trust.view().parameters().skew);
             let given = own.ending.end(&EndEpochRequest::default(), Caller::Member, now)?;
-            if !may_move || sign_next_view::is_in_time(given.start.payload().from, now, skew) {
+            if !may_move || sign_next_config::is_in_time(given.start.payload().from, now, skew) {
                 return Ok(given);
             }
             own.ending.end(
                 &EndEpochRequest {
-                    from_millis: sign_next_view::next_start(now, skew).millis(),
+                    from_millis: sign_next_config::next_start(now, skew).millis(),
                     ..given.asked
                 },
                 Caller::Member,
@@ -180,9 +180,10 @@ impl ChangeDriver {
         said.push((self.index, own));
         let trust = Arc::clone(&self.ending.trust);
         let agreed = spawn_blocking(move || {
-            let words =
-                said.iter().filter_map(|(index, said)| ViewSignature::read(trust.view(), *index, said).ok());
-            view_signatures::agreed(&trust, &words.collect::<Vec<_>>())
+            let words = said
+                .iter()
+                .filter_map(|(index, said)| ConfigSignature::read(trust.view(), *index, said).ok());
+            next_config_signatures::agreed(&trust, &words.collect::<Vec<_>>())
         });
         Ok(agreed.await??)
     }
@@ -192,7 +193,7 @@ impl ChangeDriver {
     /// # Errors
     ///
     /// If the disk fails.
-    pub async fn take_next(self: Arc<Self>, begun: ConfirmedView) -> Result<(), Error> {
+    pub async fn take_next(self: Arc<Self>, begun: ConfirmedConfig) -> Result<(), Error> {
         let own = Arc::clone(&self);
         let (begun, is_new) =
             spawn_blocking(move || own.put_next(&begun).map(|is_new| (begun, is_new))).await??;
@@ -203,7 +204,7 @@ impl ChangeDriver {
     }
 
     /// Whether that is new.
-    fn put_next(&self, begun: &ConfirmedView) -> Result<bool, Error> {
+    fn put_next(&self, begun: &ConfirmedConfig) -> Result<bool, Error> {
         let (own, next) = (&self.ending.trust, begun.trust.view());
         if begun.trust.cluster() != own.cluster() || next.epoch() != own.view().epoch() + 1 {
             // One of a later epoch, or this one's own: nothing is to be done.
@@ -233,7 +234,7 @@ impl ChangeDriver {
     }
 
     /// Tells the other servers of this epoch and all of the next one, each until it has heard it.
-    async fn tell(self: Arc<Self>, begun: ConfirmedView) {
+    async fn tell(self: Arc<Self>, begun: ConfirmedConfig) {
         let own = Arc::clone(&self);
         if let Ok(Err(error)) = spawn_blocking(move || own.prepare_signed()).await {
             debug!(%error, "failed to prepare this server to run the new cluster configuration that it signed");
@@ -264,8 +265,8 @@ impl ChangeDriver {
 /// Tells the tenure when its epoch ends: by the view that this server has `signed`, and by the one that is agreed.
 pub fn end_epoch(
     tenure: &EpochOwnership,
-    signed: Option<&epoch_files::SignedNextView>,
-    next: Option<&ConfirmedView>,
+    signed: Option<&epoch_files::SignedNextConfig>,
+    next: Option<&ConfirmedConfig>,
 ) {
     if let Some(signed) = signed {
         tenure.end(EpochEnd { with: signed.from, is_agreed: false });

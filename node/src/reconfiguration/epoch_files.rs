@@ -15,8 +15,8 @@ use fairpost_proto::trust::{self, Trust};
 use prost::Message as _;
 
 use crate::keys::public_file;
-use crate::ledger::ClaimedExchanges;
-use crate::ledger::voted_exchanges::SortedIds;
+use crate::ledger::VotedMails;
+use crate::ledger::votes_at_epoch_end::SortedIds;
 
 /// Why one of its files is not used.
 #[derive(Debug, thiserror::Error)]
@@ -29,21 +29,21 @@ pub enum Error {
 
 /// The next view that a server has signed, and when it begins.
 #[derive(Clone)]
-pub struct SignedNextView {
+pub struct SignedNextConfig {
     pub view: View,
     pub from: Timestamp,
 }
 
 /// A view that has its token, and when it begins.
 #[derive(Clone)]
-pub struct ConfirmedView {
+pub struct ConfirmedConfig {
     pub trust: Trust,
     /// What says when: the words of a quorum, or after a loss the approved change.
     pub starts: Vec<u8>,
     pub from: Timestamp,
 }
 
-impl ConfirmedView {
+impl ConfirmedConfig {
     /// The newest view of this trust, if this says when it begins.
     ///
     /// # Errors
@@ -157,17 +157,17 @@ impl Files {
     }
 
     /// Which view this server has signed as the next one, if any.
-    pub fn successor(&self, trust: &Trust) -> Result<Option<SignedNextView>, Error> {
+    pub fn successor(&self, trust: &Trust) -> Result<Option<SignedNextConfig>, Error> {
         let Some((view, from)) = read(&self.ends)? else { return Ok(None) };
         let damaged = |problem: String| Error::Damaged { path: self.ends.clone(), problem };
         let view = View::parse_view(&view, trust.cluster()).map_err(|error| damaged(error.to_string()))?;
         let millis = from.try_into().ok().map(u64::from_be_bytes).and_then(Timestamp::from_millis);
         let from = millis.ok_or_else(|| damaged("it has no timestamp".into()))?;
-        Ok(Some(SignedNextView { view, from }))
+        Ok(Some(SignedNextConfig { view, from }))
     }
 
     /// Keeps, synced, which view this server signs.
-    pub fn put_successor(&self, successor: &SignedNextView) -> Result<(), Error> {
+    pub fn put_successor(&self, successor: &SignedNextConfig) -> Result<(), Error> {
         write(&self.ends, successor.view.bytes(), &successor.from.millis().to_be_bytes())
     }
 
@@ -184,16 +184,15 @@ impl Files {
     }
 
     /// This server's claims, once it has closed.
-    pub fn claims(&self) -> Result<Option<ClaimedExchanges>, Error> {
+    pub fn claims(&self) -> Result<Option<VotedMails>, Error> {
         claims(&self.claims)
     }
 
     /// Keeps, synced, what this server claims.
-    pub fn put_claims(&self, since: Timestamp, exchanges: SortedIds<'_>) -> Result<ClaimedExchanges, Error> {
-        let written =
-            public_file::write_with(&self.claims, |file| ClaimedExchanges::write(file, since, exchanges));
+    pub fn put_claims(&self, since: Timestamp, exchanges: SortedIds<'_>) -> Result<VotedMails, Error> {
+        let written = public_file::write_with(&self.claims, |file| VotedMails::write(file, since, exchanges));
         written
-            .and_then(|()| ClaimedExchanges::open(&self.claims))
+            .and_then(|()| VotedMails::open(&self.claims))
             .map_err(|source| Error::Io { path: self.claims.clone(), source })
     }
 
@@ -203,7 +202,7 @@ impl Files {
     }
 
     /// Those claims, once they are fetched.
-    pub fn claims_before(&self, member: u16) -> Result<Option<ClaimedExchanges>, Error> {
+    pub fn claims_before(&self, member: u16) -> Result<Option<VotedMails>, Error> {
         claims(&self.path_of_claims_before(member))
     }
 
@@ -226,25 +225,25 @@ impl Files {
     }
 
     /// The epoch behind this one, once it has begun.
-    pub fn next(&self) -> Result<Option<ConfirmedView>, Error> {
+    pub fn next(&self) -> Result<Option<ConfirmedConfig>, Error> {
         begun(&self.next, Trust::parse)
     }
 
-    pub fn put_next(&self, next: &ConfirmedView) -> Result<(), Error> {
+    pub fn put_next(&self, next: &ConfirmedConfig) -> Result<(), Error> {
         write(&self.next, &next.trust.to_bytes(), &next.starts)
     }
 
     /// How this server's own epoch has begun; none: it is the first.
-    pub fn own(&self) -> Result<Option<ConfirmedView>, Error> {
+    pub fn own(&self) -> Result<Option<ConfirmedConfig>, Error> {
         begun(&self.begins, Trust::parse)
     }
 
     /// The same, without verifying again what `known` has.
-    pub fn own_after(&self, known: &Trust) -> Result<Option<ConfirmedView>, Error> {
+    pub fn own_after(&self, known: &Trust) -> Result<Option<ConfirmedConfig>, Error> {
         begun(&self.begins, |bytes| Trust::parse_after(bytes, known))
     }
 
-    pub fn put_own(&self, own: &ConfirmedView) -> Result<(), Error> {
+    pub fn put_own(&self, own: &ConfirmedConfig) -> Result<(), Error> {
         write(&self.begins, &own.trust.to_bytes(), &own.starts)
     }
 
@@ -302,8 +301,8 @@ impl Files {
     }
 }
 
-fn claims(path: &Path) -> Result<Option<ClaimedExchanges>, Error> {
-    match ClaimedExchanges::open(path) {
+fn claims(path: &Path) -> Result<Option<VotedMails>, Error> {
+    match VotedMails::open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         opened => opened.map(Some).map_err(|source| Error::Io { path: path.to_owned(), source }),
     }
@@ -312,11 +311,11 @@ fn claims(path: &Path) -> Result<Option<ClaimedExchanges>, Error> {
 fn begun(
     path: &Path,
     parse: impl FnOnce(&[u8]) -> Result<Trust, trust::Error>,
-) -> Result<Option<ConfirmedView>, Error> {
+) -> Result<Option<ConfirmedConfig>, Error> {
     let Some((trust, starts)) = read(path)? else { return Ok(None) };
     let damaged = |problem: String| Error::Damaged { path: path.to_owned(), problem };
     let trust = parse(&trust).map_err(|error| damaged(error.to_string()))?;
-    ConfirmedView::new(trust, starts).map(Some).map_err(|error| damaged(error.to_string()))
+    ConfirmedConfig::new(trust, starts).map(Some).map_err(|error| damaged(error.to_string()))
 }
 
 /// What is in a file; none if there is no such file.

@@ -27,7 +27,7 @@ use tonic::Status;
 use tracing::{info, warn};
 
 use super::backoff::{self, Backoff, persist};
-use super::epoch_files::{self, ConfirmedView, Files};
+use super::epoch_files::{self, ConfirmedConfig, Files};
 use super::revocations;
 use super::state_transfer::{StateExporter, StateImporter};
 use crate::consensus::{self, sequencer};
@@ -35,7 +35,7 @@ use crate::history_replication;
 use crate::host::shutdown::halted;
 use crate::ledger::HandoverStage;
 use crate::members::{MemberClients, error};
-use crate::signing::{self, token_replication};
+use crate::signing::{self, verdict_signature_replication};
 use crate::store::{self, Ledger};
 
 /// How long a server waits for the leader to stop, beyond the skew. By then no honest server has anything ordered.
@@ -65,7 +65,7 @@ pub struct Options {
     pub files: Files,
     pub ledger: Ledger,
     pub witness: signing::Handle,
-    pub copies: token_replication::Handle,
+    pub copies: verdict_signature_replication::Handle,
     pub history: history_replication::Handle,
     /// If the epoch before hands over by closings.
     pub inheritance: Option<Arc<StateImporter>>,
@@ -74,7 +74,7 @@ pub struct Options {
     pub peers: Arc<MemberClients>,
     pub credentials: Credentials,
     /// How this epoch has begun; none if it is the first.
-    pub begun: Option<ConfirmedView>,
+    pub begun: Option<ConfirmedConfig>,
     /// The newest trust that this server knows.
     pub newest: watch::Receiver<Arc<Trust>>,
 }
@@ -128,7 +128,7 @@ impl EpochHandover {
             .begun
             .as_ref()
             .filter(|begun| !begun.is_after_loss())
-            .map(ConfirmedView::last_deadline_before)
+            .map(ConfirmedConfig::last_deadline_before)
     }
 
     /// Whether nothing is to be expected from the epoch before: it is lost, was retired by hand, or its last

@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use rand::rngs::OsRng;
 use tracing::{info, warn};
 
-use super::epoch_files::{self, ConfirmedView, Files};
+use super::epoch_files::{self, ConfirmedConfig, Files};
 use super::resharing_files;
 use crate::config::{Config, JoinFiles};
 use crate::host::clock;
@@ -379,7 +379,7 @@ impl JoiningServer {
     /// # Errors
     ///
     /// If this is not the epoch that the change leads to, or the disk fails.
-    pub fn begin(&self, begun: &ConfirmedView) -> Result<(), Error> {
+    pub fn begin(&self, begun: &ConfirmedConfig) -> Result<(), Error> {
         let (config, view) = (&self.0.config, begun.trust.view());
         let expected = self.0.change.change().epoch();
         if begun.trust.cluster() != self.0.trust.cluster() || view.epoch() != expected {

@@ -15,7 +15,7 @@ use tracing::{debug, warn};
 
 use super::backoff::{Backoff, persist};
 use super::change_driver::timed;
-use crate::ledger::Exchanges as _;
+use crate::ledger::DecidedMails as _;
 use crate::members::calls::{connect, for_epoch};
 use crate::store::{self, Ledger};
 

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
-use fairpost_proto::log_reset::{self, EraOrigin, LedgerPoint};
+use fairpost_proto::log_reset::{self, LedgerPoint, ResetStartingPoint};
 use tracing::warn;
 
 use super::fork;
@@ -73,12 +73,15 @@ pub struct ResetContext<'a> {
 /// # Errors
 ///
 /// If the disk fails, or what it says is damaged.
-pub async fn resume(parts: &ResetContext<'_>) -> Result<Option<EraOrigin>, Error> {
+pub async fn resume(parts: &ResetContext<'_>) -> Result<Option<ResetStartingPoint>, Error> {
     resume_by(fork::STEP, parts).await
 }
 
 /// The same, undoing about `most` bytes at a time.
-pub(crate) async fn resume_by(most: usize, parts: &ResetContext<'_>) -> Result<Option<EraOrigin>, Error> {
+pub(crate) async fn resume_by(
+    most: usize,
+    parts: &ResetContext<'_>,
+) -> Result<Option<ResetStartingPoint>, Error> {
     if let Some(start) = parts.log.planned_era()? {
         let beginning = read(parts.view, &start)?;
         begin(most, start, &beginning, parts).await?;
@@ -86,14 +89,14 @@ pub(crate) async fn resume_by(most: usize, parts: &ResetContext<'_>) -> Result<O
     parts.log.era_start()?.map(|start| read(parts.view, &start)).transpose()
 }
 
-fn read(view: &View, start: &[u8]) -> Result<EraOrigin, Error> {
+fn read(view: &View, start: &[u8]) -> Result<ResetStartingPoint, Error> {
     Ok(log_reset::check(view, &Signed::parse(start)?)?)
 }
 
 async fn begin(
     most: usize,
     start: Vec<u8>,
-    beginning: &EraOrigin,
+    beginning: &ResetStartingPoint,
     parts: &ResetContext<'_>,
 ) -> Result<(), Error> {
     let ResetContext { view, ledger, log, witness, voters } = parts;
@@ -135,7 +138,7 @@ pub(super) fn progressed_since_reset(parts: &ResetContext<'_>) -> Result<bool, E
 }
 
 /// The entry behind which an era begins.
-pub fn first(beginning: &EraOrigin) -> LedgerPoint {
+pub fn first(beginning: &ResetStartingPoint) -> LedgerPoint {
     let none = LedgerPoint { sequence: 0, history: State::empty().history };
     beginning.landmarks.first().copied().unwrap_or(none)
 }
@@ -145,14 +148,14 @@ pub fn first(beginning: &EraOrigin) -> LedgerPoint {
 /// # Errors
 ///
 /// If a member's name is longer than any is.
-pub fn agreed(beginning: &EraOrigin) -> Result<ClaimedPosition, CodecError> {
+pub fn agreed(beginning: &ResetStartingPoint) -> Result<ClaimedPosition, CodecError> {
     let LedgerPoint { sequence, history } = first(beginning);
     let position = ResetPosition::new(beginning.era, true, BTreeMap::new())?.position;
     Ok(ClaimedPosition { position, sequence, history })
 }
 
 /// The last landmark that this ledger has, too.
-fn common(ledger: &Ledger, beginning: &EraOrigin) -> Result<u64, Error> {
+fn common(ledger: &Ledger, beginning: &ResetStartingPoint) -> Result<u64, Error> {
     for LedgerPoint { sequence, history } in &beginning.landmarks {
         if self::history(ledger, *sequence)? == Some(*history) {
             return Ok(*sequence);

@@ -60,7 +60,7 @@ use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
-use fairpost_proto::log_entry::{Command, Entry, PartyCommand};
+use fairpost_proto::log_entry::{ClientCommand, Command, Entry};
 use fairpost_proto::verdict_leaf::Round;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -70,7 +70,7 @@ use tracing::{debug, info, warn};
 
 use crate::consensus::LogStore;
 use crate::host::clock;
-use crate::ledger::{Exchanges as _, voting_round};
+use crate::ledger::{DecidedMails as _, voting_round};
 use crate::signing::store::{Store, TruncatedEntry};
 use crate::store::Ledger;
 
@@ -259,7 +259,7 @@ pub(crate) async fn truncate_fork_in_steps(
 /// Takes what was left through the cluster.
 pub trait Resubmitter: Clone + Send + Sync + 'static {
     /// Has it ordered, as whoever leads says; it takes as long as it takes. The error says why it will never be.
-    fn bring_in(&self, demand: PartyCommand) -> BoxFuture<'static, Result<(), String>>;
+    fn bring_in(&self, demand: ClientCommand) -> BoxFuture<'static, Result<(), String>>;
     /// Waits until an exchange with this deadline can expire, whoever leads.
     fn due(&self, deadline: Timestamp) -> BoxFuture<'static, ()>;
     /// Tries once to have a command ordered, as whoever leads says. The error says why it was not, for the log.
@@ -357,7 +357,7 @@ async fn take(
 /// Hands in the first evidence that there is for an exchange.
 async fn bring_in(
     exchange: ExchangeId,
-    demand: PartyCommand,
+    demand: ClientCommand,
     ledger: &Ledger,
     orders: &impl Resubmitter,
 ) -> Result<Option<Turn>, Error> {
@@ -386,7 +386,7 @@ async fn expire(
     ledger: &Ledger,
     orders: &impl Resubmitter,
 ) -> Result<Option<Turn>, Error> {
-    let demand = PartyCommand { verdict: Verdict::Expired, nro, evidence: None };
+    let demand = ClientCommand { verdict: Verdict::Expired, nro, evidence: None };
     match order(&exchange, demand, ledger, orders).await? {
         Handed::Decided => {
             info!(%exchange, "a request was rejected after a log truncation, but the log already records an outcome \
@@ -415,7 +415,7 @@ enum Handed {
 /// Hands a demand in once. Where the leader lies, or does not answer, that ends all the same: others wait for this place.
 async fn order(
     exchange: &ExchangeId,
-    demand: PartyCommand,
+    demand: ClientCommand,
     ledger: &Ledger,
     orders: &impl Resubmitter,
 ) -> Result<Handed, Error> {

@@ -41,7 +41,7 @@ use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::feature_level::Level;
-use fairpost_proto::log_reset::{self, EraId, EraOrigin, LANDMARKS, LedgerPoint, ResetVote};
+use fairpost_proto::log_reset::{self, EraId, LANDMARKS, LedgerPoint, ResetStartingPoint, ResetVote};
 use futures::future::join_all;
 use metrics::{Unit, describe_gauge, gauge};
 use parking_lot::Mutex;
@@ -108,7 +108,7 @@ pub struct Options {
     /// Whether the disk has room for new exchanges.
     pub has_room: Box<dyn Fn() -> bool + Send + Sync>,
     /// How the era that runs has begun; none: it is the first.
-    pub beginning: Option<EraOrigin>,
+    pub beginning: Option<ResetStartingPoint>,
     /// Hears that this node is to start again for another era.
     pub begins: watch::Sender<bool>,
 }

@@ -31,7 +31,7 @@ use tracing::{info, warn};
 
 use crate::host::shutdown::halted;
 use crate::host::{clock, ticker};
-use crate::ledger::{ExchangeStatus, Exchanges as _};
+use crate::ledger::{DecidedMails as _, ExchangeStatus};
 use crate::signing;
 use crate::store::{Erasure, Ledger};
 

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, Span, Timestamp};
-use fairpost_proto::log_reset::{self, EraId, EraOrigin, EraStart, LAST, LedgerPoint, ResetVote};
+use fairpost_proto::log_reset::{self, EraId, EraStart, LAST, LedgerPoint, ResetStartingPoint, ResetVote};
 
 /// How long a stall with a sign of a fork may last before this node calls for another era, if none was begun in vain.
 /// It is longer than going back to an earlier entry and electing a leader takes.
@@ -230,7 +230,7 @@ impl ResetVotes {
     pub(super) fn begins(
         &mut self,
         from: u16,
-        beginning: &EraOrigin,
+        beginning: &ResetStartingPoint,
         vouched: u64,
         clock: Timestamp,
     ) -> bool {
@@ -281,7 +281,12 @@ mod tests {
         }
 
         /// The start that this member makes, as the others read it.
-        fn start(&self, calls: &ResetVotes, own: &Signed<ResetVote>, later: Duration) -> Option<EraOrigin> {
+        fn start(
+            &self,
+            calls: &ResetVotes,
+            own: &Signed<ResetVote>,
+            later: Duration,
+        ) -> Option<ResetStartingPoint> {
             let here = own.payload().landmarks[0];
             let start = calls.start(own, |landmark| landmark.sequence <= here.sequence, self.now + later)?;
             let member = usize::from(calls.own);
@@ -417,7 +422,7 @@ mod tests {
         assert!(calls.is_called(members.now));
         assert!(!calls.is_called(members.now + Duration::from_secs(61)));
 
-        let beginning = |era| EraOrigin { era, landmarks: vec![landmark(8, 1)], called: after(0) };
+        let beginning = |era| ResetStartingPoint { era, landmarks: vec![landmark(8, 1)], called: after(0) };
         assert!(calls.begins(1, &beginning(1), 8, after(1)));
         assert!(!calls.begins(1, &beginning(1), 9, after(1)), "this node is further");
         assert!(!calls.begins(1, &beginning(1), 8, after(3600)), "called for long ago");

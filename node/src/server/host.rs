@@ -38,7 +38,7 @@ use crate::api::auth::Authenticator;
 use crate::api::call_metrics::CallMetricsLayer;
 use crate::api::cluster::ClusterService;
 use crate::api::epoch_engines::Engines;
-use crate::api::exchange::early_shed::EarlyShedLayer;
+use crate::api::exchange::early_load_shedding::EarlyShedLayer;
 use crate::api::exchange::router::ExchangeRouter;
 use crate::api::history::HistoryService;
 use crate::api::reconfiguration::EpochService;

@@ -17,7 +17,7 @@
 //! If too few members give a share, the certificate is sent once to those that have none, have one for a different
 //! verdict, or do not answer ([`super::quorum_certificate`]). Their own logs may never contain it.
 //!
-//! Every new token is replicated to the other members ([`token_replication`]).
+//! Every new token is replicated to the other members ([`verdict_signature_replication`]).
 //!
 //! A member that already has the token returns it instead of a share, whatever it has promised. Members that promised a
 //! later round give no share for this one, and if too few have promised, there is no later round either. That token is
@@ -54,14 +54,16 @@ use tokio::time::timeout;
 use tracing::{Instrument as _, debug};
 
 use super::safety_rules::Refusal;
-use super::{Error as WitnessError, Handle as Witness, combine_shares, misbehavior, token_replication};
+use super::{
+    Error as WitnessError, Handle as Witness, combine_shares, misbehavior, verdict_signature_replication,
+};
 use crate::host::fair_semaphore::off_thread;
 use crate::host::keyed_lock::KeyedLock;
 use crate::host::trace_spans::step;
-use crate::ledger::{Exchange, ExchangeStatus, Exchanges as _};
+use crate::ledger::{DecidedMails as _, Exchange, ExchangeStatus};
 use crate::members::Members;
-use crate::messages::{ShareOrToken, ShareReply, ShareRequestError};
-use crate::store::{self, Ledger, VerifiedToken};
+use crate::messages::{PartialOrFullSignature, ShareReply, ShareRequestError};
+use crate::store::{self, Ledger, VerifiedVerdictSignature};
 
 /// How long a member has before the next one is asked as well, at least and at most.
 pub(super) const NEXT_MEMBER_AFTER: Duration = Duration::from_millis(100);
@@ -120,7 +122,7 @@ impl PendingShare {
     }
 }
 
-fn of_verdict(answer: ShareReply, verdict: Verdict) -> Result<ShareOrToken, ShareRequestError> {
+fn of_verdict(answer: ShareReply, verdict: Verdict) -> Result<PartialOrFullSignature, ShareRequestError> {
     let (found, gift) = answer?;
     let other = || {
         ShareRequestError::None(format!("the signature share is for the verdict {found}, not for {verdict}"))
@@ -135,7 +137,7 @@ pub struct Collector {
     ledger: Ledger,
     witness: Witness,
     combiner: combine_shares::Handle,
-    copies: token_replication::Handle,
+    copies: verdict_signature_replication::Handle,
     others: Arc<dyn Members>,
     blame: misbehavior::Handle,
     /// Held while an exchange's shares are collected.
@@ -150,7 +152,7 @@ impl Collector {
     pub fn new(
         witness: Witness,
         combiner: combine_shares::Handle,
-        copies: token_replication::Handle,
+        copies: verdict_signature_replication::Handle,
         others: Arc<dyn Members>,
     ) -> Self {
         let (member, ledger, blame) = (witness.member(), witness.ledger().clone(), witness.blame().clone());
@@ -167,7 +169,7 @@ impl Collector {
 
     /// Waits until the exchange is certified here, and gives it with its token. Takes as long as it takes: the caller
     /// sets the deadline.
-    pub async fn token(&self, id: &ExchangeId) -> Result<(Exchange, VerifiedToken), Error> {
+    pub async fn token(&self, id: &ExchangeId) -> Result<(Exchange, VerifiedVerdictSignature), Error> {
         self.token_since(id, Instant::now()).await
     }
 
@@ -176,7 +178,7 @@ impl Collector {
         &self,
         id: &ExchangeId,
         since: Instant,
-    ) -> Result<(Exchange, VerifiedToken), Error> {
+    ) -> Result<(Exchange, VerifiedVerdictSignature), Error> {
         let _collecting = self.collecting.lock(*id).await;
         // Once it has a token an exchange has its verdict, whatever rounds come after.
         if let Some(last) = self.ledger.standing(id)?
@@ -201,7 +203,7 @@ impl Collector {
     pub async fn received_bundle(
         &self,
         id: &ExchangeId,
-    ) -> Result<Option<(Exchange, QuorumCertificate, VerifiedToken)>, Error> {
+    ) -> Result<Option<(Exchange, QuorumCertificate, VerifiedVerdictSignature)>, Error> {
         if let Some(last) = self.ledger.standing(id)?
             && self.ledger.token(id, last.verdict)?.is_some()
         {
@@ -356,12 +358,12 @@ impl Collector {
         verdict: Verdict,
         shares: &mut combine_shares::Shares,
         member: u16,
-        gift: ShareOrToken,
+        gift: PartialOrFullSignature,
     ) -> Option<Token> {
         let message = Message::Verdict { cluster: self.view.cluster(), verdict, exchange: *exchange };
         let share = match gift {
-            ShareOrToken::Share(share) => share,
-            ShareOrToken::Token(token) => {
+            PartialOrFullSignature::Share(share) => share,
+            PartialOrFullSignature::Token(token) => {
                 let view = Arc::clone(&self.view);
                 let checked = tokio::task::spawn_blocking(move || view.public_key().verify(&message, &token));
                 if matches!(checked.await, Ok(Ok(()))) {
@@ -414,7 +416,7 @@ impl Collector {
             let signed = off_thread(signing.acquire_owned().await, move || witness.share(&certified)).await;
             let share = match signed {
                 Ok(given) => given
-                    .map(|(verdict, share)| (verdict, ShareOrToken::Share(share)))
+                    .map(|(verdict, share)| (verdict, PartialOrFullSignature::Share(share)))
                     .map_err(|error| ShareRequestError::None(error.to_string())),
                 Err(stopped) => Err(ShareRequestError::None(stopped.to_string())),
             };

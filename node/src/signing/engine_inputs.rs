@@ -8,19 +8,21 @@ use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp};
-use fairpost_proto::log_entry::{Entry, PartyCommand};
+use fairpost_proto::log_entry::{ClientCommand, Entry};
 use fairpost_proto::verdict_leaf::Round;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 
 use super::engine::{EngineInputs, SigningDisabled};
 use super::fork_signals::ForkSignals;
-use super::records::{CertificateLocation, ChosenBallot, InheritedState, Receipt, StoredStatement};
+use super::records::{
+    ChosenBallot, QuorumCertificateLocation, Receipt, StateFromEarlierEpochs, StoredRoundChange,
+};
 use super::safety_rules::{LogHead, PriorSignatures, Refusal};
 use super::store::{self, Store};
 use super::vote_tally::CountedVote;
 use super::waiters::CertificateWaiters;
-use crate::ledger::{Block, Exchange, ExchangeStatus, Exchanges as _, Ownership, created};
+use crate::ledger::{Block, DecidedMails as _, Exchange, ExchangeStatus, Ownership, created};
 use crate::store::Ledger;
 
 /// Why there is no share or certificate.
@@ -122,7 +124,7 @@ impl EngineInputs for DiskInputs {
         Ok(tenure.has_closings() && self.ledger.exchange(exchange)?.is_some_and(is_earlier))
     }
 
-    fn inherited(&self, exchange: &ExchangeId) -> Result<Option<InheritedState>, Error> {
+    fn inherited(&self, exchange: &ExchangeId) -> Result<Option<StateFromEarlierEpochs>, Error> {
         if self.ledger.tenure().has_closings() { Ok(self.store.inherited(exchange)?) } else { Ok(None) }
     }
 
@@ -154,7 +156,7 @@ impl EngineInputs for DiskInputs {
         Ok(self.store.all_promised()?)
     }
 
-    fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<StoredStatement>, Error> {
+    fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<StoredRoundChange>, Error> {
         Ok(self.store.stated(exchange, round)?)
     }
 
@@ -186,7 +188,7 @@ impl EngineInputs for DiskInputs {
         Ok(self.store.acknowledgements(exchange, round)?)
     }
 
-    fn held(&self, exchange: &ExchangeId) -> Result<Option<CertificateLocation>, Error> {
+    fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, Error> {
         Ok(self.store.held(exchange)?)
     }
 
@@ -202,7 +204,7 @@ impl EngineInputs for DiskInputs {
         Ok(self.store.receipt(exchange)?)
     }
 
-    fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<PartyCommand>, Error> {
+    fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
         let mut evidence = self.store.left(exchange)?;
         evidence.extend(self.store.bundle_evidence(exchange)?);
         Ok(evidence)

@@ -9,8 +9,8 @@ use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
-use fairpost_proto::log_entry::PartyCommand;
-use fairpost_proto::misconduct::{Equivocation, LeafVote};
+use fairpost_proto::log_entry::ClientCommand;
+use fairpost_proto::misconduct::{Equivocation, VerdictVote};
 use fairpost_proto::threshold_signing::{Message, SignatureShare};
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::vote::QuorumCertificate;
@@ -24,14 +24,14 @@ use super::engine::{ContestedPosition, EngineInputs as _, Member};
 use super::engine_inputs::Error;
 use super::misbehavior;
 use super::quorum_certificate::{CertificateBundle, OWN};
-use super::records::{Receipt, SigningState, UndecidedState};
+use super::records::{Receipt, SigningState, UndecidedMailState};
 use super::refusals::RefusalRecord;
 use super::safety_rules::{self, LogHead};
 use super::store::Index;
 use super::vote_tally::{ReceivedVote, Tally};
 use crate::keys::{self, Passphrase};
-use crate::ledger::{Block, Exchange, ExchangeStatus, Exchanges as _};
-use crate::store::{IdPage, Ledger, VerifiedToken};
+use crate::ledger::{Block, DecidedMails as _, Exchange, ExchangeStatus};
+use crate::store::{IdPage, Ledger, VerifiedVerdictSignature};
 
 #[derive(Debug, thiserror::Error)]
 pub enum UnlockError {
@@ -184,7 +184,7 @@ impl Handle {
         Ok(self.0.store().voted_round(exchange)?)
     }
 
-    pub fn undecided(&self, exchange: &ExchangeId) -> Result<UndecidedState, Error> {
+    pub fn undecided(&self, exchange: &ExchangeId) -> Result<UndecidedMailState, Error> {
         let rounds = self.0.past.facts.rounds(exchange)?;
         self.0.engine(|engine| engine.undecided(exchange, &rounds))
     }
@@ -301,7 +301,7 @@ impl Handle {
         }
         let held = self.0.engine(|engine| engine.voted(&ours.into()))?;
         for (vote, proof) in certificate.proved_votes() {
-            let other = LeafVote { leaf: *theirs, vote: vote.clone(), proof: proof.clone() };
+            let other = VerdictVote { leaf: *theirs, vote: vote.clone(), proof: proof.clone() };
             if let Some(held) = held.iter().find(|held| held.vote.signer() == vote.signer()) {
                 self.0.blame.convict(Equivocation::Leaves(Box::new([held.clone(), other])));
             }
@@ -424,13 +424,13 @@ impl Handle {
 
     /// The token of an exchange, if it is here, and its verdict: that of its last round in the log. One for another verdict, from a
     /// branch that this server left, decides nothing that others could see here.
-    pub fn token(&self, exchange: &ExchangeId) -> Result<Option<(Verdict, VerifiedToken)>, Error> {
+    pub fn token(&self, exchange: &ExchangeId) -> Result<Option<(Verdict, VerifiedVerdictSignature)>, Error> {
         let ledger = &self.0.past.facts.ledger;
         let Some(last) = ledger.standing(exchange)? else { return Ok(None) };
         Ok(ledger.token(exchange, last.verdict)?.map(|token| (last.verdict, token)))
     }
 
-    pub fn evidence(&self, exchange: &ExchangeId) -> Result<Vec<PartyCommand>, Error> {
+    pub fn evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
         self.0.past.evidence(exchange)
     }
 
@@ -522,7 +522,7 @@ impl Handle {
         // It stands nowhere in the own log.
         let (sequence, place, dropped) = (0, 0, None);
         let shown =
-            |PartyCommand { nro, evidence, .. }| Exchange { leaf, sequence, place, nro, evidence, dropped };
+            |ClientCommand { nro, evidence, .. }| Exchange { leaf, sequence, place, nro, evidence, dropped };
         Ok(named.map(|demand| (shown(demand), certificate)))
     }
 

@@ -66,7 +66,7 @@ const MALFORMED: usize = 1024;
 /// The node stops: what was changed last may not be on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the server is shutting down")]
-pub struct Stopped;
+pub struct ShuttingDown;
 
 #[derive(Clone)]
 pub struct Options {
@@ -223,23 +223,23 @@ impl Handle {
     }
 
     /// Returns when all that was said so far is on disk.
-    pub async fn flush(&self) -> Result<(), Stopped> {
+    pub async fn flush(&self) -> Result<(), ShuttingDown> {
         let written = {
             let mut state = self.0.state.lock();
             if state.stopped {
-                return Err(Stopped);
+                return Err(ShuttingDown);
             }
             let (sender, written) = oneshot::channel();
             state.waiting.push(sender);
             written
         };
         self.0.urgent.notify_one();
-        written.await.map_err(|_| Stopped)
+        written.await.map_err(|_| ShuttingDown)
     }
 
     /// An operator has cleared a member: it is blamed for nothing that was found so far. Gives how many records that were,
     /// when it is on disk.
-    pub async fn clear(&self, member: KeyId, by: KeyId) -> Result<u64, Stopped> {
+    pub async fn clear(&self, member: KeyId, by: KeyId) -> Result<u64, ShuttingDown> {
         let records = {
             let mut state = self.0.state.lock();
             let kinds = Kind::ALL.into_iter().filter(|kind| state.records.contains_key(&(member, *kind)));

@@ -74,7 +74,7 @@ mod simulation;
 pub mod store;
 #[cfg(test)]
 pub(crate) mod tests;
-pub mod token_replication;
+pub mod verdict_signature_replication;
 pub mod vote_tally;
 pub mod voting_rounds;
 mod waiters;

@@ -1,11 +1,11 @@
 //! The witness's persistent records: [`super::store`] reads and writes them, and `engine` decides by them.
 
 use fairpost_proto::ids::{Digest, Timestamp};
-use fairpost_proto::log_entry::PartyCommand;
+use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::verdict_leaf::Round;
 use fairpost_proto::vote::QuorumCertificate;
 
-use super::vote_tally::{self, LeafSet};
+use super::vote_tally::{self, VerdictBitmap};
 use crate::ledger::Block;
 
 /// Whether this server may sign at all.
@@ -68,7 +68,7 @@ impl SigningState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChosenBallot {
     pub number: u64,
-    pub leaves: LeafSet,
+    pub leaves: VerdictBitmap,
 }
 
 impl ChosenBallot {
@@ -78,7 +78,7 @@ impl ChosenBallot {
     pub(super) fn of(
         block: &Block,
         number: u64,
-        leaves: LeafSet,
+        leaves: VerdictBitmap,
         ballot: Digest,
         log: Option<Digest>,
     ) -> Option<Self> {
@@ -90,7 +90,7 @@ impl ChosenBallot {
 
 /// Where the certificate of a leaf lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CertificateLocation {
+pub struct QuorumCertificateLocation {
     pub round: Round,
     pub sequence: u64,
     /// Which entry it is ([`name`]).
@@ -100,7 +100,7 @@ pub struct CertificateLocation {
 
 /// What a statement says beside where it belongs: stored before it was signed.
 #[derive(Clone, Debug)]
-pub struct StoredStatement {
+pub struct StoredRoundChange {
     pub number: u64,
     /// The certificate of the highest round.
     pub certificate: Option<QuorumCertificate>,
@@ -125,7 +125,7 @@ pub fn name(block: &Block) -> Digest {
 
 /// What an exchange without a token brings from earlier epochs.
 #[derive(Clone, Debug)]
-pub struct InheritedState {
+pub struct StateFromEarlierEpochs {
     /// It can't be decided if it was created until this time.
     pub since: Timestamp,
     /// Whether an epoch has kept it by claims.
@@ -136,16 +136,16 @@ pub struct InheritedState {
     pub certificate: Option<QuorumCertificate>,
 }
 
-impl InheritedState {
+impl StateFromEarlierEpochs {
     pub const fn nothing(since: Timestamp) -> Self {
         Self { since, is_blocked: false, voted: None, certificate: None }
     }
 }
 
 /// What a member knows of an exchange that has no token there.
-pub struct UndecidedState {
+pub struct UndecidedMailState {
     pub certificate: Option<QuorumCertificate>,
     /// When it first saw a receipt.
     pub receipt: Option<Timestamp>,
-    pub evidence: Vec<PartyCommand>,
+    pub evidence: Vec<ClientCommand>,
 }

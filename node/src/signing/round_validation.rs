@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fairpost_proto::cluster_view::View;
-use fairpost_proto::log_entry::{self, Command, Entry, RoundOpening};
+use fairpost_proto::log_entry::{self, Command, Entry, NewRoundJustification};
 use tokio::sync::mpsc;
 
 use super::misbehavior;
@@ -47,7 +47,7 @@ pub(super) fn look(view: &View, blame: &misbehavior::Handle, bytes: &[u8]) {
         _ => None,
     });
     let wrong = openings.filter_map(|opening| Some((opening, voting_round::check(view, opening).err()?)));
-    let wrong: Vec<(&RoundOpening, voting_round::Error)> = wrong.collect();
+    let wrong: Vec<(&NewRoundJustification, voting_round::Error)> = wrong.collect();
     // By another view's rules it may hold.
     if wrong.is_empty() || signed_by(view, &entry.head).is_err() {
         return;

@@ -4,7 +4,7 @@ use fairpost_proto::cluster_view::View;
 use fairpost_proto::evidence;
 use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
-use fairpost_proto::log_entry::PartyCommand;
+use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::quorum::Quorum;
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 
@@ -187,7 +187,7 @@ impl PriorSignatures {
 
 /// What this server has seen of an exchange and of the entry that decides it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ExchangeObservations {
+pub struct ObservedMailState {
     /// When the entry was first in its log, by its own clock.
     pub entry: Option<Timestamp>,
     /// When it first saw a receipt that was in time, by its own clock.
@@ -198,7 +198,7 @@ pub struct ExchangeObservations {
 /// computed from statements: whether somebody saw the entry late does not matter there.
 pub fn may_vote(
     signed: &PriorSignatures,
-    seen: &ExchangeObservations,
+    seen: &ObservedMailState,
     leaf: &Leaf,
     skew: Span,
 ) -> Result<(), Refusal> {
@@ -280,20 +280,20 @@ pub fn may_share(
 
 /// How an exchange stands here when its next round is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ContestedExchange {
+pub struct VotingRoundStatus {
     /// Its last round in the applied log; none if it is not there.
     pub last: Option<Round>,
     /// How long ago that round was applied here.
     pub waited: Span,
     /// Whether its token is here, and that round certified: then others come to that token as well.
     pub token: bool,
-    pub outlook: DecisionGrounds,
+    pub outlook: GroundsForNewRound,
 }
 
 /// What could decide an exchange in another round. Where there is nothing of it, a statement would only use a round up:
 /// the clock in it stays as it is, however often it is sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DecisionGrounds {
+pub struct GroundsForNewRound {
     /// A certificate of a quorum is stored here.
     pub certified: bool,
     /// A receipt was seen here in time, and there is no withdrawal or refusal that has ceased to hold.
@@ -304,14 +304,14 @@ pub struct DecisionGrounds {
     pub due: bool,
 }
 
-impl DecisionGrounds {
+impl GroundsForNewRound {
     /// By this evidence, at this time, for an exchange that expires at `expires`; and by whether a certificate is stored, and when a receipt
     /// was first seen.
     pub fn of(
         level: Level,
         view: &View,
         expires: Timestamp,
-        evidence: &[PartyCommand],
+        evidence: &[ClientCommand],
         (certified, receipt): (bool, Option<Timestamp>),
         clock: Timestamp,
     ) -> Self {
@@ -350,7 +350,7 @@ pub fn receipt_seen(seen: Timestamp, created: Timestamp, skew: Span) -> Timestam
 /// that round.
 pub fn may_state(
     signed: &PriorSignatures,
-    contested: &ContestedExchange,
+    contested: &VotingRoundStatus,
     asked: Round,
     patience: Span,
 ) -> Result<(), Refusal> {
@@ -395,8 +395,8 @@ mod tests {
         Leaf { exchange, round: Round::FIRST, verdict, time: at(1000), nro, evidence }
     }
 
-    fn seen(entry: u64) -> ExchangeObservations {
-        ExchangeObservations { entry: Some(at(entry)), receipt: None }
+    fn seen(entry: u64) -> ObservedMailState {
+        ObservedMailState { entry: Some(at(entry)), receipt: None }
     }
 
     #[test]
@@ -496,7 +496,7 @@ mod tests {
 
     #[test]
     fn in_a_later_round_it_does_not_matter_what_was_seen_when() {
-        let unseen = ExchangeObservations { entry: None, receipt: Some(at(900)) };
+        let unseen = ObservedMailState { entry: None, receipt: Some(at(900)) };
         for verdict in [Verdict::Released, Verdict::Expired] {
             let leaf = Leaf { round: round(2), ..leaf(verdict) };
             assert_eq!(may_vote(&PriorSignatures::default(), &unseen, &leaf, SKEW), Ok(()));
@@ -528,14 +528,14 @@ mod tests {
         }
     }
 
-    const CONTESTED: ContestedExchange = ContestedExchange {
+    const CONTESTED: VotingRoundStatus = VotingRoundStatus {
         last: Some(Round::FIRST),
         waited: Span::from_seconds(1),
         token: false,
-        outlook: DecisionGrounds { certified: false, receipt: true, answered: false, due: false },
+        outlook: GroundsForNewRound { certified: false, receipt: true, answered: false, due: false },
     };
 
-    fn state(signed: &PriorSignatures, contested: &ContestedExchange, asked: u32) -> Result<(), Refusal> {
+    fn state(signed: &PriorSignatures, contested: &VotingRoundStatus, asked: u32) -> Result<(), Refusal> {
         may_state(signed, contested, round(asked), Span::from_seconds(1))
     }
 
@@ -545,9 +545,9 @@ mod tests {
         assert_eq!(state(&fresh, &CONTESTED, 2), Ok(()));
         assert!(matches!(state(&fresh, &CONTESTED, 1), Err(Refusal::FirstRound { .. })));
         assert_eq!(state(&fresh, &CONTESTED, 3), Err(Refusal::NotNext { last: 1, asked: round(3) }));
-        let unknown = ContestedExchange { last: None, ..CONTESTED };
+        let unknown = VotingRoundStatus { last: None, ..CONTESTED };
         assert_eq!(state(&fresh, &unknown, 2), Err(Refusal::NotNext { last: 0, asked: round(2) }));
-        let third = ContestedExchange { last: Some(round(2)), ..CONTESTED };
+        let third = VotingRoundStatus { last: Some(round(2)), ..CONTESTED };
         for promised in [2, 3, 4] {
             let signed = PriorSignatures { promised: Some(round(promised)), ..fresh };
             let refusal = Refusal::Promised { promised: round(promised), asked: round(3) };
@@ -558,19 +558,19 @@ mod tests {
     #[test]
     fn a_statement_waits_until_it_may_be_of_use() {
         let fresh = PriorSignatures::default();
-        let token = ContestedExchange { token: true, ..CONTESTED };
+        let token = VotingRoundStatus { token: true, ..CONTESTED };
         assert_eq!(state(&fresh, &token, 2), Err(Refusal::Decided));
         let waited = Span::from_millis(999);
         let refusal = Refusal::TooSoon { waited, patience: Span::from_seconds(1) };
-        assert_eq!(state(&fresh, &ContestedExchange { waited, ..CONTESTED }, 2), Err(refusal));
-        let outlook = |outlook| ContestedExchange { outlook, ..CONTESTED };
-        let none = DecisionGrounds::default();
+        assert_eq!(state(&fresh, &VotingRoundStatus { waited, ..CONTESTED }, 2), Err(refusal));
+        let outlook = |outlook| VotingRoundStatus { outlook, ..CONTESTED };
+        let none = GroundsForNewRound::default();
         assert_eq!(state(&fresh, &outlook(none), 2), Err(Refusal::NothingYet));
         for some in [
-            DecisionGrounds { certified: true, ..none },
-            DecisionGrounds { receipt: true, ..none },
-            DecisionGrounds { answered: true, ..none },
-            DecisionGrounds { due: true, ..none },
+            GroundsForNewRound { certified: true, ..none },
+            GroundsForNewRound { receipt: true, ..none },
+            GroundsForNewRound { answered: true, ..none },
+            GroundsForNewRound { due: true, ..none },
         ] {
             assert_eq!(state(&fresh, &outlook(some), 2), Ok(()));
         }
@@ -616,7 +616,7 @@ mod tests {
                     2 if share(&signed, &leaf, NONE).is_ok() => done.push(Done::Shared(number)),
                     3 => {
                         let last = Round::new(number);
-                        if state(&signed, &ContestedExchange { last, ..CONTESTED }, number + 1).is_ok() {
+                        if state(&signed, &VotingRoundStatus { last, ..CONTESTED }, number + 1).is_ok() {
                             promised = Round::new(number + 1);
                             done.push(Done::Stated(number + 1));
                         }

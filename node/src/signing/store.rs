@@ -41,7 +41,7 @@ use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
-use fairpost_proto::log_entry::RoundOpening;
+use fairpost_proto::log_entry::NewRoundJustification;
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::CertificateAcknowledgement;
@@ -49,9 +49,11 @@ use parking_lot::Mutex;
 use rand::RngCore as _;
 
 use super::latest_signatures::{LatestSignatures, NumberedSignature};
-pub use super::records::{CertificateLocation, ChosenBallot, Receipt, SigningState, StoredStatement, name};
+pub use super::records::{
+    ChosenBallot, QuorumCertificateLocation, Receipt, SigningState, StoredRoundChange, name,
+};
 use super::safety_rules::{LogHead, PriorSignatures};
-use super::vote_tally::{self, CountedVote, LeafSet, Tally};
+use super::vote_tally::{self, CountedVote, Tally, VerdictBitmap};
 use crate::host::background::Pacer;
 use crate::keys::{self, KeySource};
 use crate::ledger::{Block, read_time};
@@ -123,7 +125,7 @@ impl From<cbor::Error> for Error {
     }
 }
 
-impl StoredStatement {
+impl StoredRoundChange {
     fn to_bytes(&self) -> Vec<u8> {
         let certificate = self.certificate.as_ref().map(QuorumCertificate::to_bytes);
         let mut writer = Writer::new();
@@ -437,7 +439,7 @@ impl Store {
             found => return Err(cbor::Error::Length { what: "a ballot", expected: "3 or 4", found }.into()),
         };
         let number = reader.uint()?;
-        let leaves = LeafSet::parse(reader.bytes()?, block.leaves.len());
+        let leaves = VerdictBitmap::parse(reader.bytes()?, block.leaves.len());
         let ballot = Digest::new(reader.bytes32("the ballot's root")?);
         let log = if named { Some(Digest::new(reader.bytes32("the log's root")?)) } else { None };
         reader.finish()?;
@@ -466,7 +468,7 @@ impl Store {
     /// receipts that are among those that it does not vote for.
     pub async fn choose(
         &self,
-        choices: &[(Block, LeafSet)],
+        choices: &[(Block, VerdictBitmap)],
         receipts: &[(ExchangeId, Timestamp)],
     ) -> Result<(), Error> {
         let mut ops = WriteOps::new();
@@ -508,7 +510,7 @@ impl Store {
     }
 
     /// The certificate of the highest round that is stored for an exchange, whatever log it belongs to.
-    pub fn held(&self, exchange: &ExchangeId) -> Result<Option<CertificateLocation>, Error> {
+    pub fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, Error> {
         let mut held = self.database.prefix(HELD, exchange.as_bytes(), Order::Descending)?;
         let Some((key, value)) = held.next().transpose()? else { return Ok(None) };
         let round = key.get(32..).and_then(parse_round).ok_or_else(|| damaged("a certificate's key"))?;
@@ -518,13 +520,13 @@ impl Store {
         let entry = Digest::new(reader.bytes32("the entry's name")?);
         let place = crate::ledger::read_place(&mut reader)?;
         reader.finish()?;
-        Ok(Some(CertificateLocation { round, sequence, entry, place }))
+        Ok(Some(QuorumCertificateLocation { round, sequence, entry, place }))
     }
 
     /// What was stated for an exchange and round.
-    pub fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<StoredStatement>, Error> {
+    pub fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<StoredRoundChange>, Error> {
         let bytes = self.database.get(STATEMENTS, round_key(exchange, round))?;
-        bytes.map(|bytes| StoredStatement::parse(&bytes)).transpose()
+        bytes.map(|bytes| StoredRoundChange::parse(&bytes)).transpose()
     }
 
     /// Writes, synced and as a whole, what will be stated for an exchange and round, the promise that goes with it, and what opened
@@ -533,11 +535,11 @@ impl Store {
         &self,
         exchange: &ExchangeId,
         round: Round,
-        stated: StoredStatement,
-        openings: &[RoundOpening],
-    ) -> Result<StoredStatement, Error> {
+        stated: StoredRoundChange,
+        openings: &[NewRoundJustification],
+    ) -> Result<StoredRoundChange, Error> {
         let number = self.number()?.checked_add(1).ok_or_else(|| damaged("the counter"))?;
-        let stated = StoredStatement { number, ..stated };
+        let stated = StoredRoundChange { number, ..stated };
         let mut ops = WriteOps::new();
         ops.put(PROMISED, exchange.as_bytes(), round.get().to_be_bytes().to_vec());
         ops.put(STATEMENTS, round_key(exchange, round), stated.to_bytes());
@@ -606,7 +608,7 @@ impl Store {
 
     /// Writes, synced and as a whole, the votes of these entries that certify these of their leaves, if any, and then their blocks. From then on the log counts as
     /// checkpointed up to the sequence that was set ([`Self::set_checkpoint`]).
-    pub async fn put_certificates(&self, tallies: &[(Tally, LeafSet)]) -> Result<(), Error> {
+    pub async fn put_certificates(&self, tallies: &[(Tally, VerdictBitmap)]) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for (tally, certified) in tallies {
             let (sequence, entry) = (tally.block().sequence, name(tally.block()));
@@ -657,7 +659,8 @@ pub(super) fn read_votes(bytes: &[u8], block: &Block) -> Result<Vec<CountedVote>
     for _ in 0..count {
         reader.array_of("a vote", 2, "2")?;
         let vote = Cose::<Vote>::parse(reader.bytes()?).map_err(|error| Error::Damaged(error.to_string()))?;
-        let leaves = LeafSet::parse(reader.bytes()?, block.leaves.len()).ok_or_else(|| damaged("a vote"))?;
+        let leaves =
+            VerdictBitmap::parse(reader.bytes()?, block.leaves.len()).ok_or_else(|| damaged("a vote"))?;
         votes.push(CountedVote { vote, leaves });
     }
     reader.finish()?;

@@ -17,7 +17,7 @@ use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::merkle::{self, InclusionProof};
-use fairpost_proto::misconduct::LeafVote;
+use fairpost_proto::misconduct::VerdictVote;
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::CertificateAcknowledgement;
@@ -28,9 +28,9 @@ use crate::messages::signer::{self, SignerError};
 
 /// Which leaves of an entry: bit `i` stands for leaf `i`.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct LeafSet(Vec<u8>);
+pub struct VerdictBitmap(Vec<u8>);
 
-impl LeafSet {
+impl VerdictBitmap {
     pub fn none(count: usize) -> Self {
         Self(vec![0; count.div_ceil(8)])
     }
@@ -78,7 +78,7 @@ impl LeafSet {
 }
 
 /// The root of a ballot with these leaves (RFC 9162 §2.1.1).
-pub fn root(block: &Block, leaves: &LeafSet) -> Digest {
+pub fn root(block: &Block, leaves: &VerdictBitmap) -> Digest {
     let chosen = block.leaves.iter().enumerate().filter(|(place, _)| leaves.contains(*place));
     merkle::root(&chosen.map(|(_, leaf)| leaf.hash()).collect::<Vec<_>>())
 }
@@ -139,7 +139,7 @@ impl From<&CountedVote> for ReceivedVote {
 #[derive(Clone, Debug)]
 pub struct CountedVote {
     pub vote: Signed<Vote>,
-    pub leaves: LeafSet,
+    pub leaves: VerdictBitmap,
 }
 
 /// The votes on one entry, by the member's index.
@@ -152,18 +152,18 @@ pub struct Tally {
     /// Empty votes on just this log, in whose place their authors' later ones count.
     replaced: BTreeMap<u16, CountedVote>,
     /// The leaves whose certificates lie in the store, synced.
-    stored: LeafSet,
+    stored: VerdictBitmap,
     /// The leaves whose exchange has had a further round since.
-    superseded: LeafSet,
+    superseded: VerdictBitmap,
     /// For leaves of later rounds: who has acknowledged the certificate, by place and member's index.
     acknowledged: BTreeMap<usize, BTreeMap<u16, Signed<CertificateAcknowledgement>>>,
     /// The leaves of later rounds of which the acknowledgements of a quorum lie in the store, synced.
-    confirmed: LeafSet,
+    confirmed: VerdictBitmap,
 }
 
 impl Tally {
     pub fn new(block: Block) -> Self {
-        let stored = LeafSet::none(block.leaves.len());
+        let stored = VerdictBitmap::none(block.leaves.len());
         let (superseded, confirmed) = (stored.clone(), stored.clone());
         let hashes = block.leaves.iter().map(Leaf::hash).collect();
         let (votes, replaced, acknowledged) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
@@ -227,14 +227,14 @@ impl Tally {
     }
 
     /// The root of a ballot with these leaves: most members vote for the same ones.
-    fn root(&self, leaves: &LeafSet) -> Digest {
+    fn root(&self, leaves: &VerdictBitmap) -> Digest {
         match self.votes.values().find(|counted| counted.leaves == *leaves) {
             Some(counted) => counted.vote.payload().ballot,
             None => merkle::root(&self.ballot(leaves)),
         }
     }
 
-    fn ballot(&self, leaves: &LeafSet) -> Vec<Digest> {
+    fn ballot(&self, leaves: &VerdictBitmap) -> Vec<Digest> {
         let chosen = self.hashes.iter().enumerate().filter(|(place, _)| leaves.contains(*place));
         chosen.map(|(_, hash)| *hash).collect()
     }
@@ -272,13 +272,13 @@ impl Tally {
     }
 
     /// The leaves that a quorum voted for and whose certificates are not stored yet; none if there is none.
-    pub fn unstored(&self, view: &View) -> Option<LeafSet> {
+    pub fn unstored(&self, view: &View) -> Option<VerdictBitmap> {
         let certified = self.certified(view);
         (!self.stored.covers(&certified)).then_some(certified)
     }
 
     /// The certificates of these leaves are stored, with the votes of `written`. Gives those of them that were not before.
-    pub fn keep(&mut self, written: Self, certified: LeafSet) -> Vec<Leaf> {
+    pub fn keep(&mut self, written: Self, certified: VerdictBitmap) -> Vec<Leaf> {
         // This tally may have come into memory anew while they were written.
         for (member, counted) in written.votes {
             self.votes.entry(member).or_insert(counted);
@@ -294,7 +294,7 @@ impl Tally {
     }
 
     /// Those of `certified` whose certificates are not stored yet.
-    pub fn fresh(&self, certified: &LeafSet) -> Vec<(usize, &Leaf)> {
+    pub fn fresh(&self, certified: &VerdictBitmap) -> Vec<(usize, &Leaf)> {
         let leaves = self.block.leaves.iter().enumerate();
         leaves.filter(|(place, _)| certified.contains(*place) && !self.stored.contains(*place)).collect()
     }
@@ -412,13 +412,13 @@ impl Tally {
     }
 
     /// The votes for the leaf at `place`, each with the proof that its ballot has the leaf.
-    pub fn voted(&self, place: usize) -> Vec<LeafVote> {
+    pub fn voted(&self, place: usize) -> Vec<VerdictVote> {
         let Some(leaf) = self.block.leaves.get(place) else { return Vec::new() };
         let for_it = self.votes.values().filter(|counted| counted.leaves.contains(place));
         let voted = for_it.filter_map(|counted| {
             let index = (0..place).filter(|before| counted.leaves.contains(*before)).count();
             let proof = merkle::inclusion(&self.ballot(&counted.leaves), index as u64).ok()?;
-            Some(LeafVote { leaf: *leaf, vote: counted.vote.clone(), proof })
+            Some(VerdictVote { leaf: *leaf, vote: counted.vote.clone(), proof })
         });
         voted.collect()
     }
@@ -427,8 +427,8 @@ impl Tally {
         (0..view.quorum().n() as u16).filter(|index| !self.votes.contains_key(index)).collect()
     }
 
-    pub fn certified(&self, view: &View) -> LeafSet {
-        let mut certified = LeafSet::none(self.block.leaves.len());
+    pub fn certified(&self, view: &View) -> VerdictBitmap {
+        let mut certified = VerdictBitmap::none(self.block.leaves.len());
         for place in 0..self.block.leaves.len() {
             if self.votes.values().filter(|counted| counted.leaves.contains(place)).count()
                 >= view.quorum().q()
@@ -445,7 +445,7 @@ impl Tally {
         let q = view.quorum().q();
         let mut votes = Vec::with_capacity(q);
         // Most members vote for the same leaves, and so with the same proof.
-        let mut last: Option<(&LeafSet, InclusionProof)> = None;
+        let mut last: Option<(&VerdictBitmap, InclusionProof)> = None;
         for counted in self.votes.values().filter(|counted| counted.leaves.contains(place)).take(q) {
             let proof = match last.take().filter(|(leaves, _)| **leaves == counted.leaves) {
                 Some((_, proof)) => proof,

@@ -36,7 +36,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
-use fairpost_proto::log_entry::{Command, PartyCommand, RoundOpening};
+use fairpost_proto::log_entry::{ClientCommand, Command, NewRoundJustification};
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::voting_round::RoundChangeStatement;
 use futures::future::BoxFuture;
@@ -49,10 +49,10 @@ use super::collect_shares::Collector;
 use super::{metrics, round_validation};
 use crate::host::shutdown::halted;
 use crate::host::ticker;
-use crate::ledger::Exchanges as _;
-use crate::ledger::voting_round::{self, RoundDecision, StatementContent};
+use crate::ledger::DecidedMails as _;
+use crate::ledger::voting_round::{self, RoundChangeContent, RoundDecision};
 use crate::members::Members;
-use crate::messages::{EVIDENCE, StatementReply};
+use crate::messages::{EVIDENCE, RoundChangeReply};
 use crate::signing;
 use scheduler::RoundScheduler;
 
@@ -112,16 +112,16 @@ pub struct Service {
     turns: RoundScheduler,
 }
 
-pub struct ContestedExchanges(mpsc::Receiver<ExchangeId>);
+pub struct ContestedMails(mpsc::Receiver<ExchangeId>);
 
 /// Where exchanges are told of, and where the task hears of them.
-pub fn reports() -> (Handle, ContestedExchanges) {
+pub fn reports() -> (Handle, ContestedMails) {
     let (sender, receiver) = mpsc::channel(QUEUE);
-    (Handle(sender), ContestedExchanges(receiver))
+    (Handle(sender), ContestedMails(receiver))
 }
 
 impl Service {
-    pub fn new(options: Options, reports: ContestedExchanges) -> Self {
+    pub fn new(options: Options, reports: ContestedMails) -> Self {
         Self { options, stuck: reports.0, told: HashMap::new(), turns: RoundScheduler::default() }
     }
 
@@ -202,9 +202,9 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
     let own = async {
         let statement = options.collector.statement(&exchange, next).await.map_err(|error| fail(&error))?;
         let evidence = options.witness.evidence(&exchange).map_err(|error| fail(&error))?;
-        Ok(StatementReply { statement, evidence })
+        Ok(RoundChangeReply { statement, evidence })
     };
-    type Answered = (u16, Result<StatementReply, String>);
+    type Answered = (u16, Result<RoundChangeReply, String>);
     let mut answers: FuturesUnordered<BoxFuture<'_, Answered>> = FuturesUnordered::new();
     answers.push(Box::pin(async { (own_index, own.await) }));
     for member in (0..view.quorum().n() as u16).filter(|member| *member != own_index) {
@@ -213,7 +213,7 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
     }
     // What is here is evidence even where the own statement is refused.
     let evidence = options.witness.evidence(&exchange).map_err(|error| fail(&error))?;
-    let mut collected = CollectedStatements { evidence, ..CollectedStatements::default() };
+    let mut collected = CollectedRoundChanges { evidence, ..CollectedRoundChanges::default() };
     let q = view.quorum().q();
     // Those who don't answer are not waited for where they would be too few; but this node itself is: it tries to get the token first.
     let mut is_own_due = true;
@@ -269,20 +269,20 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
 
 /// What came for one round.
 #[derive(Clone, Debug, Default)]
-pub struct CollectedStatements {
+pub struct CollectedRoundChanges {
     /// Statements that hold, by their authors' indices.
     statements: BTreeMap<u16, Signed<RoundChangeStatement>>,
-    evidence: Vec<PartyCommand>,
+    evidence: Vec<ClientCommand>,
 }
 
-impl CollectedStatements {
+impl CollectedRoundChanges {
     /// Adds an answer, if its statement holds for this exchange and round, with the first [`EVIDENCE`] of its evidence.
     pub fn add(
         &mut self,
         view: &View,
         exchange: ExchangeId,
         round: Round,
-        answer: StatementReply,
+        answer: RoundChangeReply,
     ) -> Result<(), voting_round::Error> {
         voting_round::holds(view, exchange, round, &answer.statement)?;
         if let Some((index, _)) = view.member_by_key(*answer.statement.signer()) {
@@ -309,9 +309,9 @@ pub fn assemble(
     view: &View,
     exchange: ExchangeId,
     last: Round,
-    collected: &CollectedStatements,
+    collected: &CollectedRoundChanges,
     now: Timestamp,
-) -> Option<(RoundOpening, Leaf)> {
+) -> Option<(NewRoundJustification, Leaf)> {
     let q = view.quorum().q();
     let all: Vec<&Signed<RoundChangeStatement>> = collected.statements.values().collect();
     if all.len() < q {
@@ -330,7 +330,8 @@ pub fn assemble(
     let shown: Vec<_> = all.iter().copied().filter(is_shown).collect();
     let all = if shown.len() < q { all } else { shown };
     let certified = |statement: &Signed<RoundChangeStatement>| {
-        let StatementContent { certified, inherited, .. } = StatementContent::of(view, statement.payload());
+        let RoundChangeContent { certified, inherited, .. } =
+            RoundChangeContent::of(view, statement.payload());
         certified.map_or(inherited.is_some().into(), |leaf| leaf.round.get().saturating_add(1))
     };
     let receipt =
@@ -380,8 +381,8 @@ fn openings(
     view: &View,
     exchange: ExchangeId,
     set: &[&Signed<RoundChangeStatement>],
-    evidence: &[PartyCommand],
-) -> Vec<RoundOpening> {
+    evidence: &[ClientCommand],
+) -> Vec<NewRoundJustification> {
     let mut nros: Vec<(&[u8], Timestamp)> = Vec::new();
     for demand in evidence {
         let Ok(nro) = Signed::<Nro>::parse(&demand.nro) else { continue };
@@ -390,8 +391,8 @@ fn openings(
             nros.push((demand.nro.as_slice(), terms.expires));
         }
     }
-    let known: Vec<StatementContent> =
-        set.iter().map(|statement| StatementContent::of(view, statement.payload())).collect();
+    let known: Vec<RoundChangeContent> =
+        set.iter().map(|statement| RoundChangeContent::of(view, statement.payload())).collect();
     let statements: Vec<Vec<u8>> = set.iter().map(|statement| statement.bytes().to_vec()).collect();
     let opening = |(nro, expires): (&[u8], Timestamp)| {
         let (certified, time) = match voting_round::choose(&known, expires, view.quorum().f()) {
@@ -400,7 +401,7 @@ fn openings(
         };
         let of = |verdict: Verdict| {
             let mut found = evidence.iter().filter(|demand| demand.nro == nro && demand.verdict == verdict);
-            let counts = |demand: &&PartyCommand| {
+            let counts = |demand: &&ClientCommand| {
                 let evidence = demand.evidence.as_deref();
                 let named = |leaf: Leaf| leaf.verdict != verdict || leaf.evidence == evidence.map(Digest::of);
                 certified.is_none_or(named)
@@ -408,7 +409,7 @@ fn openings(
             };
             found.find(counts).and_then(|demand| demand.evidence.clone())
         };
-        RoundOpening {
+        NewRoundJustification {
             nro: nro.to_vec(),
             statements: statements.clone(),
             receipt: of(Verdict::Released),
@@ -426,7 +427,7 @@ mod tests {
 
     use super::*;
     use crate::signing::safety_rules::{
-        ContestedExchange, DecisionGrounds, PriorSignatures as HasSigned, may_state,
+        GroundsForNewRound, PriorSignatures as HasSigned, VotingRoundStatus, may_state,
     };
     use crate::testing::{LIFETIME, World, after};
 
@@ -436,23 +437,24 @@ mod tests {
         world: &World,
         statements: Vec<Signed<RoundChangeStatement>>,
         verdicts: &[Verdict],
-    ) -> CollectedStatements {
-        let mut collected = CollectedStatements::default();
+    ) -> CollectedRoundChanges {
+        let mut collected = CollectedRoundChanges::default();
         let exchange = world.exchange(1);
-        let evidence: Vec<PartyCommand> = verdicts.iter().map(|verdict| world.command(1, *verdict)).collect();
+        let evidence: Vec<ClientCommand> =
+            verdicts.iter().map(|verdict| world.command(1, *verdict)).collect();
         for statement in statements {
-            let answer = StatementReply { statement, evidence: evidence.clone() };
+            let answer = RoundChangeReply { statement, evidence: evidence.clone() };
             collected.add(&world.view, exchange, Round::new(2).unwrap(), answer).unwrap();
         }
         collected
     }
 
     /// The leaf that they make when it has long been due.
-    fn assembled(world: &World, collected: &CollectedStatements) -> Option<Leaf> {
+    fn assembled(world: &World, collected: &CollectedRoundChanges) -> Option<Leaf> {
         assembled_at(world, collected, 3 * DUE)
     }
 
-    fn assembled_at(world: &World, collected: &CollectedStatements, seconds: u64) -> Option<Leaf> {
+    fn assembled_at(world: &World, collected: &CollectedRoundChanges, seconds: u64) -> Option<Leaf> {
         let (exchange, now) = (world.exchange(1), after(seconds));
         let found = assemble(Level::NEWEST, &world.view, exchange, Round::FIRST, collected, now);
         found.map(|(opening, leaf)| {
@@ -466,7 +468,7 @@ mod tests {
     }
 
     /// What comes if members state when they first saw a receipt, and their clocks, and have evidence for this verdict.
-    fn said(world: &World, verdict: Verdict, said: &[(Option<u64>, u64)]) -> CollectedStatements {
+    fn said(world: &World, verdict: Verdict, said: &[(Option<u64>, u64)]) -> CollectedRoundChanges {
         let state = |(member, (receipt, clock)): (usize, &(Option<u64>, u64))| {
             world.statement(member, (1, 2), after(*clock), |statement| {
                 statement.receipt = receipt.map(after);
@@ -505,13 +507,13 @@ mod tests {
         let (exchange, round) = (world.exchange(1), Round::new(2).unwrap());
         for verdict in [Verdict::Released, Verdict::Withdrawn, Verdict::Refused] {
             let real = world.command(1, verdict);
-            let lie = PartyCommand { evidence: world.command(2, verdict).evidence, ..real.clone() };
-            let mut collected = CollectedStatements::default();
+            let lie = ClientCommand { evidence: world.command(2, verdict).evidence, ..real.clone() };
+            let mut collected = CollectedRoundChanges::default();
             for (member, demand) in [(3, &lie), (0, &real), (1, &real)] {
                 let statement = world.statement(member, (1, 2), after(20), |statement| {
                     statement.receipt = (verdict == Verdict::Released).then(|| after(10));
                 });
-                let answer = StatementReply { statement, evidence: vec![demand.clone()] };
+                let answer = RoundChangeReply { statement, evidence: vec![demand.clone()] };
                 collected.add(&world.view, exchange, round, answer).unwrap();
             }
             let found = assembled(&world, &collected).expect("a leaf");
@@ -547,9 +549,9 @@ mod tests {
     fn a_statement_that_does_not_hold_is_not_taken() {
         let world = World::new();
         let exchange = world.exchange(1);
-        let mut collected = CollectedStatements::default();
+        let mut collected = CollectedRoundChanges::default();
         let statement = world.statement(0, (1, 3), after(10), |_| {});
-        let answer = StatementReply { statement, evidence: vec![world.command(1, Verdict::Withdrawn)] };
+        let answer = RoundChangeReply { statement, evidence: vec![world.command(1, Verdict::Withdrawn)] };
         let refused = collected.add(&world.view, exchange, Round::new(2).unwrap(), answer).unwrap_err();
         assert!(matches!(refused, voting_round::Error::Round { .. }), "{refused}");
         assert!(collected.statements.is_empty() && collected.evidence.is_empty());
@@ -559,14 +561,14 @@ mod tests {
     fn no_member_can_send_evidence_without_end() {
         let world = World::new();
         let exchange = world.exchange(1);
-        let mut collected = CollectedStatements::default();
+        let mut collected = CollectedRoundChanges::default();
         for member in 0..2_usize {
-            let demand = |number: usize| PartyCommand {
+            let demand = |number: usize| ClientCommand {
                 verdict: Verdict::Withdrawn,
                 nro: member.to_be_bytes().to_vec(),
                 evidence: Some(number.to_be_bytes().to_vec()),
             };
-            let answer = StatementReply {
+            let answer = RoundChangeReply {
                 statement: world.statement(member, (1, 2), after(10), |_| {}),
                 evidence: (0..10_000).map(demand).collect(),
             };
@@ -580,9 +582,9 @@ mod tests {
     fn a_receipt_alone_states_no_ceased_refusal() {
         let world = World::with_recipient_until(15);
         let refusal = [world.command(1, Verdict::Refused)];
-        let outlook = |known: &[PartyCommand], clock| {
+        let outlook = |known: &[ClientCommand], clock| {
             let found = (false, Some(after(12)));
-            DecisionGrounds::of(Level::NEWEST, &world.view, after(LIFETIME), known, found, after(clock))
+            GroundsForNewRound::of(Level::NEWEST, &world.view, after(LIFETIME), known, found, after(clock))
         };
         assert!(outlook(&refusal, 14).receipt, "while the refusal holds");
         assert!(outlook(&[], 20).receipt, "without a refusal");
@@ -617,14 +619,14 @@ mod tests {
             for (member, (seen, clock, is_refused)) in honest.into_iter().enumerate() {
                 // Nobody has seen what is to come, nor states a receipt that did not hold.
                 let seen = seen.filter(|seen| *seen <= clock && held(*seen));
-                let known: Vec<PartyCommand> = is_refused.then(|| refusal.clone()).into_iter().collect();
+                let known: Vec<ClientCommand> = is_refused.then(|| refusal.clone()).into_iter().collect();
                 let may_state_at = |clock: u64| {
                     let receipt = seen.map(after);
                     let outlook =
-                        DecisionGrounds::of(Level::NEWEST, &world.view, after(LIFETIME), &known, (false, receipt), after(clock));
+                        GroundsForNewRound::of(Level::NEWEST, &world.view, after(LIFETIME), &known, (false, receipt), after(clock));
                     let second = Span::from_seconds(1);
                     let contested =
-                        ContestedExchange { last: Some(Round::FIRST), waited: second, token: false, outlook };
+                        VotingRoundStatus { last: Some(Round::FIRST), waited: second, token: false, outlook };
                     may_state(&HasSigned::default(), &contested, Round::new(2).unwrap(), second).is_ok()
                 };
                 let clock = if may_state_at(clock) { clock } else { clock.max(DUE) };

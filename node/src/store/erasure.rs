@@ -1,7 +1,7 @@
 //! Erases data that retention has deleted from the ledger's files.
 //!
 //! Deleting an exchange's signed evidence only writes a newer version of its record. The older version stays in
-//! RocksDB's files, and so do the X.509 certificates, which records share ([`packed_exchange`]).
+//! RocksDB's files, and so do the X.509 certificates, which records share ([`compact_mail_record`]).
 //!
 //! # Specification
 //!
@@ -19,7 +19,7 @@ use std::collections::HashSet;
 use fairpost_proto::ids::{Digest, Timestamp};
 
 use super::ledger::{CERTIFICATES, EARLIER, EXCHANGES, META, parse};
-use super::{Column, Database, Durability, Error, Ledger, WriteMode, WriteOps, packed_exchange};
+use super::{Column, Database, Durability, Error, Ledger, WriteMode, WriteOps, compact_mail_record};
 use crate::ledger::Exchange;
 
 /// How many certificates one scan of the records decides about: about 35 MB of memory.
@@ -81,7 +81,7 @@ impl Ledger {
         let mut unused = self.unused();
         if !unused.is_empty() {
             for (digest, _) in
-                exchanges.iter().flat_map(|exchange| packed_exchange::pack(exchange).certificates)
+                exchanges.iter().flat_map(|exchange| compact_mail_record::pack(exchange).certificates)
             {
                 unused.remove(&digest);
             }
@@ -153,7 +153,7 @@ impl Ledger {
 fn used(database: &Database, column: Column, from: &[u8]) -> Result<(Vec<Digest>, Option<Vec<u8>>), Error> {
     let (mut records, mut used) = (database.scan(column, from)?, Vec::new());
     for record in records.by_ref().take(STEP) {
-        parse(database, packed_exchange::certificates(&record?.1, &mut |digest| used.push(*digest)))?;
+        parse(database, compact_mail_record::certificates(&record?.1, &mut |digest| used.push(*digest)))?;
     }
     Ok((used, records.next().transpose()?.map(|(key, _)| key.into_vec())))
 }

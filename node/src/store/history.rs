@@ -58,12 +58,12 @@ const FRONTIER_EVERY: u64 = 256;
 #[derive(Clone, Debug)]
 pub struct LoggedEntry {
     pub entry: Entry,
-    pub kept: Vec<StoredLeaf>,
+    pub kept: Vec<StoredVerdictRecord>,
 }
 
 /// A [`LeafRecord`] whose token is not parsed: that takes longer than all the rest.
 #[derive(Clone, Debug)]
-pub struct StoredLeaf {
+pub struct StoredVerdictRecord {
     pub nro: Option<Vec<u8>>,
     pub evidence: Option<Vec<u8>>,
     pub dropped: Option<Timestamp>,
@@ -71,13 +71,13 @@ pub struct StoredLeaf {
     pub acknowledgements: Vec<Signed<CertificateAcknowledgement>>,
 }
 
-impl From<LeafRecord> for StoredLeaf {
+impl From<LeafRecord> for StoredVerdictRecord {
     fn from(LeafRecord { nro, evidence, dropped, token, acknowledgements, .. }: LeafRecord) -> Self {
         Self { nro, evidence, dropped, token: token.map(|token| token.to_bytes()), acknowledgements }
     }
 }
 
-impl StoredLeaf {
+impl StoredVerdictRecord {
     /// Its record in an evidence log, for the leaf with this index.
     pub fn to_bytes(&self, index: u64) -> Vec<u8> {
         let Self { nro, evidence, dropped, token, acknowledgements } = self;
@@ -280,9 +280,9 @@ impl History {
         self.0.database.get_once(KEPT, key(epoch, index))
     }
 
-    fn kept(&self, epoch: u32, index: u64) -> Result<Option<StoredLeaf>, Error> {
+    fn kept(&self, epoch: u32, index: u64) -> Result<Option<StoredVerdictRecord>, Error> {
         let bytes = self.kept_bytes(epoch, index)?;
-        bytes.map(|bytes| StoredLeaf::parse(&bytes).map_err(|error| self.corrupt(error))).transpose()
+        bytes.map(|bytes| StoredVerdictRecord::parse(&bytes).map_err(|error| self.corrupt(error))).transpose()
     }
 
     fn logged(&self, epoch: u32, sequence: u64) -> Result<LoggedEntry, Error> {

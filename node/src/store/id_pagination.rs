@@ -6,7 +6,7 @@ use fairpost_proto::ids::ExchangeId;
 
 use super::ledger::EXCHANGES;
 use super::{Column, Database, Error, Ledger};
-use crate::ledger::voted_exchanges::SortedIds;
+use crate::ledger::votes_at_epoch_end::SortedIds;
 
 /// Ascending ids.
 #[derive(Default)]

@@ -26,15 +26,16 @@ use fairpost_proto::verdict_leaf::{Leaf, Round};
 use parking_lot::RwLock;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
-use super::ledger_generation::Generation;
+use super::ledger_replacement::Generation;
 use super::revocations::{self, RevokedCertificates};
 use super::{
     Column, Database, Durability, Error, LedgerLocation, Order, StagingGeneration, WriteMode, WriteOps,
-    packed_exchange,
+    compact_mail_record,
 };
 use crate::host::background::Pacer;
 use crate::ledger::{
-    AppliedEntry, Block, EpochOwnership, Exchange, ExchangeStatus, Exchanges, LedgerPosition, Progress, State,
+    AppliedEntry, Block, DecidedMails, EpochOwnership, Exchange, ExchangeStatus, LedgerPosition, Progress,
+    State,
 };
 
 /// Each exchange as its last round has it.
@@ -61,9 +62,9 @@ pub(super) const DROPPED: &[u8] = b"dropped";
 /// A token that this node has verified, in its encoding: whoever is given it verifies it anew, so here it is not parsed
 /// again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct VerifiedToken([u8; Token::SIZE]);
+pub struct VerifiedVerdictSignature([u8; Token::SIZE]);
 
-impl VerifiedToken {
+impl VerifiedVerdictSignature {
     pub const fn to_bytes(&self) -> [u8; Token::SIZE] {
         self.0
     }
@@ -312,9 +313,13 @@ impl Ledger {
     }
 
     /// The token of an exchange, if it was ever combined here.
-    pub fn token(&self, exchange: &ExchangeId, verdict: Verdict) -> Result<Option<VerifiedToken>, Error> {
+    pub fn token(
+        &self,
+        exchange: &ExchangeId,
+        verdict: Verdict,
+    ) -> Result<Option<VerifiedVerdictSignature>, Error> {
         let bytes = self.generation().database.get(TOKENS, token_key(exchange, verdict))?;
-        Ok(bytes.and_then(|bytes| Some(VerifiedToken(bytes.try_into().ok()?))))
+        Ok(bytes.and_then(|bytes| Some(VerifiedVerdictSignature(bytes.try_into().ok()?))))
     }
 
     /// Keeps a token that was verified, if there is room: it can be made again, and proves as much if it is not kept.
@@ -323,9 +328,9 @@ impl Ledger {
         exchange: &ExchangeId,
         verdict: Verdict,
         token: &Token,
-    ) -> Result<VerifiedToken, Error> {
+    ) -> Result<VerifiedVerdictSignature, Error> {
         match self.put_tokens(&[(*exchange, verdict, *token)]).await {
-            Ok(()) | Err(Error::NoRoom { .. }) => Ok(VerifiedToken(token.to_bytes())),
+            Ok(()) | Err(Error::NoRoom { .. }) => Ok(VerifiedVerdictSignature(token.to_bytes())),
             Err(error) => Err(error),
         }
     }
@@ -594,7 +599,7 @@ pub enum Record<'b> {
     Held(&'b [u8]),
 }
 
-impl Exchanges for Ledger {
+impl DecidedMails for Ledger {
     type Error = Error;
 
     fn standing(&self, exchange: &ExchangeId) -> Result<Option<ExchangeStatus>, Error> {
@@ -641,7 +646,7 @@ pub(super) fn state_at(database: &Database, to: u64) -> Result<State, Error> {
 /// How the exchange stands, if it is decided.
 pub(super) fn standing(database: &Database, id: &ExchangeId) -> Result<Option<ExchangeStatus>, Error> {
     let bytes = database.get(EXCHANGES, id.as_bytes())?;
-    bytes.map(|bytes| parse(database, packed_exchange::standing(*id, &bytes))).transpose()
+    bytes.map(|bytes| parse(database, compact_mail_record::standing(*id, &bytes))).transpose()
 }
 
 pub(super) fn exchange(database: &Database, id: &ExchangeId) -> Result<Option<Exchange>, Error> {
@@ -678,7 +683,7 @@ fn unpack(database: &Database, id: &ExchangeId, record: &[u8]) -> Result<Exchang
         };
         database.get(CERTIFICATES, digest.as_bytes())?.ok_or_else(missing).map_err(Unpacking::Store)
     };
-    match packed_exchange::unpack(*id, record, &mut certificate) {
+    match compact_mail_record::unpack(*id, record, &mut certificate) {
         Ok(exchange) => Ok(exchange),
         Err(Unpacking::Store(error)) => Err(error),
         Err(Unpacking::Record(error)) => parse(database, Err(error)),
@@ -732,7 +737,7 @@ pub(super) fn put_exchange(
     if round > Round::FIRST
         && let Some(record) = database.get(EXCHANGES, id.as_bytes())?
     {
-        let before = parse(database, packed_exchange::standing(id, &record))?;
+        let before = parse(database, compact_mail_record::standing(id, &record))?;
         ops.put(EARLIER, round_key(&id, before.round), record);
     }
     put_record(ops, database, EXCHANGES, exchange)
@@ -747,7 +752,7 @@ pub(super) fn put_record(
 ) -> Result<(), Error> {
     let Leaf { exchange: id, round, .. } = exchange.leaf;
     let key = if column == EARLIER { round_key(&id, round) } else { id.as_bytes().to_vec() };
-    let packed = packed_exchange::pack(exchange);
+    let packed = compact_mail_record::pack(exchange);
     for (digest, certificate) in packed.certificates {
         if database.get(CERTIFICATES, digest.as_bytes())?.is_none() {
             ops.put(CERTIFICATES, digest.as_bytes(), certificate.to_vec());

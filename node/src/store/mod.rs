@@ -35,6 +35,7 @@
 
 mod archive;
 mod caching;
+mod compact_mail_record;
 #[cfg(test)]
 mod compatibility;
 mod data_dir;
@@ -45,10 +46,9 @@ mod error;
 mod history;
 mod id_pagination;
 mod ledger;
-mod ledger_generation;
+mod ledger_replacement;
 pub mod metrics;
-mod packed_exchange;
-mod proof_watermark;
+mod provable_verdicts_watermark;
 mod revocations;
 mod search;
 mod torn_writes;
@@ -58,17 +58,17 @@ mod writer;
 
 pub use archive::Archive;
 pub use caching::without_caching;
+#[cfg(test)]
+pub(crate) use compact_mail_record::pack;
 pub use data_dir::{DataDir, DataDirOwner};
 pub use database::{Column, Database, Entries, KeyValue, MemoryBudget, Order, ReadSnapshot};
 pub use disk_reserve::{DiskReserve, DiskSpace, WriteMode};
 pub use erasure::Erasure;
 pub use error::Error;
-pub use history::{AppendMode, Completeness, EpochState, History, LoggedEntry, StoredLeaf};
+pub use history::{AppendMode, Completeness, EpochState, History, LoggedEntry, StoredVerdictRecord};
 pub use id_pagination::IdPage;
-pub use ledger::{Ledger, Record, Records, RetentionProgress, VerifiedToken};
-pub use ledger_generation::{LedgerLocation, ReadyGeneration, StagingGeneration};
-#[cfg(test)]
-pub(crate) use packed_exchange::pack;
+pub use ledger::{Ledger, Record, Records, RetentionProgress, VerifiedVerdictSignature};
+pub use ledger_replacement::{LedgerLocation, ReadyGeneration, StagingGeneration};
 pub use write_batch::WriteOps;
 pub(crate) use writer::Sink;
 pub use writer::{Durability, Handle, Writer};

@@ -9,7 +9,7 @@ use fairpost_proto::verdict_leaf::Round;
 use super::ledger::{
     BLOCKS, DROPPED, EARLIER, EXCHANGES, MEMBERSHIP, META, POSITION, STATE, TAKEN, VOUCHERS, state_at,
 };
-use super::{Durability, Error, Ledger, Order, WriteOps, proof_watermark, revocations};
+use super::{Durability, Error, Ledger, Order, WriteOps, provable_verdicts_watermark, revocations};
 use crate::consensus::log_reset_numbering::ResetPosition;
 use crate::ledger::Block;
 
@@ -78,8 +78,8 @@ impl Ledger {
         }
         ops.put(META, STATE, state.to_bytes()).put(META, POSITION, position);
         let next = to.saturating_add(1);
-        if proof_watermark::from(database)? > next {
-            proof_watermark::put(&mut ops, next, &state.history);
+        if provable_verdicts_watermark::from(database)? > next {
+            provable_verdicts_watermark::put(&mut ops, next, &state.history);
         }
         for (key, most) in [(DROPPED, next), (TAKEN, to)] {
             let held = database.get(META, key)?.and_then(|bytes| bytes.try_into().ok());

@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 use super::cluster_health::{Report, StatusQuery, StatusResponse};
 use super::local_status::LocalStatus;
 use super::members::{self, Members};
-use super::verdicts;
+use super::verdict_counts;
 use crate::host::clock;
 use crate::telemetry::health::Check;
 
@@ -62,12 +62,12 @@ pub struct RunningState {
     pub(super) own: LocalStatus,
     pub(super) view: Arc<View>,
     index: u16,
-    pub(super) verdicts: verdicts::Handle,
+    pub(super) verdicts: verdict_counts::Handle,
     members: Mutex<Members>,
 }
 
 impl RunningState {
-    pub fn new(index: u16, own: LocalStatus, verdicts: verdicts::Handle) -> Self {
+    pub fn new(index: u16, own: LocalStatus, verdicts: verdict_counts::Handle) -> Self {
         let view = Arc::clone(&own.contact.view);
         Self { own, view, index, verdicts, members: Mutex::default() }
     }

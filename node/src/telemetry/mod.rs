@@ -31,7 +31,7 @@ mod page;
 mod recorder;
 mod routes;
 pub mod sampled_gauges;
-mod verdicts;
+mod verdict_counts;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ pub use acknowledgements::Acknowledgements;
 pub use lifecycle::{Lifecycle, RunningState};
 pub use local_status::LocalStatus;
 pub use recorder::{Exporter, Gauges};
-pub use verdicts::{Handle as Verdicts, Service as CountVerdicts};
+pub use verdict_counts::{Handle as Verdicts, Service as CountVerdicts};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

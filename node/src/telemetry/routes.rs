@@ -19,7 +19,7 @@ use serde::Serialize;
 use tower::ServiceExt as _;
 
 use super::cluster_health::{self, MemberStatus};
-use super::verdicts::Counts;
+use super::verdict_counts::Counts;
 use super::{Handle, Lifecycle, page};
 use crate::host::clock;
 use crate::telemetry::health::Check;
@@ -183,7 +183,7 @@ struct Kinds {
 }
 
 impl From<Counts> for Kinds {
-    /// In the order of [`super::verdicts::KINDS`].
+    /// In the order of [`super::verdict_counts::KINDS`].
     fn from([released, refused, withdrawn, expired]: Counts) -> Self {
         Self { released, refused, withdrawn, expired }
     }

@@ -5,7 +5,7 @@ use std::io::{self, BufReader};
 use std::sync::Arc;
 
 use fairpost_proto::evidence_log::{
-    self, Entry, Header, InvalidToken, PendingTokens, Reader, Record, Verifier,
+    self, Entry, Header, InvalidVerdictSignature, PendingSignatures, Reader, Record, Verifier,
 };
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::trust::Trust;
@@ -86,7 +86,7 @@ impl<'t> LogReader<'t> {
     }
 
     /// Goes on to the next entry.
-    pub(super) fn advance(&mut self, tokens: &mut PendingTokens) -> Result<(), Error> {
+    pub(super) fn advance(&mut self, tokens: &mut PendingSignatures) -> Result<(), Error> {
         self.step = None;
         if self.problem.is_some() {
             return Ok(());
@@ -103,7 +103,7 @@ impl<'t> LogReader<'t> {
         Error { path: self.source.path.clone(), source }
     }
 
-    fn read(&mut self, tokens: &mut PendingTokens) -> Result<Option<AuditedEntry>, evidence_log::Error> {
+    fn read(&mut self, tokens: &mut PendingSignatures) -> Result<Option<AuditedEntry>, evidence_log::Error> {
         let Some((reader, verifier)) = &mut self.reading else { return Ok(None) };
         let mut step: Option<AuditedEntry> = None;
         loop {
@@ -126,7 +126,7 @@ impl<'t> LogReader<'t> {
         }
     }
 
-    pub(super) fn refuse(&mut self, refused: &InvalidToken) {
+    pub(super) fn refuse(&mut self, refused: &InvalidVerdictSignature) {
         if let Some((_, verifier)) = &mut self.reading {
             verifier.refuse(refused);
         }

@@ -34,7 +34,7 @@
 //! contains (test `many_leaves_for_one_exchange_hold_no_audit_up`).
 
 mod compare;
-mod conflicting_tokens;
+mod conflicting_verdicts;
 mod fetch;
 mod log_reader;
 mod render;
@@ -46,7 +46,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use fairpost_proto::evidence_log::{PendingTokens, Reader};
+use fairpost_proto::evidence_log::{PendingSignatures, Reader};
 use fairpost_proto::ids::ClusterId;
 use fairpost_proto::misconduct::Misconduct;
 use fairpost_proto::trust::Trust;
@@ -60,7 +60,7 @@ pub use report::{AuditResult, AuditedEpoch, AuditedLog, AuditedRecords, MissingL
 use crate::backup::verdict_records;
 use crate::evidence::IncompleteEpoch;
 use compare::{Comparison, LogComparison};
-use conflicting_tokens::VerdictIndex;
+use conflicting_verdicts::VerdictIndex;
 use log_reader::LogReader;
 
 /// A log to audit, or a file of verdict records.
@@ -165,7 +165,7 @@ fn compare_logs(
     decided: &mut VerdictIndex,
     progress: &dyn Fn(u64),
 ) -> Result<(Vec<AuditedLog>, LogComparison), Error> {
-    let mut tokens = PendingTokens::new(trust.cluster(), trust.public_key());
+    let mut tokens = PendingSignatures::new(trust.cluster(), trust.public_key());
     let mut logs: Vec<LogReader<'_>> = Vec::new();
     for (place, source) in sources.iter().enumerate() {
         logs.push(LogReader::open(source, trust, place)?);
@@ -209,7 +209,7 @@ fn verify_records(
     Ok(AuditedRecords { name: source.name.clone(), records, replaces_log, problem })
 }
 
-fn check(tokens: &mut PendingTokens, logs: &mut [LogReader<'_>]) {
+fn check(tokens: &mut PendingSignatures, logs: &mut [LogReader<'_>]) {
     for refused in tokens.verify(&mut OsRng) {
         if let Some(log) = logs.get_mut(refused.log) {
             log.refuse(&refused);

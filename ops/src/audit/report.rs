@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::compare::{LogComparison, LogDivergence, ProvenMisconduct, add};
 use super::fetch::FetchedLogs;
 use crate::cluster::MemberResponse;
-use crate::evidence::{self, EpochExtent, IncompleteEpoch};
+use crate::evidence::{self, IncompleteEpoch, StoredEpochSize};
 use crate::misbehavior;
 
 /// The version of the JSON form.
@@ -160,7 +160,7 @@ impl AuditedEpoch {
         let past = fetched.past.as_ref()?;
         let size = self.logs.iter().map(AuditedLog::size).max();
         let replaces_log = self.records.iter().any(|records| records.replaces_log);
-        let gap = EpochExtent { size, replaces_log, final_size: past.final_size }.gap(trust, self.epoch);
+        let gap = StoredEpochSize { size, replaces_log, final_size: past.final_size }.gap(trust, self.epoch);
         let reason = "the members have only part of this epoch's log".to_owned();
         gap.or(past.is_partial.then_some(IncompleteEpoch { epoch: self.epoch, reason }))
     }

@@ -10,7 +10,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::Ballot;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId};
 use fairpost_proto::merkle;
-use fairpost_proto::misconduct::{Equivocation, LeafVote};
+use fairpost_proto::misconduct::{Equivocation, VerdictVote};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::vote::Vote;
@@ -152,9 +152,9 @@ impl Log {
 
 impl Choice {
     /// The vote for one of its leaves, with the proof that the leaf stands in the ballot.
-    fn voted(&self, place: usize) -> Option<LeafVote> {
+    fn voted(&self, place: usize) -> Option<VerdictVote> {
         let hashes: Vec<Digest> = self.leaves.iter().map(Leaf::hash).collect();
         let proof = merkle::inclusion(&hashes, place as u64).ok()?;
-        Some(LeafVote { leaf: *self.leaves.get(place)?, vote: self.vote.clone(), proof })
+        Some(VerdictVote { leaf: *self.leaves.get(place)?, vote: self.vote.clone(), proof })
     }
 }

@@ -13,7 +13,7 @@ use super::summary::EpochSize;
 use super::{Error, verdict_records};
 use crate::cluster::Cluster;
 use crate::evidence::Error::{Lacks, Other, Unreached};
-use crate::evidence::{self, EpochExtent, Options, Progress, export_from};
+use crate::evidence::{self, Options, Progress, StoredEpochSize, export_from};
 use crate::operator::now;
 
 /// A file that was added.
@@ -66,12 +66,12 @@ impl<'a> EpochFiles<'a> {
         self.parts.iter().map(|part| part.header.size).max()
     }
 
-    pub(super) fn extent(&self, final_size: Option<u64>) -> Result<EpochExtent, Error> {
+    pub(super) fn extent(&self, final_size: Option<u64>) -> Result<StoredEpochSize, Error> {
         let mut replaces_log = false;
         for path in &self.records {
             replaces_log |= verdict_records::Reader::open(path)?.header.replaces_log;
         }
-        Ok(EpochExtent { size: self.size(), replaces_log, final_size })
+        Ok(StoredEpochSize { size: self.size(), replaces_log, final_size })
     }
 
     /// The files, with their sizes.

@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::segments::{LogSegment, file_name, parts};
 use super::summary::Summary;
 use super::{Error, verdict_records};
-use crate::evidence::{self, EpochExtent, IncompleteEpoch, Limits, Progress};
+use crate::evidence::{self, IncompleteEpoch, Limits, Progress, StoredEpochSize};
 
 /// The version of the JSON form.
 const VERSION: u32 = 1;
@@ -93,7 +93,7 @@ pub fn verify(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<Re
         }
         let summary = Summary::read(folder, number);
         let size = (!parts.is_empty()).then_some(epoch.size);
-        let gap = EpochExtent { size, replaces_log, final_size: summary.final_size }.gap(trust, number);
+        let gap = StoredEpochSize { size, replaces_log, final_size: summary.final_size }.gap(trust, number);
         gaps.extend(gap.or_else(|| {
             let (found, saved) = (epoch.records, summary.saved.records);
             (found < saved).then(|| IncompleteEpoch {

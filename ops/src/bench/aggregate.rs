@@ -7,7 +7,7 @@ use fairpost_proto::cluster_view::View;
 use super::load::CompletedExchange;
 use super::report::{self, Report};
 use super::sampler::ServerSample;
-use super::{Options, crypto_bound, percentiles};
+use super::{Options, crypto_throughput_limit, percentiles};
 
 /// What was measured during the timed part of a run.
 pub(super) struct TimedResults {
@@ -47,13 +47,13 @@ pub(super) fn report(
     options: &Options,
     view: &View,
     seen: &RunMeasurements,
-    bench: &crypto_bound::CryptoBenchmark<'_>,
+    bench: &crypto_throughput_limit::CryptoBenchmark<'_>,
 ) -> Report {
     let (clock, counted) = (&seen.clock, &seen.counted);
     let seconds = (clock.stopped - clock.started).as_secs_f64();
     let rate = counted.len() as f64 / seconds;
     let (quorum, token_batch) = (view.quorum(), clock.token_batch());
-    let shape = crypto_bound::RunParameters {
+    let shape = crypto_throughput_limit::RunParameters {
         n: quorum.n(),
         q: quorum.q(),
         batch: batch(clock),
@@ -88,7 +88,7 @@ pub(super) fn report(
         latency_seconds,
         proof_latency_seconds: options.proof.then(|| percentiles::latency(proofs.into_iter())),
         stages: stages(clock),
-        bound: report::CryptoBound { cores, seconds_per_exchange, operations },
+        bound: report::CryptoThroughputLimit { cores, seconds_per_exchange, operations },
         unavoidable: options.disk.as_ref().map(|_| {
             let parts = bench.way(&shape, seen.sync);
             let seconds = parts.iter().map(|part| part.seconds_together).sum();
@@ -151,7 +151,7 @@ pub(super) fn cores() -> usize {
 
 /// The nearest whole number of a size.
 pub(super) fn whole(size: f64) -> usize {
-    (size.round() as usize).clamp(1, crypto_bound::MOST_TOKENS)
+    (size.round() as usize).clamp(1, crypto_throughput_limit::MOST_TOKENS)
 }
 
 fn stages(clock: &TimedResults) -> Vec<report::StageLatency> {

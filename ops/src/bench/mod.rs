@@ -6,7 +6,7 @@
 //! same server. Everything that can be signed in advance is. `clients` exchanges run concurrently, each in a closed
 //! loop and round-robin over the servers. With a `rate`, receipts arrive in an open loop instead.
 //!
-//! 1. Prepare some exchanges, and measure the individual operations and the disk (`crypto_bound`).
+//! 1. Prepare some exchanges, and measure the individual operations and the disk (`crypto_throughput_limit`).
 //! 2. Run the load. After the warm-up, count the exchanges that complete within the requested time.
 //! 3. If the prepared exchanges run out, estimate from their rate how many are needed, prepare those, and run again.
 //! 4. Measure the individual operations and the disk again.
@@ -21,7 +21,7 @@
 
 mod aggregate;
 mod cpu_usage;
-mod crypto_bound;
+mod crypto_throughput_limit;
 mod disk;
 mod load;
 mod percentiles;
@@ -100,7 +100,7 @@ pub enum Error {
     Watch(#[from] sampler::Error),
     /// The operations can't be measured.
     #[error("measuring the cryptography: {0}")]
-    Bound(#[from] crypto_bound::Error),
+    Bound(#[from] crypto_throughput_limit::Error),
     /// The disk can't be measured.
     #[error(transparent)]
     Disk(#[from] disk::Error),
@@ -196,8 +196,9 @@ impl<'a> CryptoBenchmark<'a> {
 
         let (least, each) = FIRST;
         let first = self.prepare(0, least.max(each * self.at_once())).await?;
-        let Some(example) = first.first() else { return Err(crypto_bound::Error::Nothing.into()) };
-        let mut bound = crypto_bound::CryptoBenchmark::new(view, &self.people, example, operator::now())?;
+        let Some(example) = first.first() else { return Err(crypto_throughput_limit::Error::Nothing.into()) };
+        let mut bound =
+            crypto_throughput_limit::CryptoBenchmark::new(view, &self.people, example, operator::now())?;
         let record = example.nro.len() + example.nrr.len() + FRAMING;
         let mut syncs = self.measure(&mut bound, record)?;
 
@@ -215,7 +216,7 @@ impl<'a> CryptoBenchmark<'a> {
         let answered = runs.iter().map(|run| run.done.len()).sum();
         let again = runs.iter().map(|run| run.again).sum();
         let Some(Run { done, mut lost, clock, .. }) = runs.pop() else {
-            return Err(crypto_bound::Error::Nothing.into());
+            return Err(crypto_throughput_limit::Error::Nothing.into());
         };
         bound.measure_tokens(aggregate::whole(clock.token_batch()))?;
         let clock = TimedResults { stopped: self.last(&done, clock.stopped), ..clock };
@@ -224,7 +225,7 @@ impl<'a> CryptoBenchmark<'a> {
         if counted.is_empty() {
             return Err(Error::Nothing(clock.stopped - clock.started));
         }
-        let (sync, certificates) = (crypto_bound::median(&syncs), self.people.certificates());
+        let (sync, certificates) = (crypto_throughput_limit::median(&syncs), self.people.certificates());
         lost.retain(|(at, _)| (clock.started..=clock.stopped).contains(at));
         let shed = lost.iter().filter(|(_, was_shed)| *was_shed).count();
         let open_loop =
@@ -318,7 +319,7 @@ impl<'a> CryptoBenchmark<'a> {
     /// Measures the cryptography, and the disk if it is known.
     fn measure(
         &self,
-        bound: &mut crypto_bound::CryptoBenchmark<'_>,
+        bound: &mut crypto_throughput_limit::CryptoBenchmark<'_>,
         record: usize,
     ) -> Result<Vec<f64>, Error> {
         (self.progress)("measuring single operations", 0, 0);

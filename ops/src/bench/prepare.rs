@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use fairpost::public_key_card::{self, Card};
 use fairpost::{identity, seal};
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence::{ExchangeReference, Nro, Nrr};
+use fairpost_proto::evidence::{MailReference, Nro, Nrr};
 use fairpost_proto::exchange_terms::{self, ExchangeTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::ids::{Digest, ExchangeId, Protocol, Span, Timestamp};
 use fairpost_proto::request;
@@ -125,7 +125,7 @@ fn one(
         })?;
         (sender.sign(Nro { terms, sealed: Digest::new(random()) })?, None)
     };
-    let nrr = recipient.sign(Nrr(ExchangeReference::to(&nro)))?.bytes().to_vec();
+    let nrr = recipient.sign(Nrr(MailReference::to(&nro)))?.bytes().to_vec();
     Ok(Some(PreparedExchange {
         number,
         exchange: nro.payload().terms.exchange(),

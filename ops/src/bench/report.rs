@@ -44,7 +44,7 @@ pub struct Report {
     /// What the nodes measured, all together.
     pub stages: Vec<StageLatency>,
     /// The cryptographic bound, in its parts.
-    pub bound: CryptoBound,
+    pub bound: CryptoThroughputLimit,
     /// What a single exchange has to wait for.
     pub unavoidable: Option<CriticalPath>,
     /// Each node.
@@ -102,7 +102,7 @@ pub struct StageLatency {
 
 /// The cryptographic bound, in its parts.
 #[derive(Clone, Debug, Serialize)]
-pub struct CryptoBound {
+pub struct CryptoThroughputLimit {
     /// Processors.
     pub cores: usize,
     /// All operations of one exchange, over all servers.

@@ -10,8 +10,8 @@
 mod export;
 mod export_file;
 pub(crate) mod parallel;
+mod past_epoch_replicas;
 mod render;
-mod replicas;
 mod report;
 mod spill_to_disk;
 mod time;
@@ -20,10 +20,10 @@ mod verify;
 
 pub(crate) use export::export_from;
 pub use export::{Error, ExportSummary, Options, Progress, export};
+pub use past_epoch_replicas::IncompleteEpoch;
+pub(crate) use past_epoch_replicas::{EpochReplicas, StoredEpochSize, is_archived};
 pub use render::table;
 pub(crate) use render::{findings_text, numbered};
-pub use replicas::IncompleteEpoch;
-pub(crate) use replicas::{EpochExtent, EpochReplicas, is_archived};
 pub use report::{CheckCount, Checkpoint, FindingLine, Log, Report};
 pub use time::parse_time;
 pub use trust_file::newer_trust;

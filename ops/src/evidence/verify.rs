@@ -5,7 +5,7 @@ use std::io::{self, BufReader, Read};
 use std::path::Path;
 
 use fairpost_proto::evidence_log::{
-    EncodedToken, Error, FileTrailer, Header, PendingTokens, Reader, Record, Verifier,
+    EncodedToken, Error, FileTrailer, Header, PendingSignatures, Reader, Record, Verifier,
 };
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::merkle::Frontier;
@@ -97,7 +97,7 @@ pub(crate) fn verify_observed(
         (Err(Error::Io(error)), _) => return Err(error),
         (Err(other), _) => Some(other.to_string()),
         (Ok(()), end) => {
-            let mut no_tokens = PendingTokens::new(trust.cluster(), trust.public_key());
+            let mut no_tokens = PendingSignatures::new(trust.cluster(), trust.public_key());
             end.into_iter().for_each(|end| verifier.take(Record::End(end), &mut no_tokens));
             None
         }
@@ -124,7 +124,7 @@ impl Section {
         // The same header has passed for the whole log.
         let Ok(verifier) = Verifier::new(header, trust, 0) else { return (None, failure) };
         let (mut verifier, mut tokens) =
-            (verifier.after(time), PendingTokens::new(trust.cluster(), trust.public_key()));
+            (verifier.after(time), PendingSignatures::new(trust.cluster(), trust.public_key()));
         for (record, at, encoded) in records {
             match encoded.decode() {
                 Ok(decoded) => verifier.take(decoded, &mut tokens),
@@ -209,7 +209,7 @@ pub(crate) mod tests {
     fn sequential(log: &[u8], trust: &Trust) -> Report {
         let mut reader = Reader::new(log);
         let mut verifier = Verifier::new(reader.header().unwrap(), trust, 0).unwrap();
-        let mut tokens = PendingTokens::new(trust.cluster(), trust.public_key());
+        let mut tokens = PendingSignatures::new(trust.cluster(), trust.public_key());
         let problem = loop {
             match reader.next() {
                 Ok(Some(record)) => verifier.take(record, &mut tokens),

@@ -1,7 +1,7 @@
 //! Formats the exchange reports as text.
 
 use super::list::ExchangeList;
-use super::show::{ExchangeReport, NodeView, Outcome};
+use super::show::{ExchangeReport, Outcome, ServerAnswer};
 use crate::evidence::numbered;
 use crate::misbehavior::silent;
 use crate::table;
@@ -78,7 +78,7 @@ fn found(show: &ExchangeReport) -> String {
 }
 
 /// A line for each round.
-fn lines(node: &NodeView) -> Vec<[String; 12]> {
+fn lines(node: &ServerAnswer) -> Vec<[String; 12]> {
     let dash = || "-".to_owned();
     let or_dash = |text: Option<String>| text.unwrap_or_else(dash);
     let kept = match (&node.dropped, node.kept_bytes) {

@@ -32,7 +32,7 @@ pub struct ExchangeReport {
     /// Why it is not, in words; null if it is, or no node knows of it.
     pub why_undecided: Option<String>,
     /// What the nodes say.
-    pub nodes: Vec<NodeView>,
+    pub nodes: Vec<ServerAnswer>,
     /// How they differ, in words.
     pub differences: Vec<String>,
     /// Nodes that did not answer.
@@ -41,7 +41,7 @@ pub struct ExchangeReport {
 
 /// What one node says.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct NodeView {
+pub struct ServerAnswer {
     pub node: String,
     /// How far the exchange has come there: "unknown", "seen", "recorded", "certified", "decided".
     pub stage: &'static str,
@@ -205,7 +205,7 @@ impl ExchangeReport {
             missing_epochs: named.copied().filter(is_unsearched).collect(),
             decided,
             why_undecided: if decided { None } else { why(view, &answers) },
-            nodes: answers.iter().map(|(node, details)| NodeView::new(node, details)).collect(),
+            nodes: answers.iter().map(|(node, details)| ServerAnswer::new(node, details)).collect(),
             differences,
             unreached: unreached(said),
         }
@@ -344,7 +344,7 @@ fn why(view: &View, answers: &[(&str, &ExchangeDetails)]) -> Option<String> {
     Some(text)
 }
 
-impl NodeView {
+impl ServerAnswer {
     fn new(node: &str, details: &ExchangeDetails) -> Self {
         let text = |text: &str| (!text.is_empty()).then(|| printable(text));
         Self {

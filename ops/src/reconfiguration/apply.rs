@@ -7,7 +7,7 @@
 //! 2. Those servers generate new key shares among themselves ([`super::resharing`]).
 //! 3. The current servers sign the next view and its start time, and `q` of their signature shares form its token.
 //!    After a loss of quorum the new servers sign it, and the approved change sets the start time
-//!    ([`super::view_signing`]).
+//!    ([`super::next_config_signing`]).
 //! 4. All servers are notified: the new ones start, and the old ones refer exchanges created from then on to them.
 //!
 //! The command can be rerun from any machine until it completes: the transcript is stored next to the change file, and
@@ -19,8 +19,8 @@ use std::time::{Duration, Instant};
 
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{BeginEpochRequest, CancelChangeRequest, NodeStatus};
-use fairpost_node::reconfiguration::epoch_files::ConfirmedView;
-use fairpost_node::reconfiguration::view_signatures;
+use fairpost_node::reconfiguration::epoch_files::ConfirmedConfig;
+use fairpost_node::reconfiguration::next_config_signatures;
 use fairpost_proto::config_change::{self, ApprovedChange, Change};
 use fairpost_proto::epoch;
 use fairpost_proto::ids::{Digest, Timestamp};
@@ -30,10 +30,10 @@ use fairpost_proto::trust::{self, Trust};
 use futures::future::join_all;
 use tonic::{Code, Status};
 
+use super::next_config_signing::{end, found, propose, signed};
 use super::replica_check;
 use super::resharing::reshare;
 use super::servers::{CONNECT_TIMEOUT, RETRY_INTERVAL, Server, connect, prepare, statuses, timed};
-use super::view_signing::{end, found, propose, signed};
 use crate::cluster;
 use crate::operator::{self, Operator};
 use crate::revocation;
@@ -76,7 +76,7 @@ pub enum Error {
     Shares(#[from] NewSharesError),
     /// What the servers have signed makes no epoch.
     #[error(transparent)]
-    Words(#[from] view_signatures::Error),
+    Words(#[from] next_config_signatures::Error),
     /// The servers' shares make no token.
     #[error("can't combine the threshold signature on the new configuration: {0}")]
     Token(#[from] threshold_signing::Error),
@@ -141,7 +141,7 @@ pub async fn apply(
     let revocations =
         if lost { Ok(Vec::new()) } else { Box::pin(revocation::list(plan.trust.view(), operator)).await };
     let known = Box::pin(signed(plan, &old)).await?;
-    let ConfirmedView { trust, starts, from } = if let Some(request) = known {
+    let ConfirmedConfig { trust, starts, from } = if let Some(request) = known {
         tell("the current servers have already started signing the new configuration");
         prepare(plan, &old, &new).await;
         Box::pin(end(plan, &old, request, key)).await?
@@ -150,7 +150,7 @@ pub async fn apply(
         let shares = Box::pin(make_shares(plan, operator, key, &mut tell)).await?;
         if lost {
             tell("the new servers are signing the new configuration");
-            ConfirmedView::new(Box::pin(found(plan, &new, &shares)).await?, plan.change.to_bytes())?
+            ConfirmedConfig::new(Box::pin(found(plan, &new, &shares)).await?, plan.change.to_bytes())?
         } else {
             tell("the current servers are signing the new configuration");
             let request = Box::pin(propose(plan, &old, &shares, key)).await?;

@@ -4,11 +4,11 @@ mod apply;
 mod cost;
 mod dry_run;
 mod edit;
+mod next_config_signing;
 mod replica_check;
 mod resharing;
 mod servers;
 mod summary;
-mod view_signing;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,8 +24,8 @@ use fairpost_proto::trust::Trust;
 pub use self::apply::{AppliedChange, Error as ApplyError, Plan, apply, cancel, make_shares};
 pub use self::dry_run::check;
 pub use self::edit::{ConfigEdit, Thresholds, edit};
+pub use self::next_config_signing::end_request;
 pub use self::summary::Summary;
-pub use self::view_signing::end_request;
 use crate::cluster_proposal::{self, read_anchors, read_public_key};
 use crate::node::read_card;
 

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 
 use super::certificate::{Certificate, Role};
 use super::fields::Fields;
-use super::{Error, Key, feature_level1, signature};
+use super::{Error, Key, legacy_validation, signature};
 use crate::feature_level::Level;
 use crate::ids::Timestamp;
 
@@ -20,7 +20,7 @@ pub struct Anchor {
     subject: String,
     certificate: Certificate,
     /// What the first level reads of it, once somebody has asked.
-    first: OnceLock<Option<feature_level1::Anchor>>,
+    first: OnceLock<Option<legacy_validation::Anchor>>,
 }
 
 impl Anchor {
@@ -84,10 +84,10 @@ impl Anchor {
     }
 
     /// What the first level reads of it, if it takes it.
-    pub(super) fn first(&self) -> Option<&feature_level1::Anchor> {
+    pub(super) fn first(&self) -> Option<&legacy_validation::Anchor> {
         let read = || {
             self.certificate.check_role(Level::FIRST, 0, Role::Issuer).ok()?;
-            feature_level1::Anchor::parse(&self.der).ok()
+            legacy_validation::Anchor::parse(&self.der).ok()
         };
         self.first.get_or_init(read).as_ref()
     }

@@ -7,7 +7,7 @@ use x509_cert::name::Name;
 use x509_cert::spki::ObjectIdentifier;
 
 use super::der::{Error, OBJECT_IDENTIFIER, Reader, SET, Value, sequence};
-use super::feature_level1::{der_lengths, der_sets};
+use super::legacy_validation::{der_lengths, der_sets};
 use crate::excerpt;
 
 /// A name as text (RFC 4514), or its beginning.

@@ -15,7 +15,7 @@ type Place = (usize, u64);
 
 /// A token that is not the cluster's signature on the verdict that it accompanies.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InvalidToken {
+pub struct InvalidVerdictSignature {
     /// In which log.
     pub log: usize,
     /// The leaf's index.
@@ -27,7 +27,7 @@ pub struct InvalidToken {
 }
 
 /// Tokens that wait to be verified.
-pub struct PendingTokens {
+pub struct PendingSignatures {
     key: PublicKey,
     cluster: ClusterId,
     waiting: Vec<(ExchangeId, Verdict, Token, Vec<Place>)>,
@@ -35,7 +35,7 @@ pub struct PendingTokens {
     known: HashMap<(ExchangeId, Verdict, [u8; Token::SIZE]), usize>,
 }
 
-impl PendingTokens {
+impl PendingSignatures {
     /// None yet, of this cluster.
     pub fn new(cluster: ClusterId, key: PublicKey) -> Self {
         Self { key, cluster, waiting: Vec::new(), known: HashMap::new() }
@@ -57,7 +57,7 @@ impl PendingTokens {
     }
 
     /// Verifies all pending tokens, and returns the invalid ones.
-    pub fn verify<R: RngCore + CryptoRng>(&mut self, rng: &mut R) -> Vec<InvalidToken> {
+    pub fn verify<R: RngCore + CryptoRng>(&mut self, rng: &mut R) -> Vec<InvalidVerdictSignature> {
         let (waiting, mut refused) = (std::mem::take(&mut self.waiting), Vec::new());
         self.known.clear();
         let signed: Vec<(Message, Token)> = waiting
@@ -70,7 +70,7 @@ impl PendingTokens {
         self.search(&signed, 0, rng, &mut wrong);
         for place in wrong {
             let Some((exchange, verdict, _, places)) = waiting.get(place) else { continue };
-            refused.extend(places.iter().map(|(log, index)| InvalidToken {
+            refused.extend(places.iter().map(|(log, index)| InvalidVerdictSignature {
                 log: *log,
                 index: *index,
                 exchange: *exchange,

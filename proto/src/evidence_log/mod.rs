@@ -31,7 +31,7 @@ mod uniqueness;
 mod verdict;
 mod verifier;
 
-pub use batch_verification::{InvalidToken, PendingTokens};
+pub use batch_verification::{InvalidVerdictSignature, PendingSignatures};
 pub use error::{Error, Problem};
 pub use file::{Position, Reader, Writer, frame, split};
 pub use findings::{Check, Counts, Finding, Findings, Location, SignedRoot, VerificationResult};
@@ -42,7 +42,10 @@ pub use verifier::Verifier;
 
 // The released names, which programs may use.
 #[doc(hidden)]
-pub use self::{FileTrailer as End, PendingTokens as Tokens, VerificationResult as Verified};
+pub use self::{
+    FileTrailer as End, InvalidVerdictSignature as InvalidToken, PendingSignatures as Tokens,
+    PendingSignatures as PendingTokens, VerificationResult as Verified,
+};
 
 /// Key 0 of the header.
 pub const TAG: &str = "fairpost/evidence-log/v1";

@@ -27,8 +27,8 @@ use std::collections::HashMap;
 
 use super::uniqueness::LeafSummary;
 use super::{
-    Check, Counts, Entry, FileTrailer, Findings, Header, InvalidToken, LeafRecord, Location, PendingTokens,
-    Record, SignedRoot, VerificationResult,
+    Check, Counts, Entry, FileTrailer, Findings, Header, InvalidVerdictSignature, LeafRecord, Location,
+    PendingSignatures, Record, SignedRoot, VerificationResult,
 };
 use crate::cluster_view::View;
 use crate::cose::{Payload, Signed};
@@ -131,7 +131,7 @@ impl<'t> Verifier<'t> {
     }
 
     /// Processes the next record after the header, and adds its token to `tokens`.
-    pub fn take(&mut self, record: Record, tokens: &mut PendingTokens) {
+    pub fn take(&mut self, record: Record, tokens: &mut PendingSignatures) {
         match record {
             // A reader lets no second one through.
             Record::Header(_) => {}
@@ -142,8 +142,8 @@ impl<'t> Verifier<'t> {
     }
 
     /// Takes the news that a token is wrong.
-    pub fn refuse(&mut self, refused: &InvalidToken) {
-        let InvalidToken { index, exchange, verdict, .. } = *refused;
+    pub fn refuse(&mut self, refused: &InvalidVerdictSignature) {
+        let InvalidVerdictSignature { index, exchange, verdict, .. } = *refused;
         if let Some(seen) = self.seen_at(index) {
             seen.token = false;
         }
@@ -289,7 +289,7 @@ impl<'t> Verifier<'t> {
         Ok(member.name.clone())
     }
 
-    fn kept(&mut self, kept: &LeafRecord, tokens: &mut PendingTokens) {
+    fn kept(&mut self, kept: &LeafRecord, tokens: &mut PendingSignatures) {
         // A reader lets none through without its entry.
         let Some(open) = &mut self.entry else { return };
         let (sequence, place) = (open.entry.sequence, open.place);

@@ -36,7 +36,7 @@ fn a_lock_made_by_tlock_opens() {
         let token = Token::parse(&vector.bytes("token")).unwrap();
         assert!(key.verifies(&vector.bytes("message"), &token), "{}: a beacon's signature", vector.name);
 
-        let locked = LockedKey::parse(&vector.bytes("locked")).unwrap();
+        let locked = EncryptedFileKey::parse(&vector.bytes("locked")).unwrap();
         if let Some(file_key) = vector.check(locked.unlock(&token)) {
             let (file, identity) = (vector.bytes("age_file"), Known(*file_key));
             let age = Decryptor::new(&file[..]).unwrap();
@@ -54,7 +54,8 @@ fn a_lock_made_by_tlock_opens() {
 fn the_vectors_lock_and_open_as_they_say() {
     for vector in vectors::load("lock/lock.json") {
         let token = Token::parse(&vector.bytes("token")).unwrap();
-        let opened = LockedKey::parse(&vector.bytes("locked")).and_then(|locked| locked.unlock(&token));
+        let opened =
+            EncryptedFileKey::parse(&vector.bytes("locked")).and_then(|locked| locked.unlock(&token));
         let Some(file_key) = vector.check(opened) else { continue };
 
         assert_eq!(file_key.to_vec(), vector.bytes("file_key"), "{}", vector.name);
@@ -89,11 +90,11 @@ fn no_changed_byte_opens() {
     let message = released();
     let (key, token, mut rng) = key_and_token(&message);
     let bytes = lock(&key, &message, &[3; KEY], &mut rng).to_bytes();
-    assert_eq!(LockedKey::parse(&bytes).unwrap().to_bytes(), bytes);
+    assert_eq!(EncryptedFileKey::parse(&bytes).unwrap().to_bytes(), bytes);
     for (place, bit) in (0..bytes.len()).flat_map(|place| [1, 0x80].map(|bit| (place, bit))) {
         let mut changed = bytes;
         changed[place] ^= bit;
-        let opened = LockedKey::parse(&changed).and_then(|locked| locked.unlock(&token));
+        let opened = EncryptedFileKey::parse(&changed).and_then(|locked| locked.unlock(&token));
         assert!(opened.is_err(), "bit {bit:#x} of byte {place}");
     }
 }

@@ -10,7 +10,7 @@ use super::key::COPY;
 use super::{Error, SealingKey};
 use crate::excerpt;
 use crate::ids::{Digest, ExchangeId, Protocol};
-use crate::key_encryption::LockedKey;
+use crate::key_encryption::EncryptedFileKey;
 
 /// A stanza in order: of our type, canonical, its parts of the right length, and in CMP1 with a valid lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub struct Stanza {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Body {
-    Cmp1 { lock: LockedKey },
+    Cmp1 { lock: EncryptedFileKey },
     Cmp2 { digest: Digest, copies: [[u8; COPY]; 2] },
 }
 
@@ -70,7 +70,7 @@ impl Stanza {
     /// # Errors
     ///
     /// [`Error::NotInTheOpen`] in CMP2.
-    pub fn lock_in_the_open(&self) -> Result<LockedKey, Error> {
+    pub fn lock_in_the_open(&self) -> Result<EncryptedFileKey, Error> {
         match &self.body {
             Body::Cmp1 { lock } => Ok(lock.clone()),
             Body::Cmp2 { .. } => Err(Error::NotInTheOpen),
@@ -84,14 +84,14 @@ impl Stanza {
     ///
     /// [`Error::NoCopy`], [`Error::OtherLock`] if the copy contains a different lock than the stanza names, or
     /// [`Error::Lock`] if the lock is malformed.
-    pub fn lock_for(&self, key: &SealingKey) -> Result<LockedKey, Error> {
+    pub fn lock_for(&self, key: &SealingKey) -> Result<EncryptedFileKey, Error> {
         let Body::Cmp2 { digest: expected, copies } = &self.body else { return self.lock_in_the_open() };
         let bytes = copies
             .iter()
             .find_map(|copy| key.open(self.exchange, copy))
             .ok_or_else(|| Error::NoCopy { key: key.public(), exchange: self.exchange })?;
         match Digest::of(&bytes) {
-            found if found == *expected => Ok(LockedKey::parse(&bytes)?),
+            found if found == *expected => Ok(EncryptedFileKey::parse(&bytes)?),
             found => Err(Error::OtherLock { expected: *expected, found }),
         }
     }
@@ -107,10 +107,10 @@ impl Stanza {
             Protocol::Cmp1 => {
                 let [exchange] = args.as_slice() else { return Err(arguments(1)) };
                 let exchange = ExchangeId::new(argument("an exchange id", exchange)?);
-                if body.len() != LockedKey::SIZE {
-                    return Err(Error::StanzaBody { expected: LockedKey::SIZE, found: body.len() });
+                if body.len() != EncryptedFileKey::SIZE {
+                    return Err(Error::StanzaBody { expected: EncryptedFileKey::SIZE, found: body.len() });
                 }
-                Ok(Self { exchange, body: Body::Cmp1 { lock: LockedKey::parse(body)? } })
+                Ok(Self { exchange, body: Body::Cmp1 { lock: EncryptedFileKey::parse(body)? } })
             }
             Protocol::Cmp2 => {
                 let [exchange, digest] = args.as_slice() else { return Err(arguments(2)) };
@@ -127,7 +127,7 @@ impl Stanza {
 }
 
 /// The header with a stanza of CMP1.
-pub(super) fn cmp1(exchange: ExchangeId, lock: &LockedKey) -> Header {
+pub(super) fn cmp1(exchange: ExchangeId, lock: &EncryptedFileKey) -> Header {
     Header {
         tag: tag(Protocol::Cmp1).to_owned(),
         args: vec![BASE64_URL_SAFE_NO_PAD.encode(exchange.as_bytes())],

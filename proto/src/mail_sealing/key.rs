@@ -12,10 +12,10 @@ use zeroize::Zeroizing;
 
 use super::Error;
 use crate::ids::ExchangeId;
-use crate::key_encryption::LockedKey;
+use crate::key_encryption::EncryptedFileKey;
 
 /// The length of a copy: encapsulated key, lock, and tag.
-pub(super) const COPY: usize = 32 + LockedKey::SIZE + 16;
+pub(super) const COPY: usize = 32 + EncryptedFileKey::SIZE + 16;
 
 const INFO: &[u8] = b"fairpost/cmp2/v1";
 
@@ -103,7 +103,7 @@ impl SealingPublicKey {
     pub(super) fn seal<R: RngCore + CryptoRng>(
         &self,
         exchange: ExchangeId,
-        lock: &LockedKey,
+        lock: &EncryptedFileKey,
         rng: &mut R,
     ) -> Result<Vec<u8>, Error> {
         self.seal_for(&info(exchange), &lock.to_bytes(), rng)

@@ -14,7 +14,7 @@
 //! ```
 //!
 //! EXCHANGE is the exchange id and LOCKDIGEST the SHA-256 of the lock, both in unpadded base64url (RFC 4648 §5). The
-//! lock is the [`LockedKey`](crate::key_encryption::LockedKey) file key, for the message
+//! lock is the [encrypted](crate::key_encryption::EncryptedFileKey) file key, for the message
 //! [`Message::released`](crate::threshold_signing::Message::released) of this exchange. A copy is the same lock, sealed
 //! by HPKE (RFC 9180, base mode, DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, ChaCha20Poly1305) to a party's
 //! [`SealingKey`]: the encapsulated key (32), then the ciphertext (96); `info` is "fairpost/cmp2/v1" || exchange id

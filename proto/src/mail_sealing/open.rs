@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 use super::header::{self, Header};
 use super::{Error, MalformedContent, Salt, Stanza, each_piece};
 use crate::ids::Digest;
-use crate::key_encryption::LockedKey;
+use crate::key_encryption::EncryptedFileKey;
 use crate::threshold_signing::Token;
 
 /// A mail that was opened, and is what the terms commit to.
@@ -34,7 +34,7 @@ pub struct DecryptedMail {
 /// about the sender.
 pub fn open<R: Read, W: Write>(
     body: R,
-    lock: &LockedKey,
+    lock: &EncryptedFileKey,
     token: &Token,
     content: Digest,
     out: W,
@@ -49,7 +49,7 @@ pub fn open<R: Read, W: Write>(
 
 fn open_watched(
     mut body: impl BufRead,
-    lock: &LockedKey,
+    lock: &EncryptedFileKey,
     token: &Token,
     content: Digest,
     mut out: impl Write,

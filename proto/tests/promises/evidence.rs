@@ -3,7 +3,7 @@
 use fairpost_proto::cert_chain;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence::{
-    Error, ExchangeReference, Kind, Nro, Nrr, Refusal, VerifiedEvidence, Withdrawal, check, check_at,
+    Error, Kind, MailReference, Nro, Nrr, Refusal, VerifiedEvidence, Withdrawal, check, check_at,
 };
 use fairpost_proto::exchange_terms::Address;
 use fairpost_proto::feature_level::Level;
@@ -43,7 +43,7 @@ fn each_verdict_rests_on_its_evidence() {
 fn evidence_counts_by_its_clusters_level() {
     let (world, nro) = (world(), world().nro(|_| {}));
     let judge = |level, recipient: &Person| {
-        let receipt = recipient.sign(Nrr(ExchangeReference::to(&nro)));
+        let receipt = recipient.sign(Nrr(MailReference::to(&nro)));
         check_at(level, &world.genesis, Verdict::Released, nro.bytes(), Some(receipt.bytes()), now())
     };
     let bare = world.ca.person(RECIPIENT, 0x12, |certificate| certificate.key_usages.clear());
@@ -98,7 +98,7 @@ fn no_kind_passes_for_another() {
 fn a_forged_signature_is_found() {
     let world = world();
     let nro = world.nro(|_| {});
-    let answer = ExchangeReference::to(&nro);
+    let answer = MailReference::to(&nro);
     // The certificate is the recipient's, the key is not.
     let forged = Signed::sign(Nrr(answer), world.recipient.chain.clone(), &world.impostor.key);
     let error = released(&nro, &forged).unwrap_err();
@@ -119,7 +119,7 @@ fn an_answer_to_another_exchange_or_nro_is_found() {
     let world = world();
     let nro = world.nro(|_| {});
     let elsewhere = world.nro(|terms| terms.nonce = [8; 16]);
-    let receipt = world.recipient.sign(Nrr(ExchangeReference::to(&elsewhere)));
+    let receipt = world.recipient.sign(Nrr(MailReference::to(&elsewhere)));
     let error = released(&nro, &receipt).unwrap_err();
     let (here, there) = (nro.payload().terms.exchange(), elsewhere.payload().terms.exchange());
     assert!(
@@ -130,7 +130,7 @@ fn an_answer_to_another_exchange_or_nro_is_found() {
     // The same terms around another sealed mail: another NRO of the same exchange.
     let other = Nro { terms: nro.payload().terms.clone(), sealed: Digest::of(b"other") };
     let other = world.sender.sign(other);
-    let receipt = world.recipient.sign(Nrr(ExchangeReference::to(&other)));
+    let receipt = world.recipient.sign(Nrr(MailReference::to(&other)));
     let error = released(&nro, &receipt).unwrap_err();
     assert!(
         matches!(error, Error::ForeignNro { what: Kind::Receipt, expected, found } if (expected, found) == (nro.digest(), other.digest())),
@@ -147,7 +147,7 @@ fn an_answer_to_another_exchange_or_nro_is_found() {
 fn only_the_key_in_the_terms_signs() {
     let world = world();
     let nro = world.nro(|_| {});
-    let answer = ExchangeReference::to(&nro);
+    let answer = MailReference::to(&nro);
     let foreign = |error: Error, kind, named, signed| {
         assert!(
             matches!(&error, Error::ForeignKey { what, expected, found } if (*what, *expected, *found) == (kind, named, signed)),
@@ -249,7 +249,7 @@ fn a_nro_counts_for_an_expiry_years_later() {
 fn certificates_must_be_valid_when_it_is_recorded_and_issued_by_an_anchor() {
     let world = world();
     let nro = world.nro(|_| {});
-    let receipt = Nrr(ExchangeReference::to(&nro));
+    let receipt = Nrr(MailReference::to(&nro));
     let refused = |error: Error| match error {
         Error::Certificate { what: Kind::Receipt, address, source } => {
             assert_eq!(address, world.recipient.address);
@@ -315,7 +315,7 @@ fn the_certificate_is_for_the_address_in_the_terms() {
 fn cmp1_without_a_key_id_takes_any_certificate_for_the_address_and_no_other() {
     let world = world();
     let nro = world.nro(|terms| (terms.protocol, terms.recipient.key) = (Protocol::Cmp1, None));
-    let answer = ExchangeReference::to(&nro);
+    let answer = MailReference::to(&nro);
     for person in [&world.recipient, &world.renewed] {
         assert!(released(&nro, &person.sign(Nrr(answer))).is_ok());
         let refusal = person.sign(Refusal(answer));

@@ -312,7 +312,7 @@ fn what_a_whole_cluster_did_wrong_is_found() {
     forged.evidence = Some(
         world()
             .impostor
-            .sign(fairpost_proto::evidence::Nrr(fairpost_proto::evidence::ExchangeReference::to(&nro(1))))
+            .sign(fairpost_proto::evidence::Nrr(fairpost_proto::evidence::MailReference::to(&nro(1))))
             .bytes()
             .to_vec(),
     );

@@ -15,7 +15,7 @@ use fairpost_proto::ids::{Digest, Verdict};
 use fairpost_proto::key_ceremony::{NewShares, ResharingTranscript, Transcript};
 use fairpost_proto::leader_suspicion::Suspicion;
 use fairpost_proto::leader_transfer::Transfer;
-use fairpost_proto::log_entry::{self, Command, Entry, EntryHeader, PartyCommand};
+use fairpost_proto::log_entry::{self, ClientCommand, Command, Entry, EntryHeader};
 use fairpost_proto::misconduct::{self, Misconduct};
 use fairpost_proto::node_identity_card::{self, NodeCard};
 use fairpost_proto::proof::Proof;
@@ -98,7 +98,7 @@ fn an_entry(opens: bool) -> Vec<u8> {
     let world = world();
     let nro = world.nro(|_| {});
     let demand =
-        |verdict| PartyCommand { verdict, nro: nro.bytes().to_vec(), evidence: world.answer(verdict, &nro) };
+        |verdict| ClientCommand { verdict, nro: nro.bytes().to_vec(), evidence: world.answer(verdict, &nro) };
     let mut commands: Vec<Command> = Verdict::ALL.map(demand).map(Command::Party).to_vec();
     commands.extend(opens.then(|| Command::Round(opening(world, &nro))));
     let batch = log_entry::write_batch(&commands);

@@ -3,7 +3,7 @@
 use std::io::{self, Cursor};
 
 use fairpost_proto::cluster_view::View;
-use fairpost_proto::evidence::{self, ExchangeReference, Nro, Nrr};
+use fairpost_proto::evidence::{self, MailReference, Nro, Nrr};
 use fairpost_proto::ids::{Digest, Timestamp, Verdict};
 use fairpost_proto::mail_sealing::{self, MalformedContent};
 use fairpost_proto::misconduct::{self, Misconduct};
@@ -169,7 +169,7 @@ fn step_2_the_nro_counts() {
 #[test]
 fn step_3_the_evidence_counts() {
     let world = world();
-    let answer = ExchangeReference::to(&world.cmp2.nro);
+    let answer = MailReference::to(&world.cmp2.nro);
     let evidence = |evidence: Option<&[u8]>| match refused(&Proof {
         evidence: evidence.map(<[u8]>::to_vec),
         ..good()

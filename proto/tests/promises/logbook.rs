@@ -6,7 +6,7 @@ use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log::{
-    Ballot, Entry, FileTrailer, Header, LeafRecord, PendingTokens, Reader, Record, VerificationResult,
+    Ballot, Entry, FileTrailer, Header, LeafRecord, PendingSignatures, Reader, Record, VerificationResult,
     Verifier, Writer,
 };
 use fairpost_proto::ids::{Digest, Timestamp, Verdict};
@@ -179,7 +179,7 @@ pub(crate) fn verified_at(bytes: &[u8], now: Timestamp) -> Result<VerificationRe
     let mut reader = Reader::new(Cursor::new(bytes));
     let header = reader.header().map_err(|error| error.to_string())?;
     let mut verifier = Verifier::new(header, trust, 0)?;
-    let mut tokens = PendingTokens::new(trust.cluster(), trust.public_key());
+    let mut tokens = PendingSignatures::new(trust.cluster(), trust.public_key());
     while let Some(record) = reader.next().map_err(|error| error.to_string())? {
         verifier.take(record, &mut tokens);
     }

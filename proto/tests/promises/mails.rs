@@ -5,7 +5,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::exchange_terms::{ExchangeTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Protocol, Timestamp};
-use fairpost_proto::key_encryption::LockedKey;
+use fairpost_proto::key_encryption::EncryptedFileKey;
 use fairpost_proto::mail_sealing::{self, DecryptionPolicy, Salt, SealParameters, content_commitment, seal};
 use fairpost_proto::sealed_mail_header;
 
@@ -20,7 +20,7 @@ pub(crate) struct Exchange {
     /// The part in the mail, from its magic on.
     pub(crate) container: Vec<u8>,
     /// In CMP2, what a party discloses.
-    pub(crate) disclosure: Option<LockedKey>,
+    pub(crate) disclosure: Option<EncryptedFileKey>,
 }
 
 pub(crate) fn fields(

@@ -8,7 +8,7 @@ use ed25519_dalek::SigningKey;
 use fairpost_proto::cert_chain::{Anchor, key_id};
 use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters, View};
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence::{ExchangeReference, Nro, Nrr, Refusal, Withdrawal};
+use fairpost_proto::evidence::{MailReference, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::exchange_terms::{ExchangeTerms, UncheckedTerms};
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Protocol, Timestamp, Verdict};
 use fairpost_proto::merkle::{self, InclusionProof};
@@ -209,7 +209,7 @@ impl World {
 
     /// What is signed for this verdict, by whom it should be; none for Expired.
     pub(crate) fn answer(&self, verdict: Verdict, nro: &Signed<Nro>) -> Option<Vec<u8>> {
-        let answer = ExchangeReference::to(nro);
+        let answer = MailReference::to(nro);
         match verdict {
             Verdict::Released => Some(self.recipient.sign(Nrr(answer)).bytes().to_vec()),
             Verdict::Withdrawn => Some(self.sender.sign(Withdrawal(answer)).bytes().to_vec()),

@@ -9,7 +9,7 @@ use ed25519_dalek::SigningKey;
 use fairpost_node::config::Config;
 use fairpost_node::consensus::message::{CommittedLeaderId, Entry, EntryPayload, LogId, TypeConfig};
 use fairpost_node::consensus::{LogRetention, LogStore, Proposal};
-use fairpost_node::ledger::{self, Block, ExchangeStatus, Exchanges, State};
+use fairpost_node::ledger::{self, Block, DecidedMails, ExchangeStatus, State};
 use fairpost_node::store::{DatabaseKind, MemoryBudget, Writer};
 use fairpost_proto::cert_chain;
 use fairpost_proto::cluster_view::View;
@@ -131,7 +131,7 @@ impl Branch {
     }
 }
 
-impl Exchanges for Branch {
+impl DecidedMails for Branch {
     type Error = Infallible;
 
     fn standing(&self, exchange: &ExchangeId) -> Result<Option<ExchangeStatus>, Infallible> {

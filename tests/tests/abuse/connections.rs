@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fairpost::client::{Client, Options};
-use fairpost_proto::evidence::{ExchangeReference, Nrr};
+use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_proto::request::Method;
 use fairpost_tests::{Cluster, People, call, envelope, eventually, mail, open, request, within};
@@ -236,7 +236,7 @@ async fn who_takes_no_verdict_keeps_its_place(cluster: &Cluster) {
     let people = People::new(cluster).unwrap();
     let sealed = people.seal(cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
     let nro = sealed.nro();
-    let receipt = people.recipient.sign(Nrr(ExchangeReference::to(nro))).unwrap().bytes().to_vec();
+    let receipt = people.recipient.sign(Nrr(MailReference::to(nro))).unwrap().bytes().to_vec();
     let message = |party, method, evidence| {
         let asked = request(cluster.trust.cluster(), method, nro, evidence);
         envelope(party, asked, nro.bytes(), evidence).unwrap()

@@ -12,7 +12,7 @@ use fairpost::identity::Identity;
 use fairpost_api::v1::State;
 use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence::{ExchangeReference, Nro, Nrr};
+use fairpost_proto::evidence::{MailReference, Nro, Nrr};
 use fairpost_proto::exchange_terms::UncheckedTerms;
 use fairpost_proto::ids::{Protocol, Span, Timestamp};
 use fairpost_proto::request::Method;
@@ -97,7 +97,7 @@ fn requests(cluster: &Cluster) -> Requests {
     for _ in 0..MAILS {
         let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
         let nro = sealed.nro();
-        let receipt = people.recipient.sign(Nrr(ExchangeReference::to(nro))).unwrap().bytes().to_vec();
+        let receipt = people.recipient.sign(Nrr(MailReference::to(nro))).unwrap().bytes().to_vec();
         add(&people.recipient, Method::Redeem, nro, Some(&receipt));
         add(&people.recipient, Method::Status, nro, None);
         let (invented, nro) = people.invent(cluster, overdue).unwrap();
@@ -193,7 +193,7 @@ async fn work(cluster: &Cluster, people: &People, channel: &Channel) {
     for _ in 0..CALLS {
         let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
         let nro = sealed.nro();
-        let receipt = people.recipient.sign(Nrr(ExchangeReference::to(nro))).unwrap().bytes().to_vec();
+        let receipt = people.recipient.sign(Nrr(MailReference::to(nro))).unwrap().bytes().to_vec();
         let asked = request(cluster.trust.cluster(), Method::Redeem, nro, Some(&receipt));
         let message = envelope(&people.recipient, asked, nro.bytes(), Some(&receipt)).unwrap();
         // Where the machine stood still for seconds there may be no leader for a moment.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::{CommandResult, Outcome, PartyRequest, State};
-use fairpost_proto::evidence::{ExchangeReference, Nrr, Refusal, Withdrawal};
+use fairpost_proto::evidence::{MailReference, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::request::Method;
@@ -150,15 +150,15 @@ pub(crate) fn ask(stage: &Stage, method: Method, sealed: &SealedMail, ally: Ally
     let nro = sealed.nro();
     let (party, evidence) = match method {
         Method::Redeem => {
-            let receipt = people.recipient.sign(Nrr(ExchangeReference::to(nro))).unwrap();
+            let receipt = people.recipient.sign(Nrr(MailReference::to(nro))).unwrap();
             (&people.recipient, Some(receipt.bytes().to_vec()))
         }
         Method::Refuse => {
-            let refusal = people.recipient.sign(Refusal(ExchangeReference::to(nro))).unwrap();
+            let refusal = people.recipient.sign(Refusal(MailReference::to(nro))).unwrap();
             (&people.recipient, Some(refusal.bytes().to_vec()))
         }
         Method::Withdraw => {
-            let withdrawal = people.sender.sign(Withdrawal(ExchangeReference::to(nro))).unwrap();
+            let withdrawal = people.sender.sign(Withdrawal(MailReference::to(nro))).unwrap();
             (&people.sender, Some(withdrawal.bytes().to_vec()))
         }
         Method::Status | Method::Proof if ally == Ally::Recipient => (&people.recipient, None),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fairpost_api::v1::{Outcome, ProofParts, ShareParts, State};
-use fairpost_proto::evidence::{ExchangeReference, Refusal};
+use fairpost_proto::evidence::{MailReference, Refusal};
 use fairpost_proto::ids::{Digest, Verdict};
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
@@ -125,7 +125,7 @@ async fn lie_to(stage: &mut Stage, ally: Ally, lies: &[Lie]) -> anyhow::Result<T
         let channel = stage.cluster.channel(honest)?;
         let parts = get_proof(&channel, id, &stage.people.sender, sealed.nro()).await?;
         let other = get_proof(&channel, id, &stage.people.sender, stage.before.nro()).await?;
-        let refusal = stage.people.recipient.sign(Refusal(ExchangeReference::to(sealed.nro())))?;
+        let refusal = stage.people.recipient.sign(Refusal(MailReference::to(sealed.nro())))?;
         let leaf = Leaf {
             exchange: sealed.exchange(),
             round: Round::FIRST,

@@ -10,7 +10,7 @@ use fairpost_api::v1::{
     GetStatementRequest, GetVotesRequest, SuspectRequest,
 };
 use fairpost_proto::ids::{Digest, Verdict};
-use fairpost_proto::log_entry::{Command, EntryHeader, PartyCommand};
+use fairpost_proto::log_entry::{ClientCommand, Command, EntryHeader};
 use fairpost_tests::stage::Stage;
 use fairpost_tests::{eventually, mail, open, prove};
 use futures::stream;
@@ -125,7 +125,7 @@ async fn call(channel: Channel, load: &Load, mut random: Random) {
 /// Has a large command ordered that decides nothing; gives heads of its own for the same place, and the question how a log that has
 /// something else there, and lacks the next entry, stands to the node's.
 async fn large(stage: &Stage) -> anyhow::Result<(Vec<Vec<u8>>, GetVotesRequest)> {
-    let demand = PartyCommand { verdict: Verdict::Expired, nro: vec![0; LARGE], evidence: None };
+    let demand = ClientCommand { verdict: Verdict::Expired, nro: vec![0; LARGE], evidence: None };
     hand_in(stage, &[Command::Party(demand)]).await?;
     let leader = stage.cluster.leader_among(&stage.honest).await?;
     let (view, status) = (stage.cluster.trust.view(), stage.cluster.status(leader).await?);

@@ -3,10 +3,10 @@
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_api::v1::command_result::Kind;
-use fairpost_proto::evidence::{ExchangeReference, Nro, Nrr, Refusal, Withdrawal};
+use fairpost_proto::evidence::{MailReference, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::exchange_terms::ExchangeTerms;
 use fairpost_proto::ids::{Digest, Protocol, Span, Verdict};
-use fairpost_proto::log_entry::{Command, PartyCommand};
+use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::request::Method;
 use fairpost_tests::stage::{Stage, demand};
 use fairpost_tests::{call, certified, envelope, request};
@@ -21,8 +21,8 @@ fn forged(
     random: &mut Random,
 ) -> anyhow::Result<Vec<(&'static str, Command)>> {
     let (people, nro) = (&stage.people, sealed.nro());
-    let answer = ExchangeReference::to(nro);
-    let other = ExchangeReference::to(stage.before.nro());
+    let answer = MailReference::to(nro);
+    let other = MailReference::to(stage.before.nro());
     let eve = certified(&stage.cluster.ca(), "eve@example.org", 30, fairpost::now())?;
     // The same address, and another key.
     let twin = certified(&stage.cluster.ca(), "recipient@example.org", 30, fairpost::now())?;
@@ -43,7 +43,7 @@ fn forged(
         ("a receipt for another exchange", released(people.recipient.sign(Nrr(other))?.bytes())),
         ("a receipt for another NRO", {
             let nro = Digest::of(b"another");
-            released(people.recipient.sign(Nrr(ExchangeReference { nro, ..answer }))?.bytes())
+            released(people.recipient.sign(Nrr(MailReference { nro, ..answer }))?.bytes())
         }),
         ("a receipt with a bit flipped", released(&flipped)),
         ("a receipt under another verdict", demand(Verdict::Withdrawn, sealed, Some(&receipt))),
@@ -79,11 +79,11 @@ fn forged(
     ];
     for (what, fields, signer) in altered {
         let nro = signer.sign(Nro { terms: ExchangeTerms::new(fields)?, sealed: Digest::of(b"sealed") })?;
-        let receipt = people.recipient.sign(Nrr(ExchangeReference::to(&nro)))?;
+        let receipt = people.recipient.sign(Nrr(MailReference::to(&nro)))?;
         let evidence = Some(receipt.bytes().to_vec());
         all.push((
             what,
-            Command::Party(PartyCommand { verdict: Verdict::Released, nro: nro.bytes().to_vec(), evidence }),
+            Command::Party(ClientCommand { verdict: Verdict::Released, nro: nro.bytes().to_vec(), evidence }),
         ));
     }
     Ok(all)

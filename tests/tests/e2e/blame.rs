@@ -7,7 +7,7 @@ use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_api::v1::{ClearBlameRequest, ForwardRequest, GetBlamesRequest};
 use fairpost_proto::ids::{Digest, Protocol, Span};
-use fairpost_proto::log_entry::{Command, RoundOpening};
+use fairpost_proto::log_entry::{Command, NewRoundJustification};
 use fairpost_proto::vote::Vote;
 use fairpost_tests::rogue::Rogue;
 use fairpost_tests::{Cluster, DEADLINE, Ended, People, Settings, eventually, mail, open, run, within};
@@ -122,7 +122,7 @@ async fn story() {
     // Nobody makes an honest node order the opening of a round that does not hold, for which it would be blamed itself.
     let sealed = people.seal(&cluster, Protocol::Cmp1, Span::from_seconds(3600)).unwrap();
     let (nro, statements) = (sealed.nro().bytes().to_vec(), vec![b"no statement".to_vec(); 3]);
-    let opening = RoundOpening { nro, statements, receipt: None, withdrawal: None, refusal: None };
+    let opening = NewRoundJustification { nro, statements, receipt: None, withdrawal: None, refusal: None };
     for node in 0..ROGUE {
         let mut peer = PeerClient::new(rogue.channel(&cluster, node).unwrap());
         let request = ForwardRequest { commands: vec![Command::Round(opening.clone()).to_bytes()] };

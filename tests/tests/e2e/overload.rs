@@ -6,7 +6,7 @@ use fairpost::identity::Identity;
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::tls::{self, ChannelOptions, Pin};
 use fairpost_api::v1::State;
-use fairpost_proto::evidence::{ExchangeReference, Nrr};
+use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_tests::{
@@ -57,7 +57,7 @@ async fn redeem_once(
     recipient: &Identity,
     mail: &SealedMail,
 ) -> Result<State, Status> {
-    let receipt = recipient.sign(Nrr(ExchangeReference::to(mail.nro()))).unwrap().bytes().to_vec();
+    let receipt = recipient.sign(Nrr(MailReference::to(mail.nro()))).unwrap().bytes().to_vec();
     let asked = request(cluster.trust.cluster(), Method::Redeem, mail.nro(), Some(&receipt));
     let message = envelope(recipient, asked, mail.nro().bytes(), Some(&receipt)).unwrap();
     call(node, Method::Redeem, message).await.map(|outcome| outcome.state())

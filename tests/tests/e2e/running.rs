@@ -9,7 +9,7 @@ use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::{NodeStatus, ShareState, State};
 use fairpost_node::config::Config;
 use fairpost_node::store::DatabaseKind;
-use fairpost_proto::evidence::{ExchangeReference, Nrr};
+use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_tests::{
@@ -95,8 +95,7 @@ async fn what_a_node_has_begun_it_finishes_before_it_stops(cluster: &mut Cluster
     let leader = cluster.leader().await.unwrap();
     let [asked, others @ ..] = [1, 2, 3].map(|after| (leader + after) % 4);
     let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
-    let (nro, receipt) =
-        (sealed.nro(), people.recipient.sign(Nrr(ExchangeReference::to(sealed.nro()))).unwrap());
+    let (nro, receipt) = (sealed.nro(), people.recipient.sign(Nrr(MailReference::to(sealed.nro()))).unwrap());
     let signed = request(cluster.trust.cluster(), Method::Redeem, nro, Some(receipt.bytes()));
     let message = envelope(&people.recipient, signed, nro.bytes(), Some(receipt.bytes())).unwrap();
     let before = cluster.status(leader).await.unwrap().last_log_index;

@@ -12,7 +12,7 @@ use fairpost_api::v1::{ForwardRequest, NodeStatus, State};
 use fairpost_node::config::Config;
 use fairpost_node::store::DatabaseKind;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_proto::log_entry::{Command, PartyCommand};
+use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::request::Method;
 use fairpost_tests::{
     Cluster, People, Settings, call, envelope, eventually, get_proof, get_share, mail, open, prove, request,
@@ -43,7 +43,7 @@ async fn opened(cluster: &Cluster, people: &People, node: usize) -> SealedMail {
 
 /// Has whoever leads order an entry that decides nothing.
 async fn order_nothing(cluster: &Cluster) {
-    let invalid = PartyCommand { verdict: Verdict::Released, nro: vec![7], evidence: Some(vec![7]) };
+    let invalid = ClientCommand { verdict: Verdict::Released, nro: vec![7], evidence: Some(vec![7]) };
     let command = Command::Party(invalid).to_bytes();
     let ordered = async || {
         let leader = cluster.leader().await.ok()?;

@@ -8,7 +8,7 @@ use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_node::config::Config;
 use fairpost_ops::operator::read_key;
 use fairpost_proto::ids::Verdict;
-use fairpost_proto::log_entry::{Command, PartyCommand};
+use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_tests::world::World;
 use fairpost_tests::{Settings, eventually, member_channel, peak_memory};
 
@@ -31,7 +31,7 @@ const LONG: Duration = Duration::from_secs(3600);
 /// Has the leader order so many MiB while this node is away. They decide nothing: what is decided takes longer to make.
 async fn order(world: &World, away: usize, mebibytes: u64) -> anyhow::Result<()> {
     let (bytes, together) = (64 << 10, 12);
-    let invalid = PartyCommand { verdict: Verdict::Released, nro: vec![7; bytes], evidence: Some(vec![7]) };
+    let invalid = ClientCommand { verdict: Verdict::Released, nro: vec![7; bytes], evidence: Some(vec![7]) };
     let commands = vec![Command::Party(invalid).to_bytes(); together];
     let mut peer = None;
     for _ in 0..(mebibytes << 20).div_ceil((bytes * together) as u64) {

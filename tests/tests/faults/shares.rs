@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use fairpost::client::{Client, Options};
-use fairpost_proto::evidence::{ExchangeReference, Nrr};
+use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::request::Method;
 use fairpost_tests::world::{Link, World};
@@ -19,7 +19,7 @@ scenario!(parties_are_served_while_no_node_reaches_another, async {
     let contact = 0;
     // A client that waits for long would ask others as well, and they would have the token, too.
     let (channel, recipient) = (world.cluster.channel(contact)?, &world.people.recipient);
-    let receipt = recipient.sign(Nrr(ExchangeReference::to(sealed.nro())))?;
+    let receipt = recipient.sign(Nrr(MailReference::to(sealed.nro())))?;
     let redeem = async || {
         let evidence = Some(receipt.bytes());
         let asked = request(world.cluster.trust.cluster(), Method::Redeem, sealed.nro(), evidence);

@@ -26,7 +26,7 @@ use utoipa::ToSchema;
 use super::idempotency::RequestSeed;
 use super::options::NewFactor;
 use super::problem::Problem;
-use crate::certify::{FactorWaiver, RequestedOptions};
+use crate::certify::{RequestedOptions, WaivedAuthFactor};
 use crate::model::{Delay, domain};
 
 /// The longest subject, name or file name in bytes: mail programs show no more, and some refuse longer lines.
@@ -85,7 +85,7 @@ pub(super) struct NewMail {
     /// What to give up if the mail has a second factor and the recipient has a card (a public key): `card` or `factor`.
     /// Without this, such a mail is refused.
     #[schema(value_type = Option<String>, example = "card")]
-    waive: Option<FactorWaiver>,
+    waive: Option<WaivedAuthFactor>,
     /// Whether the sender gets notifications by mail. Without them the sender gets no opening (the plaintext with its
     /// salt), unless the provider retains openings for the domain.
     #[schema(example = false)]

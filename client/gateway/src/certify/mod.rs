@@ -32,7 +32,7 @@ use tokio::task::spawn_blocking;
 use crate::Gateway;
 use crate::files::Content;
 use crate::model::{Delivery, Mail, MailOptions, Stage, Task, opening_file, random_id, sealed_file};
-pub use options::{FactorWaiver, OptionName, RequestedOptions};
+pub use options::{OptionName, RequestedOptions, WaivedAuthFactor};
 pub use refusal::{Refusal, Status};
 use validation::ValidatedMail;
 
@@ -139,11 +139,11 @@ async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, R
     };
     let needs_factor = options.factor.is_some() || resolved.missing_factor.is_some();
     let card = match resolved.waive {
-        Some(FactorWaiver::Card) if needs_factor => None,
+        Some(WaivedAuthFactor::Card) if needs_factor => None,
         _ => find_card(gateway, recipient).await.context("the recipient's card")?,
     };
     match (&card, resolved.waive, resolved.missing_factor) {
-        (Some(_), Some(FactorWaiver::Factor), _) => options.factor = None,
+        (Some(_), Some(WaivedAuthFactor::Factor), _) => options.factor = None,
         (Some(_), ..) if needs_factor => {
             return Err(options::WAIVE.refuse(format!(
                 "{recipient} has their own key, with which they could accept the mail without the second factor. Set \

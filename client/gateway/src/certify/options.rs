@@ -28,7 +28,7 @@ pub struct RequestedOptions {
     /// The second factor. An empty passphrase has the gateway choose one.
     pub factor: Option<Factor>,
     /// What gives way if a mail has a second factor and its recipient a card.
-    pub waive: Option<FactorWaiver>,
+    pub waive: Option<WaivedAuthFactor>,
     /// Whether the sender gets notifications by mail.
     pub notify: Option<bool>,
     /// The sender's own reference.
@@ -40,7 +40,7 @@ pub struct RequestedOptions {
 /// A recipient's own key and a second factor exclude each other. This one is given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum FactorWaiver {
+pub enum WaivedAuthFactor {
     /// The mail is sealed to a one-time key, and opens on this gateway's pages.
     Card,
     /// The mail is sealed to the card, without a second factor.
@@ -77,7 +77,7 @@ impl OptionName {
 /// What is settled for a mail before its recipient's card is known.
 pub(super) struct ResolvedOptions {
     pub(super) lifetime: Span,
-    pub(super) waive: Option<FactorWaiver>,
+    pub(super) waive: Option<WaivedAuthFactor>,
     pub(super) options: MailOptions,
     /// Why the factor that the sender's domain requires can't be had. It counts unless the factor is waived.
     pub(super) missing_factor: Option<Refusal>,
@@ -136,8 +136,8 @@ impl RequestedOptions {
                     .ok_or("write it as NAME; claim=value; claim=value")?;
                 self.factor.get_or_insert(Factor::Oidc { provider, claims });
             }
-            (WAIVE, "card") => _ = self.waive.get_or_insert(FactorWaiver::Card),
-            (WAIVE, "factor") => _ = self.waive.get_or_insert(FactorWaiver::Factor),
+            (WAIVE, "card") => _ = self.waive.get_or_insert(WaivedAuthFactor::Card),
+            (WAIVE, "factor") => _ = self.waive.get_or_insert(WaivedAuthFactor::Factor),
             (WAIVE, _) => {
                 return Err(
                     "the value must be card (ignore the recipient's key) or factor (drop the second factor)"

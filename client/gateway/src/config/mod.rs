@@ -21,7 +21,9 @@ use serde::{Deserialize, Serialize};
 use crate::model::{MAX_REMINDERS, domain};
 pub use profile::Profile;
 pub use services::{Evidence, Oidc, Pkcs11, Seal, Sms};
-pub use tables::{Api, Cards, Cluster, Directory, MAX_BYTES, Pickup, Receipts, Relay, Submission};
+pub use tables::{
+    Api, Cluster, Directory, MAX_BYTES, Pickup, Receipts, RecipientKeySources, Relay, Submission,
+};
 
 /// What the names of environment variables for the configuration begin with.
 pub const ENVIRONMENT: &str = "FAIRPOST_GATEWAY_";
@@ -106,7 +108,7 @@ pub struct Config {
     pub directory: Option<Directory>,
     /// Where recipients' cards are looked for.
     #[serde(default)]
-    pub cards: Cards,
+    pub cards: RecipientKeySources,
     /// HTTP for programs.
     pub api: Option<Api>,
     /// Where metrics and `/healthz` are served over plain HTTP.

@@ -138,7 +138,7 @@ pub struct Directory {
 /// The table `[cards]`: where recipients' cards are looked for, after those of this provider's own customers.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Cards {
+pub struct RecipientKeySources {
     /// A directory with cards, in files of any names. It may be missing.
     pub folder: PathBuf,
     /// Whether other providers' directories are asked at `https://fairpost.DOMAIN`. If not, mails to people without a
@@ -149,7 +149,7 @@ pub struct Cards {
     pub directories: BTreeMap<String, String>,
 }
 
-impl Default for Cards {
+impl Default for RecipientKeySources {
     fn default() -> Self {
         Self { folder: "cards".into(), ask_providers: true, directories: BTreeMap::new() }
     }

@@ -21,11 +21,11 @@
 //! - The pages of a mail need no script, and allow none. What senders wrote is text, or is sanitized
 //!   (`mail_viewer::html`).
 
+mod accept_or_decline;
 mod backends;
 mod certificate;
 mod code_mail;
 mod connection;
-mod decision;
 mod fraud_evidence;
 mod landing;
 mod login;
@@ -97,9 +97,9 @@ impl Pickup {
 fn router(pickup: Arc<Pickup>) -> Router {
     let pages = Router::new()
         .route("/m/{link}", get(landing::show))
-        .route("/m/{link}/code", get(landing::back).post(decision::send_code))
-        .route("/m/{link}/accept", get(landing::back).post(decision::accept))
-        .route("/m/{link}/refuse", get(landing::back).post(decision::refuse))
+        .route("/m/{link}/code", get(landing::back).post(accept_or_decline::send_code))
+        .route("/m/{link}/accept", get(landing::back).post(accept_or_decline::accept))
+        .route("/m/{link}/refuse", get(landing::back).post(accept_or_decline::refuse))
         .route("/m/{link}/mail", get(read_mail::show))
         .route("/m/{link}/mail/text", get(read_mail::text))
         .route("/m/{link}/mail/whole", get(read_mail::whole))

@@ -10,7 +10,7 @@ use axum::response::Response;
 use fairpost::authentication::Authentication;
 use maud::{Markup, html};
 
-use super::decision::DecisionForm;
+use super::accept_or_decline::DecisionForm;
 use super::one_time_codes::{CodeCheck, Codes, IssueResult};
 use super::request_context::{MailState, Visit};
 use super::{landing, login, page};

@@ -39,7 +39,7 @@ mod remote;
 
 use fairpost::{Address, Card};
 
-use crate::config::Cards as Sources;
+use crate::config::RecipientKeySources as Sources;
 use crate::store::Store;
 use local::LocalCards;
 use remote::RemoteDirectories;
@@ -48,12 +48,12 @@ use remote::RemoteDirectories;
 pub(crate) const PATH: &str = "/.well-known/fairpost/card";
 
 /// The cards of recipients who are no customers.
-pub struct Cards {
+pub struct RecipientKeyLookup {
     folder: LocalCards,
     directories: RemoteDirectories,
 }
 
-impl Cards {
+impl RecipientKeyLookup {
     /// Looks in these places. Connects nowhere yet.
     ///
     /// # Errors

@@ -46,7 +46,7 @@ pub(crate) struct Usage(pub(crate) String);
 /// What was given as a proof, and is none.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct NoProof(pub(crate) &'static str);
+pub(crate) struct NotAProof(pub(crate) &'static str);
 
 /// Something that came with a valid proof, and is not valid itself.
 #[derive(Debug, thiserror::Error)]
@@ -70,7 +70,7 @@ pub(crate) fn of(error: &anyhow::Error) -> Exit {
         if cause.is::<Usage>() {
             return Exit::Usage;
         }
-        if cause.is::<NoProof>()
+        if cause.is::<NotAProof>()
             || cause.is::<Rejected>()
             || cause.is::<verify::Error>()
             || cause.is::<proof::Error>()

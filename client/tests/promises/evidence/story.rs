@@ -6,7 +6,7 @@ use fairpost::authentication::{Authentication, Method};
 use fairpost::delivery_certificate::{self, Brand, Certificate, Event, EventKind, Language, Logo, TimeZone};
 use fairpost::saved_files::Kind;
 use fairpost::{Identity, Proof, SealedMail, Span, Verdict, ca};
-use fairpost_proto::evidence::{ExchangeReference, Nrr};
+use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::verdict_leaf::Leaf;
@@ -164,7 +164,7 @@ async fn authentication_is_read_from_the_receipt() {
     let (address, key) = (recipient.address().clone(), recipient.verifying_key());
     let issued = ca::issue_authenticated(&case.folder.join("ca"), &address, &key, &stated, 60, now).unwrap();
     recipient.install(&issued, now).unwrap();
-    let receipt = recipient.sign(Nrr(ExchangeReference::to(mail.nro()))).unwrap();
+    let receipt = recipient.sign(Nrr(MailReference::to(mail.nro()))).unwrap();
     let anchors = &case.world.trust.view().constitution().anchors;
     receipt.signer().verify_at(Level::FIRST, anchors, address.as_str(), now).unwrap();
     let plain = case.proof(Verdict::Released);

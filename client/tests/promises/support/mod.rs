@@ -29,7 +29,7 @@ use fairpost_api::v1::tokens_server::TokensServer;
 use fairpost_proto::cert_chain::{self, Anchor};
 use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters, View};
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence::{ExchangeReference, Nro, Nrr, Refusal, Withdrawal};
+use fairpost_proto::evidence::{MailReference, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::exchange_terms::Address;
 use fairpost_proto::ids::{Digest, ExchangeId, Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::merkle;
@@ -252,7 +252,7 @@ impl World {
 
     /// What the recipient or sender signs for this verdict.
     pub fn evidence(&self, nro: &Signed<Nro>, verdict: Verdict) -> Option<Vec<u8>> {
-        let answer = ExchangeReference::to(nro);
+        let answer = MailReference::to(nro);
         match verdict {
             Verdict::Released => Some(self.recipient.sign(Nrr(answer)).unwrap().bytes().to_vec()),
             Verdict::Withdrawn => Some(self.sender.sign(Withdrawal(answer)).unwrap().bytes().to_vec()),

@@ -14,7 +14,7 @@ use fairpost_api::v1::{
 };
 use fairpost_proto::cert_chain;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence::{self, ExchangeReference, Nro, Nrr};
+use fairpost_proto::evidence::{self, MailReference, Nro, Nrr};
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
 use fairpost_proto::proof_of_posting::PostingConfirmation;
 use fairpost_proto::request::{self, Method};
@@ -150,7 +150,7 @@ impl Node {
         let evidence = match self.behaviour {
             Behaviour::Withholding => None,
             Behaviour::InventedNro => said.map(|_| {
-                let answer = ExchangeReference { exchange, nro: Digest::of(b"invented") };
+                let answer = MailReference { exchange, nro: Digest::of(b"invented") };
                 self.world.recipient.sign(Nrr(answer)).unwrap().bytes().to_vec()
             }),
             _ => self.maybe_forged(evidence),

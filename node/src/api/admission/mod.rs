@@ -17,7 +17,7 @@
 //!
 //! Requests that need a verdict or a token also pass the `window`, which sheds load by latency. Under overload they
 //! pass it before the check, so that a rejection costs no signature verification. Those that it would shed at once
-//! skip all four stages ([`early_shed`](super::exchange::early_shed)).
+//! skip all four stages ([`early_load_shedding`](super::exchange::early_load_shedding)).
 //!
 //! All stages but the first queue requests round-robin: among sources, then among the clients of a source. Limits apply
 //! per connection until its first valid signature, because anybody can put another's name on a request, and then per

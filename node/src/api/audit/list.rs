@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::{AuditSource, code};
 use crate::api::error::{bad_field, internal};
-use crate::ledger::{Block, Exchanges as _};
+use crate::ledger::{Block, DecidedMails as _};
 use crate::signing::vote_tally::Tally;
 
 /// The most exchanges in an answer.

@@ -37,7 +37,7 @@ use super::error::{self, Answer};
 use crate::history_replication;
 use crate::host::fair_semaphore::off_thread;
 use crate::members::wire;
-use crate::signing::{self, token_replication};
+use crate::signing::{self, verdict_signature_replication};
 use crate::store::Ledger;
 
 /// How many calls of one operator may be under way, and of all together.
@@ -55,7 +55,7 @@ pub struct AuditSource {
     pub view: Arc<View>,
     pub ledger: Ledger,
     pub witness: signing::Handle,
-    pub copies: token_replication::Handle,
+    pub copies: verdict_signature_replication::Handle,
 }
 
 pub struct AuditService {

@@ -121,7 +121,7 @@ impl FairQueue {
 #[cfg(test)]
 mod tests {
     use fairpost_proto::ids::Verdict;
-    use fairpost_proto::log_entry::PartyCommand;
+    use fairpost_proto::log_entry::ClientCommand;
 
     use super::*;
 
@@ -134,7 +134,7 @@ mod tests {
         from: u16,
         count: usize,
     ) -> Result<QueuedCall, Error> {
-        let demand = PartyCommand { verdict: Verdict::Expired, nro: vec![7; 1000], evidence: None };
+        let demand = ClientCommand { verdict: Verdict::Expired, nro: vec![7; 1000], evidence: None };
         let commands = vec![Command::Party(demand); count];
         let room = rooms.take(from, &commands)?;
         let (answer, caller) = oneshot::channel();

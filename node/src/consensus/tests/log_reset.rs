@@ -12,7 +12,7 @@ use super::truncation::Node;
 use crate::consensus::codec::Encode as _;
 use crate::consensus::log_reset_numbering::{beginning, first_vote, is_beginning};
 use crate::consensus::types::{Entry, LogId, Member};
-use crate::ledger::Exchanges as _;
+use crate::ledger::DecidedMails as _;
 use crate::recovery::{apply_log_reset as begins, fork};
 use crate::testing::{World, after};
 

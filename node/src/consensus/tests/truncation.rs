@@ -9,7 +9,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
-use fairpost_proto::log_entry::{self, Command, PartyCommand};
+use fairpost_proto::log_entry::{self, ClientCommand, Command};
 use fairpost_proto::merkle;
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use futures::FutureExt as _;
@@ -24,7 +24,7 @@ use crate::consensus::log_store::LogStore;
 use crate::consensus::state_machine_trait::{CommittedEntry, ReplicatedStateMachine as _, Snapshot};
 use crate::consensus::types::{Entry, LogId, Proposal, Vote};
 use crate::keys::MissingKeyShare;
-use crate::ledger::{Exchanges as _, State, voting_round};
+use crate::ledger::{DecidedMails as _, State, voting_round};
 use crate::members::NoMembers;
 use crate::recovery::fork::equivocation::EntryHeaders;
 use crate::recovery::fork::{self, Resubmitter, TruncationStep};
@@ -145,7 +145,7 @@ impl Node {
 
     /// Has seen the receipt of this exchange.
     async fn see_receipt(&self, number: u8, seen: Timestamp) -> Receipt {
-        let PartyCommand { nro, evidence, .. } = self.world.command(number, Verdict::Released);
+        let ClientCommand { nro, evidence, .. } = self.world.command(number, Verdict::Released);
         let receipt = Receipt { seen, signed: evidence.map(|nrr| (nro, nrr)) };
         self.witness.put_receipt(&self.world.exchange(number), &receipt).await.unwrap();
         receipt
@@ -281,7 +281,7 @@ impl Order {
 }
 
 impl Resubmitter for Order {
-    fn bring_in(&self, demand: PartyCommand) -> BoxFuture<'static, Result<(), String>> {
+    fn bring_in(&self, demand: ClientCommand) -> BoxFuture<'static, Result<(), String>> {
         if self.lies(usize::from(demand.verdict == Verdict::Expired)) {
             return Box::pin(async { Ok(()) });
         }

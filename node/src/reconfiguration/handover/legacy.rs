@@ -4,10 +4,10 @@
 //!
 //! 1. **Stop.** When the next epoch begins, the server submits no new commands. It first needs to know which exchanges
 //!    it received from the previous epoch.
-//! 2. **Close.** Once it has everything that the leader committed, it writes its [claims](ClaimedExchanges): the
+//! 2. **Close.** Once it has everything that the leader committed, it writes its [claims](VotedMails): the
 //!    exchanges that it voted for, those in its ledger, and those that earlier epochs retained. It then votes for no
-//!    others. The next epoch [takes over](crate::reconfiguration::fetch_voted_exchanges) those that a quorum does not
-//!    claim.
+//!    others. The next epoch [takes over](crate::reconfiguration::fetch_previous_epoch_votes) those that a quorum does
+//!    not claim.
 //! 3. **Settle.** It obtains the token of each exchange that it may have voted for.
 //! 4. **Erase** the key share once a quorum has settled. That quorum includes an honest voter of every certificate,
 //!    which has the token.
@@ -37,9 +37,9 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tracing::info;
 
 use super::{EpochHandover, Error, Options};
-use crate::ledger::{ClaimedExchanges, HandoverStage, voted_exchanges};
+use crate::ledger::{HandoverStage, VotedMails, votes_at_epoch_end};
 use crate::reconfiguration::backoff::{self, Backoff, persist};
-use crate::reconfiguration::fetch_voted_exchanges::ClaimFetcher;
+use crate::reconfiguration::fetch_previous_epoch_votes::ClaimFetcher;
 use crate::signing::store::Index;
 use crate::store::IdPage;
 
@@ -98,13 +98,13 @@ impl EpochHandover {
         ledger.tenure().reach(HandoverStage::Closed(Arc::new(claims)));
     }
 
-    fn write_claims(&self) -> Result<ClaimedExchanges, Error> {
+    fn write_claims(&self) -> Result<VotedMails, Error> {
         let Options { files, ledger, witness, .. } = &*self.own;
         let kept = ledger.tenure().claimed_before();
         let voted = IdPage::chain(|from| witness.exchange_ids(Index::Voted, from));
         let lists =
             vec![voted, IdPage::chain(|from| ledger.exchange_ids(from)), kept.exchanges(&IdPage::FIRST)?];
-        Ok(files.put_claims(kept.since, voted_exchanges::merge(lists, 1))?)
+        Ok(files.put_claims(kept.since, votes_at_epoch_end::merge(lists, 1))?)
     }
 
     pub(super) async fn erase(&self) {
@@ -119,7 +119,8 @@ impl EpochHandover {
         self.erase_share().await;
     }
 
-    /// Waits for the tokens of all that this server claims. [`signing::token_replication`] gets those that are missing.
+    /// Waits for the tokens of all that this server claims. [`signing::verdict_signature_replication`] gets those that
+    /// are missing.
     async fn settle(&self) {
         let (claims, own) = (self.own.ledger.tenure().closed().await, self.clone());
         let mut lacking = persist("looking for tokens", move || own.lacking(claims.exchanges())).await;

@@ -14,11 +14,11 @@ use tracing::warn;
 use super::{Error, StateImporter};
 use crate::history_replication;
 use crate::host::background;
-use crate::ledger::{Exchanges as _, PreviousEpochState as _};
+use crate::ledger::{DecidedMails as _, PreviousEpochState as _};
 use crate::members::error;
 use crate::reconfiguration::backoff::Backoff;
 use crate::signing;
-use crate::signing::records::{InheritedState, UndecidedState};
+use crate::signing::records::{StateFromEarlierEpochs, UndecidedMailState};
 use crate::signing::store::Index;
 use crate::store::{IdPage, Ledger};
 
@@ -114,12 +114,12 @@ impl StateExporter {
         let inherited = match &self.inheritance {
             Some(inheritance) => inheritance
                 .known(exchange)?
-                .or(unknown_until(inheritance, has_given_up).map(InheritedState::nothing)),
+                .or(unknown_until(inheritance, has_given_up).map(StateFromEarlierEpochs::nothing)),
             None => {
                 let kept = self.ledger.tenure().claimed_before();
-                Some(InheritedState {
+                Some(StateFromEarlierEpochs {
                     is_blocked: kept.has(exchange)?,
-                    ..InheritedState::nothing(kept.since)
+                    ..StateFromEarlierEpochs::nothing(kept.since)
                 })
             }
         };
@@ -131,7 +131,7 @@ impl StateExporter {
         let Some(inherited) = inherited else {
             return Ok((!record.is_empty()).then(|| GetClosingResponse { record, ..Default::default() }));
         };
-        let UndecidedState { certificate, receipt, evidence } = self.witness.undecided(exchange)?;
+        let UndecidedMailState { certificate, receipt, evidence } = self.witness.undecided(exchange)?;
         Ok(Some(GetClosingResponse {
             record,
             certificate: certificate.map(|certificate| certificate.to_bytes()).unwrap_or_default(),

@@ -12,7 +12,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
-use fairpost_proto::log_entry::{Command, PartyCommand};
+use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::threshold_signing::{Message, Token};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verdict_leaf::{Leaf, Round};
@@ -35,7 +35,7 @@ use crate::host::keyed_lock::KeyedLock;
 use crate::ledger::{Ownership, PreviousEpochState};
 use crate::members::{self, calls::connect};
 use crate::messages::EVIDENCE;
-use crate::signing::records::{InheritedState, Receipt};
+use crate::signing::records::{Receipt, StateFromEarlierEpochs};
 use crate::signing::store::Store;
 use crate::{history_replication, signing};
 
@@ -61,7 +61,7 @@ pub struct StateImporter {
     pub(super) history: history_replication::Handle,
     /// As [`Store::completion`].
     pub(super) completion: OnceLock<(Timestamp, u64)>,
-    /// With their [`InheritedState::since`].
+    /// With their [`StateFromEarlierEpochs::since`].
     empty: Mutex<LruCache<ExchangeId, Timestamp>>,
     asking: KeyedLock<ExchangeId>,
     places: Arc<Semaphore>,
@@ -76,7 +76,7 @@ struct Answers {
 
 enum Finding {
     Decided(VerdictRecord),
-    Undecided { inherited: InheritedState, evidence: Vec<PartyCommand>, receipt: Option<Receipt> },
+    Undecided { inherited: StateFromEarlierEpochs, evidence: Vec<ClientCommand>, receipt: Option<Receipt> },
 }
 
 impl StateImporter {
@@ -116,8 +116,8 @@ impl StateImporter {
         self.trust.view().epoch()
     }
 
-    /// The [`InheritedState::since`] of all exchanges, once everything is inherited. That rests on the history, so it
-    /// does
+    /// The [`StateFromEarlierEpochs::since`] of all exchanges, once everything is inherited. That rests on the history,
+    /// so it does
     /// not count while this has fewer verdicts than it had then.
     pub fn complete_since(&self) -> Option<Timestamp> {
         let (since, verdicts) = *self.completion.get()?;
@@ -125,10 +125,10 @@ impl StateImporter {
     }
 
     /// What an exchange brings that has no token in the history; none if the old members have to be asked.
-    pub(super) fn known(&self, exchange: &ExchangeId) -> Result<Option<InheritedState>, Error> {
+    pub(super) fn known(&self, exchange: &ExchangeId) -> Result<Option<StateFromEarlierEpochs>, Error> {
         // In this order: whatever is stored was stored before the completion.
         let since = self.complete_since().or_else(|| self.empty.lock().get(exchange).copied());
-        Ok(self.store.inherited(exchange)?.or(since.map(InheritedState::nothing)))
+        Ok(self.store.inherited(exchange)?.or(since.map(StateFromEarlierEpochs::nothing)))
     }
 
     /// Has the token of this exchange in the history afterwards, or else [knows](Self::known) it.
@@ -148,7 +148,7 @@ impl StateImporter {
             Ok::<_, Error>(finding)
         });
         let Finding::Undecided { inherited, evidence, receipt } = judged.await?? else { return Ok(()) };
-        let InheritedState { since, is_blocked, voted, certificate } = &inherited;
+        let StateFromEarlierEpochs { since, is_blocked, voted, certificate } = &inherited;
         if !is_blocked && voted.is_none() && certificate.is_none() && receipt.is_none() {
             self.empty.lock().insert(exchange, *since);
             return Ok(());
@@ -193,16 +193,17 @@ impl StateImporter {
     fn judge(&self, exchange: ExchangeId, Answers { all, own }: &Answers) -> Result<Finding, Error> {
         let certificates: Vec<_> = all.iter().map(|answer| self.certificate(exchange, answer)).collect();
         let evidence = all.iter().flat_map(|answer| answer.evidence.iter().take(EVIDENCE));
-        let evidence: Vec<PartyCommand> = evidence
+        let evidence: Vec<ClientCommand> = evidence
             .filter_map(|bytes| {
                 if let Ok(Command::Party(demand)) = Command::parse(bytes) { Some(demand) } else { None }
             })
             .collect();
         let named = |leaf: &Leaf| {
-            let digests =
-                |demand: &PartyCommand| (Digest::of(&demand.nro), demand.evidence.as_deref().map(Digest::of));
+            let digests = |demand: &ClientCommand| {
+                (Digest::of(&demand.nro), demand.evidence.as_deref().map(Digest::of))
+            };
             let found = evidence.iter().find(|demand| digests(demand) == (leaf.nro, leaf.evidence));
-            found.map(|demand| PartyCommand { verdict: leaf.verdict, ..demand.clone() })
+            found.map(|demand| ClientCommand { verdict: leaf.verdict, ..demand.clone() })
         };
         let records = self.records_with_token(exchange, all);
         if let Some(shown) = records.first() {
@@ -240,8 +241,12 @@ impl StateImporter {
         let receipt = seen.and_then(|seen| Some((seen, self.timely_receipt(exchange, seen, &evidence)?)));
         let certified = certificate.as_ref().and_then(|certificate| named(certificate.leaf()));
         let voted = own.and_then(|own| Round::new(all.get(own)?.voted_round));
-        let inherited =
-            InheritedState { since: combined.since, is_blocked: combined.is_blocked, voted, certificate };
+        let inherited = StateFromEarlierEpochs {
+            since: combined.since,
+            is_blocked: combined.is_blocked,
+            voted,
+            certificate,
+        };
         let submitted = certified.into_iter().chain(receipt.map(|(_, demand)| demand.clone()));
         Ok(Finding::Undecided {
             evidence: submitted.filter(|_| !inherited.is_blocked).collect(),
@@ -282,10 +287,10 @@ impl StateImporter {
         &self,
         exchange: ExchangeId,
         seen: Timestamp,
-        all: &'a [PartyCommand],
-    ) -> Option<&'a PartyCommand> {
+        all: &'a [ClientCommand],
+    ) -> Option<&'a ClientCommand> {
         all.iter().filter(|demand| demand.verdict == Verdict::Released).find(
-            |PartyCommand { verdict, nro, evidence }| {
+            |ClientCommand { verdict, nro, evidence }| {
                 let is_timely = |nro: Signed<Nro>| {
                     nro.payload().terms.exchange() == exchange && seen < nro.payload().terms.expires
                 };

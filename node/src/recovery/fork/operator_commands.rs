@@ -9,7 +9,7 @@ use fairpost_proto::upgrade::ApprovedUpgrade;
 use tracing::{debug, info};
 
 use super::{AGAIN, Error, Resubmitter};
-use crate::ledger::Exchanges as _;
+use crate::ledger::DecidedMails as _;
 use crate::signing::store::Store;
 use crate::store::Ledger;
 

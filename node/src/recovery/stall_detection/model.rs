@@ -56,14 +56,14 @@ impl Cluster<'_> {
         Signed::sign(call, self.world.key(member), &self.world.identities[member])
     }
 
-    fn begun(&self, starter: u16, start: EraStart) -> EraOrigin {
+    fn begun(&self, starter: u16, start: EraStart) -> ResetStartingPoint {
         let starter = usize::from(starter);
         let signed = Signed::sign(start, self.world.key(starter), &self.world.identities[starter]);
         log_reset::check(&self.view, &signed).unwrap()
     }
 
     /// A member goes back to what it has of where this era begins.
-    fn begin(&mut self, member: u16, beginning: &EraOrigin) {
+    fn begin(&mut self, member: u16, beginning: &ResetStartingPoint) {
         let honest = &mut self.members[usize::from(member)];
         let common = beginning.landmarks.iter().find(|landmark| has(&honest.log, landmark));
         honest.log.truncate(common.map_or(0, |landmark| usize::try_from(landmark.sequence).unwrap()));
@@ -71,7 +71,7 @@ impl Cluster<'_> {
     }
 
     /// They call until an era begins; gives how.
-    fn era(&mut self, liar: Liar) -> Option<EraOrigin> {
+    fn era(&mut self, liar: Liar) -> Option<ResetStartingPoint> {
         for _ in 0..60 {
             self.now += Duration::from_secs(1);
             let own: Vec<_> = (0..LIAR)

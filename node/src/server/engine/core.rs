@@ -22,7 +22,7 @@ use crate::keys::{KeySource, ShareAvailability};
 use crate::ledger::HandoverStage;
 use crate::members::{MemberClients, Members};
 use crate::reconfiguration::change_driver;
-use crate::reconfiguration::epoch_files::{ConfirmedView, Files};
+use crate::reconfiguration::epoch_files::{ConfirmedConfig, Files};
 use crate::reconfiguration::state_transfer::StateImporter;
 use crate::recovery::fork::equivocation::EntryHeaders;
 use crate::recovery::log_reset::PendingCommands;
@@ -32,7 +32,9 @@ use crate::server::options::raft_options;
 use crate::server::raft_log_access::WitnessLogReader;
 use crate::signing::collect_shares::Collector;
 use crate::signing::records::SigningState;
-use crate::signing::{self, ForkSignals, combine_shares, misbehavior, token_replication, voting_rounds};
+use crate::signing::{
+    self, ForkSignals, combine_shares, misbehavior, verdict_signature_replication, voting_rounds,
+};
 use crate::state_machine::{self, LedgerMachine};
 use crate::store::WriteMode;
 
@@ -42,12 +44,12 @@ const INCOMPLETE: usize = 4096;
 pub(super) struct Core {
     pub(super) contact: RequestCoordinator,
     pub(super) log: consensus::LogStore,
-    pub(super) copies: token_replication::Handle,
+    pub(super) copies: verdict_signature_replication::Handle,
     pub(super) heads: EntryHeaders,
     pub(super) healing: log_reset::Handle,
     /// How this epoch has begun, and the next one, as far as they have.
-    pub(super) begun: Option<ConfirmedView>,
-    pub(super) next: Option<ConfirmedView>,
+    pub(super) begun: Option<ConfirmedConfig>,
+    pub(super) next: Option<ConfirmedConfig>,
     pub(super) inheritance: Option<Arc<StateImporter>>,
     pub(super) has_share: bool,
 }
@@ -57,7 +59,7 @@ struct Stores {
     log: consensus::LogStore,
     witness: signing::store::Store,
     signing: SigningState,
-    era: Option<fairpost_proto::log_reset::EraOrigin>,
+    era: Option<fairpost_proto::log_reset::ResetStartingPoint>,
 }
 
 pub(super) async fn start(
@@ -144,7 +146,9 @@ pub(super) async fn start(
 }
 
 /// Tells the ledger which exchanges are this epoch's. Returns how this epoch and the next have begun.
-fn restore_tenure(setting: &Setting<'_>) -> Result<(Option<ConfirmedView>, Option<ConfirmedView>), Error> {
+fn restore_tenure(
+    setting: &Setting<'_>,
+) -> Result<(Option<ConfirmedConfig>, Option<ConfirmedConfig>), Error> {
     let (files, trust, tenure) =
         (Files::new(&setting.config.data), setting.trust, setting.disks.ledger.tenure());
     let (own, next) = (files.own()?, files.next()?);
@@ -171,7 +175,7 @@ fn restore_tenure(setting: &Setting<'_>) -> Result<(Option<ConfirmedView>, Optio
 /// Has the ledger go by the closings of the epoch before, if that hands over so.
 fn open_inheritance(
     Setting { host, trust, disks, .. }: &Setting<'_>,
-    begun: Option<&ConfirmedView>,
+    begun: Option<&ConfirmedConfig>,
     witness: (signing::Handle, signing::store::Store),
 ) -> Result<Option<Arc<StateImporter>>, Error> {
     let Some(begun) = begun.filter(|begun| begun.has_closings()) else { return Ok(None) };
@@ -251,7 +255,7 @@ fn start_contact(
     view: &Arc<View>,
     (consensus, peers, witness): (consensus::Handle, Arc<MemberClients>, signing::Handle),
     tasks: &mut Tasks,
-) -> (RequestCoordinator, token_replication::Handle) {
+) -> (RequestCoordinator, verdict_signature_replication::Handle) {
     let Setting { host, config, index, disks, .. } = *setting;
     let (ledger, members) = (&disks.ledger, Arc::clone(&peers) as Arc<dyn Members>);
     let (sequencing, sequencer) = sequencer::Service::new(sequencer::Options {
@@ -263,7 +267,7 @@ fn start_contact(
         certified: witness.watch_certified(),
     });
     let (combining, combiner) = combine_shares::Service::new(Arc::clone(view));
-    let (copying, copies) = token_replication::Service::new(
+    let (copying, copies) = verdict_signature_replication::Service::new(
         Arc::clone(view),
         index,
         ledger.clone(),

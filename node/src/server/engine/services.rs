@@ -23,7 +23,7 @@ use crate::api::epoch_engines::ActiveEngine;
 use crate::api::exchange::ExchangeService;
 use crate::api::peer::PeerService;
 use crate::api::raft::RaftService;
-use crate::api::verdict_tokens::TokensService;
+use crate::api::verdict_signatures::TokensService;
 use crate::api::watch::Watchers;
 use crate::disk_space;
 use crate::key_ceremony::Paths;
@@ -32,7 +32,7 @@ use crate::reconfiguration::change_driver::ChangeDriver;
 use crate::reconfiguration::epoch_files::Files;
 use crate::reconfiguration::handover::{self, EpochHandover};
 use crate::reconfiguration::next_epoch::NextEpoch;
-use crate::reconfiguration::sign_next_view::NextViewSigner;
+use crate::reconfiguration::sign_next_config::NextConfigSigner;
 use crate::server::Error;
 use crate::telemetry::health::{self, Health};
 use crate::telemetry::{Acknowledgements, CountVerdicts, LocalStatus, Verdicts, sampled_gauges};
@@ -130,7 +130,7 @@ fn start_member(setting: &Setting<'_>, core: &Core, tasks: &mut Tasks) -> Result
             config: config.clone(),
             trust: Arc::clone(trust),
         },
-        ending: NextViewSigner {
+        ending: NextConfigSigner {
             trust: Arc::clone(trust),
             identity: Arc::clone(&host.succession.identity),
             witness: contact.witness.clone(),

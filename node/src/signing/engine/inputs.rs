@@ -7,13 +7,15 @@ use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
-use fairpost_proto::log_entry::{Entry, PartyCommand};
+use fairpost_proto::log_entry::{ClientCommand, Entry};
 use fairpost_proto::verdict_leaf::Round;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 
 use crate::ledger::{Block, Exchange, ExchangeStatus};
-use crate::signing::records::{CertificateLocation, ChosenBallot, InheritedState, Receipt, StoredStatement};
+use crate::signing::records::{
+    ChosenBallot, QuorumCertificateLocation, Receipt, StateFromEarlierEpochs, StoredRoundChange,
+};
 use crate::signing::safety_rules::{LogHead, PriorSignatures, Refusal};
 use crate::signing::vote_tally::CountedVote;
 
@@ -41,7 +43,7 @@ pub(crate) trait EngineInputs {
     /// The exchanges of which it has promised a round.
     fn all_promised(&self) -> Result<Vec<ExchangeId>, Self::Error>;
     /// What it has stated for an exchange and round.
-    fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<StoredStatement>, Self::Error>;
+    fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<StoredRoundChange>, Self::Error>;
     /// What it has acknowledged for an exchange and round: the number, and the leaf's hash.
     fn acknowledged(&self, exchange: &ExchangeId, round: Round)
     -> Result<Option<(u64, Digest)>, Self::Error>;
@@ -57,7 +59,7 @@ pub(crate) trait EngineInputs {
         round: Round,
     ) -> Result<Vec<Cose<CertificateAcknowledgement>>, Self::Error>;
     /// Where the certificate of an exchange's highest round lies.
-    fn held(&self, exchange: &ExchangeId) -> Result<Option<CertificateLocation>, Self::Error>;
+    fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, Self::Error>;
     /// The certificate of the highest round that another member handed over.
     fn received_bundle(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificate>, Self::Error>;
     /// The block of a branch that was left, or of a certificate, by its [`name`](crate::signing::records::name).
@@ -65,7 +67,7 @@ pub(crate) trait EngineInputs {
     /// The first receipt that was seen for an exchange.
     fn receipt(&self, exchange: &ExchangeId) -> Result<Option<Receipt>, Self::Error>;
     /// Evidence for an exchange beside the ledger's: of branches that were left, and what came with certificates.
-    fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<PartyCommand>, Self::Error>;
+    fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Self::Error>;
 
     /// The last entry of whose log a quorum has signed the root, as far as that is on disk.
     fn checkpoint(&self) -> u64;
@@ -95,7 +97,7 @@ pub(crate) trait EngineInputs {
     fn is_of_earlier_epoch(&self, _exchange: &ExchangeId) -> Result<bool, Self::Error> {
         Ok(false)
     }
-    fn inherited(&self, _exchange: &ExchangeId) -> Result<Option<InheritedState>, Self::Error> {
+    fn inherited(&self, _exchange: &ExchangeId) -> Result<Option<StateFromEarlierEpochs>, Self::Error> {
         Ok(None)
     }
     /// Whether the token for the verdict that stands is here.

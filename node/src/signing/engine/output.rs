@@ -2,16 +2,16 @@
 
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
-use fairpost_proto::log_entry::RoundOpening;
+use fairpost_proto::log_entry::NewRoundJustification;
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::vote::Vote;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 
 use crate::ledger::{Block, ExchangeStatus};
-use crate::signing::records::StoredStatement;
+use crate::signing::records::StoredRoundChange;
 use crate::signing::refusals::SignatureKind;
 use crate::signing::safety_rules::Refusal;
-use crate::signing::vote_tally::{LeafSet, ReceivedVote, Tally};
+use crate::signing::vote_tally::{ReceivedVote, Tally, VerdictBitmap};
 
 /// What is to be on disk, synced and as a whole, before [`Engine::synced`](super::Engine::synced) is told. What is signed and sent because of it
 /// comes out of that.
@@ -24,13 +24,13 @@ pub(crate) enum Write {
         /// All entries that were looked at.
         blocks: Vec<Block>,
         /// Those on which it votes.
-        choices: Vec<(Block, LeafSet)>,
+        choices: Vec<(Block, VerdictBitmap)>,
         /// Receipts that it does not vote for.
         receipts: Vec<(ExchangeId, Timestamp)>,
     },
     /// The votes on these entries, which certify these of their leaves.
     Certificates {
-        tallies: Vec<(Tally, LeafSet)>,
+        tallies: Vec<(Tally, VerdictBitmap)>,
         /// The last entry of whose log a quorum has signed the root, if that is news.
         vouched: Option<u64>,
     },
@@ -47,9 +47,9 @@ pub(crate) enum Write {
     Statement {
         exchange: ExchangeId,
         round: Round,
-        stated: StoredStatement,
+        stated: StoredRoundChange,
         /// What may be gone with the ledger.
-        openings: Vec<RoundOpening>,
+        openings: Vec<NewRoundJustification>,
     },
     /// That this member was rolled back.
     RolledBack {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::ids::{ExchangeId, Span, Timestamp, Verdict};
-use fairpost_proto::log_entry::{PartyCommand, RoundOpening};
+use fairpost_proto::log_entry::{ClientCommand, NewRoundJustification};
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
 use tracing::{error, info};
@@ -16,9 +16,9 @@ use super::{ContestedPosition, Engine, EngineInputs, LogEvent, Message, SigningD
 use crate::ledger::{Block, Exchange, ExchangeStatus, voting_round};
 use crate::messages::signer::SignerError;
 use crate::signing::metrics;
-use crate::signing::records::{StoredStatement, UndecidedState};
+use crate::signing::records::{StoredRoundChange, UndecidedMailState};
 use crate::signing::refusals::SignatureKind;
-use crate::signing::safety_rules::{self, ContestedExchange, DecisionGrounds, Refusal};
+use crate::signing::safety_rules::{self, GroundsForNewRound, Refusal, VotingRoundStatus};
 use crate::signing::vote_tally::{Problem, Tally};
 
 /// How long a round gets to be decided before a statement for the next one is given.
@@ -261,7 +261,7 @@ impl<F: EngineInputs> Engine<F> {
 
     /// What opened the exchange's later rounds, as far as no quorum has vouched for their entries. These may be in a branch, and nowhere else: who
     /// has promised the round after such a one states nothing for it any more, and can only have it opened again.
-    fn unvouched_openings(&self, id: &ExchangeId) -> Result<Vec<RoundOpening>, F::Error> {
+    fn unvouched_openings(&self, id: &ExchangeId) -> Result<Vec<NewRoundJustification>, F::Error> {
         let (vouched, facts) = (self.checkpoint(), &self.past.facts);
         let mut openings = Vec::new();
         for later in facts.rounds(id)? {
@@ -394,9 +394,9 @@ impl<F: EngineInputs> Engine<F> {
     }
 
     /// How the exchange stands here, and what there is to state of it.
-    fn look_at(&mut self, id: &ExchangeId) -> Result<(ContestedExchange, StoredStatement), F::Error> {
+    fn look_at(&mut self, id: &ExchangeId) -> Result<(VotingRoundStatus, StoredRoundChange), F::Error> {
         let (clock, rounds) = (self.now.clock, self.past.facts.rounds(id)?);
-        let UndecidedState { certificate, receipt, evidence } = self.undecided(id, &rounds)?;
+        let UndecidedMailState { certificate, receipt, evidence } = self.undecided(id, &rounds)?;
         let (mut waited, mut token) = (Duration::ZERO, false);
         if let Some(last) = rounds.last() {
             self.load_tally(last.sequence)?;
@@ -407,21 +407,25 @@ impl<F: EngineInputs> Engine<F> {
         }
         let nros = rounds.iter().rev().filter_map(|exchange| Cose::<Nro>::parse(&exchange.nro).ok());
         // Where the signed bytes were dropped no round can be opened, and a promise would only take shares away from what is certified.
-        let outlook = nros.into_iter().next().map_or_else(DecisionGrounds::default, |nro| {
+        let outlook = nros.into_iter().next().map_or_else(GroundsForNewRound::default, |nro| {
             let expires = nro.payload().terms.expires;
             let found = (certificate.is_some(), receipt);
             let view = &self.past.member.view;
-            DecisionGrounds::of(self.past.facts.level(view), view, expires, &evidence, found, clock)
+            GroundsForNewRound::of(self.past.facts.level(view), view, expires, &evidence, found, clock)
         });
         let last = rounds.last().map(|last| last.leaf.round);
-        let contested = ContestedExchange { last, waited: span(waited), token, outlook };
-        Ok((contested, StoredStatement { number: 0, certificate, receipt, clock }))
+        let contested = VotingRoundStatus { last, waited: span(waited), token, outlook };
+        Ok((contested, StoredRoundChange { number: 0, certificate, receipt, clock }))
     }
 
-    pub(crate) fn undecided(&self, id: &ExchangeId, rounds: &[Exchange]) -> Result<UndecidedState, F::Error> {
+    pub(crate) fn undecided(
+        &self,
+        id: &ExchangeId,
+        rounds: &[Exchange],
+    ) -> Result<UndecidedMailState, F::Error> {
         let certificate = self.past.highest_certificate(id, rounds, self.may_sign())?;
         let evidence = self.past.evidence(id)?;
-        Ok(UndecidedState { certificate, receipt: self.first_receipt(id, rounds, &evidence)?, evidence })
+        Ok(UndecidedMailState { certificate, receipt: self.first_receipt(id, rounds, &evidence)?, evidence })
     }
 
     /// When this member first saw a receipt: what it kept of that; else when it first saw an entry that has one. One that is
@@ -432,7 +436,7 @@ impl<F: EngineInputs> Engine<F> {
         &self,
         id: &ExchangeId,
         rounds: &[Exchange],
-        evidence: &[PartyCommand],
+        evidence: &[ClientCommand],
     ) -> Result<Option<Timestamp>, F::Error> {
         let (view, facts) = (&self.past.member.view, &self.past.facts);
         let mut first = facts.receipt(id)?.map(|receipt| receipt.seen);
@@ -447,7 +451,7 @@ impl<F: EngineInputs> Engine<F> {
         }
         let Some(seen) = first else { return Ok(None) };
         let mut receipts = evidence.iter().filter(|demand| demand.verdict == Verdict::Released);
-        Ok(receipts.find_map(|PartyCommand { verdict, nro, evidence }| {
+        Ok(receipts.find_map(|ClientCommand { verdict, nro, evidence }| {
             let created = Cose::<Nro>::parse(nro).ok()?.payload().terms.created;
             let seen = safety_rules::receipt_seen(seen, created, view.parameters().skew);
             let level = facts.level(view);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::ids::{ExchangeId, Verdict};
-use fairpost_proto::misconduct::LeafVote;
+use fairpost_proto::misconduct::VerdictVote;
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
@@ -108,7 +108,7 @@ impl<F: EngineInputs> Engine<F> {
     }
 
     /// The votes for the leaf by which an exchange stands.
-    pub(crate) fn voted(&mut self, stood: &ExchangeStatus) -> Result<Vec<LeafVote>, F::Error> {
+    pub(crate) fn voted(&mut self, stood: &ExchangeStatus) -> Result<Vec<VerdictVote>, F::Error> {
         Ok(self.look_up(stood, |tally, place| Some(tally.voted(place)))?.unwrap_or_default())
     }
 }

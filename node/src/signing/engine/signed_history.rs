@@ -7,14 +7,14 @@ use fairpost_proto::cert_chain;
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::ids::{ExchangeId, KeyId, Verdict};
-use fairpost_proto::log_entry::PartyCommand;
+use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
 
 use super::EngineInputs;
 use crate::ledger::{Block, Exchange, ExchangeStatus};
-use crate::signing::records::{CertificateLocation, StoredStatement, name};
+use crate::signing::records::{QuorumCertificateLocation, StoredRoundChange, name};
 use crate::signing::safety_rules::Refusal;
 use crate::signing::vote_tally::{self, CountedVote, Tally};
 
@@ -78,7 +78,7 @@ impl<F: EngineInputs> SignedHistory<F> {
         round: Round,
     ) -> Result<Option<Cose<RoundChangeStatement>>, F::Error> {
         let Some(stated) = self.facts.stated(exchange, round)? else { return Ok(None) };
-        let StoredStatement { number, certificate, receipt, clock } = stated;
+        let StoredRoundChange { number, certificate, receipt, clock } = stated;
         let (cluster, epoch) = (self.member.view.cluster(), self.member.view.epoch());
         let exchange = *exchange;
         let payload =
@@ -140,7 +140,7 @@ impl<F: EngineInputs> SignedHistory<F> {
         {
             return Ok(Some(handed));
         }
-        let Some(CertificateLocation { round, sequence, entry, place }) = held else {
+        let Some(QuorumCertificateLocation { round, sequence, entry, place }) = held else {
             return Ok(self.facts.inherited(id)?.and_then(|inherited| inherited.certificate));
         };
         let found = rounds.iter().find(|exchange| {
@@ -166,15 +166,19 @@ impl<F: EngineInputs> SignedHistory<F> {
 
     /// The evidence that this member has for an exchange: that of each of its rounds, what it had in branches that it left, what came
     /// with certificates that were handed over, and a receipt that it kept.
-    pub(crate) fn evidence(&self, exchange: &ExchangeId) -> Result<Vec<PartyCommand>, F::Error> {
+    pub(crate) fn evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, F::Error> {
         let rounds = self.facts.rounds(exchange)?;
         let rounds = rounds.into_iter().filter(|exchange| exchange.dropped.is_none());
-        let mut more: Vec<PartyCommand> = rounds
-            .map(|Exchange { leaf, nro, evidence, .. }| PartyCommand { verdict: leaf.verdict, nro, evidence })
+        let mut more: Vec<ClientCommand> = rounds
+            .map(|Exchange { leaf, nro, evidence, .. }| ClientCommand {
+                verdict: leaf.verdict,
+                nro,
+                evidence,
+            })
             .collect();
         more.extend(self.facts.more_evidence(exchange)?);
         if let Some((nro, nrr)) = self.facts.receipt(exchange)?.and_then(|receipt| receipt.signed) {
-            more.push(PartyCommand { verdict: Verdict::Released, nro, evidence: Some(nrr) });
+            more.push(ClientCommand { verdict: Verdict::Released, nro, evidence: Some(nrr) });
         }
         let mut all = Vec::new();
         for demand in more {

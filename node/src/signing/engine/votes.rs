@@ -16,8 +16,8 @@ use crate::ledger::{Block, ExchangeStatus};
 use crate::messages::signer::SignerError;
 use crate::signing::metrics;
 use crate::signing::refusals::SignatureKind;
-use crate::signing::safety_rules::{self, ExchangeObservations, LogHead, Refusal};
-use crate::signing::vote_tally::{CountedVote, LeafSet, Problem, ReceivedVote, Tally};
+use crate::signing::safety_rules::{self, LogHead, ObservedMailState, Refusal};
+use crate::signing::vote_tally::{CountedVote, Problem, ReceivedVote, Tally, VerdictBitmap};
 
 /// How many entries' tallies are kept in memory once they are complete; older ones are read from the store.
 const KEPT: usize = 256;
@@ -124,7 +124,7 @@ impl<F: EngineInputs> Engine<F> {
         block: &Block,
         log: Option<LogHead>,
         receipts: &mut Vec<(ExchangeId, Timestamp)>,
-    ) -> Result<Option<LeafSet>, F::Error> {
+    ) -> Result<Option<VerdictBitmap>, F::Error> {
         if !self.may_sign() {
             return Ok(None);
         }
@@ -136,7 +136,7 @@ impl<F: EngineInputs> Engine<F> {
             self.messages.push(Message::Report(LogEvent::EntryRefused { sequence, refusal }));
             return Ok(None);
         }
-        let mut leaves = LeafSet::none(block.leaves.len());
+        let mut leaves = VerdictBitmap::none(block.leaves.len());
         let entry = self.past.facts.first_seen(block.index);
         for (place, leaf) in block.leaves.iter().enumerate() {
             if !self.past.facts.is_of_this_epoch(&leaf.exchange)? {
@@ -146,7 +146,7 @@ impl<F: EngineInputs> Engine<F> {
             let signed = self.past.facts.signed(&leaf.exchange, leaf.round)?;
             let receipt = self.past.facts.receipt(&leaf.exchange)?.map(|receipt| receipt.seen);
             let (seen, skew) =
-                (ExchangeObservations { entry, receipt }, self.past.member.view.parameters().skew);
+                (ObservedMailState { entry, receipt }, self.past.member.view.parameters().skew);
             let inherited = self.past.facts.inherited(&leaf.exchange)?.map_or(Ok(()), |inherited| {
                 safety_rules::may_vote_on_inherited(
                     inherited.certificate.is_some(),
@@ -220,7 +220,8 @@ impl<F: EngineInputs> Engine<F> {
         let Some(tally) = self.tallies.get_mut(&sequence) else { return Ok(AddVoteResult::Nothing) };
         // Leaves that this entry does not have are another's: the vote may be in another log, where this entry decides less, or more.
         let count = tally.block().leaves.len();
-        let leaves = LeafSet::parse(&received.leaves, count).unwrap_or_else(|| LeafSet::none(count));
+        let leaves =
+            VerdictBitmap::parse(&received.leaves, count).unwrap_or_else(|| VerdictBitmap::none(count));
         let (ours, vote) = (tally.block().log_root, received.vote.clone());
         let (signer, theirs) = (*vote.signer(), vote.payload().log_root);
         let problem = match tally.add(&view, CountedVote { vote: received.vote, leaves }) {
@@ -290,7 +291,7 @@ impl<F: EngineInputs> Engine<F> {
             let certified = tally.unstored(&view).or_else(|| vouches.then(|| tally.certified(&view)))?;
             Some((tally.clone(), certified))
         });
-        let tallies: Vec<(Tally, LeafSet)> = written.collect();
+        let tallies: Vec<(Tally, VerdictBitmap)> = written.collect();
         self.vouched = self.vouched.max(vouched.unwrap_or_default());
         if !tallies.is_empty() {
             self.writes.push_back(Write::Certificates { tallies, vouched });
@@ -306,7 +307,7 @@ impl<F: EngineInputs> Engine<F> {
     }
 
     /// These votes are on disk, and with them the certificates of these leaves.
-    pub(super) fn have_certified(&mut self, tallies: Vec<(Tally, LeafSet)>) -> Result<(), F::Error> {
+    pub(super) fn have_certified(&mut self, tallies: Vec<(Tally, VerdictBitmap)>) -> Result<(), F::Error> {
         let mut later = Vec::new();
         for (written, certified) in tallies {
             let sequence = written.block().sequence;

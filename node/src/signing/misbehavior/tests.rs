@@ -3,7 +3,7 @@ use std::path::Path;
 
 use fairpost_proto::log_entry::Entry;
 use fairpost_proto::merkle;
-use fairpost_proto::misconduct::LeafVote;
+use fairpost_proto::misconduct::VerdictVote;
 
 use super::*;
 use crate::ledger::State;
@@ -33,7 +33,7 @@ impl Node {
     async fn close(self) {
         self.stop.send_replace(true);
         self.running.await.unwrap().unwrap();
-        assert_eq!(self.blame.flush().await, Err(Stopped));
+        assert_eq!(self.blame.flush().await, Err(ShuttingDown));
         drop(self.blame);
         self.files.close().await;
     }
@@ -73,7 +73,7 @@ async fn votes_that_contradict_each_other_convict_and_others_do_not() {
     let voted = |verdict| {
         let ballot = [leaf(verdict).hash()];
         let vote = world.vote(2, 7, |vote| vote.ballot = merkle::root(&ballot));
-        LeafVote { leaf: leaf(verdict), vote, proof: merkle::inclusion(&ballot, 0).unwrap() }
+        VerdictVote { leaf: leaf(verdict), vote, proof: merkle::inclusion(&ballot, 0).unwrap() }
     };
     let both = [Verdict::Released, Verdict::Expired].map(voted);
     assert!(blame.convict(Equivocation::Leaves(Box::new(both.clone()))));

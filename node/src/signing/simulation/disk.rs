@@ -9,7 +9,7 @@ use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
-use fairpost_proto::log_entry::{Command, Entry, PartyCommand};
+use fairpost_proto::log_entry::{ClientCommand, Command, Entry};
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
@@ -18,9 +18,9 @@ use crate::ledger::tests::Memory;
 use crate::ledger::{Block, Exchange, ExchangeStatus};
 use crate::messages::ReceivedVote;
 use crate::signing::engine::{EngineInputs, SigningDisabled, Write};
-use crate::signing::records::{CertificateLocation, ChosenBallot, Receipt, StoredStatement, name};
+use crate::signing::records::{ChosenBallot, QuorumCertificateLocation, Receipt, StoredRoundChange, name};
 use crate::signing::safety_rules::{LogHead, PriorSignatures, Refusal};
-use crate::signing::vote_tally::{self, CountedVote, LeafSet};
+use crate::signing::vote_tally::{self, CountedVote, VerdictBitmap};
 use crate::testing::World;
 
 /// A rule that a run goes without, to see whether that is found.
@@ -97,10 +97,10 @@ impl Logs {
     }
 
     /// The newest entries of both logs, with all of their leaves.
-    pub(super) fn everything(&self) -> Vec<(Block, LeafSet)> {
+    pub(super) fn everything(&self) -> Vec<(Block, VerdictBitmap)> {
         let inner = self.0.borrow();
         let blocks = inner.logs.iter().flat_map(|log| log.ledger.blocks.iter().rev().take(NEWEST));
-        let all = |block: &Block| LeafSet::of(block.leaves.len(), 0..block.leaves.len());
+        let all = |block: &Block| VerdictBitmap::of(block.leaves.len(), 0..block.leaves.len());
         blocks.map(|block| (block.clone(), all(block))).collect()
     }
 
@@ -110,7 +110,7 @@ impl Logs {
         let (author, _) = inner.world.view.member_by_key(*received.vote.signer()).unwrap();
         let blocks = inner.logs.iter().filter_map(|log| log.ledger.blocks.get(vote.sequence as usize - 1));
         let leaves = blocks.filter_map(|block| {
-            let leaves = LeafSet::parse(&received.leaves, block.leaves.len())?;
+            let leaves = VerdictBitmap::parse(&received.leaves, block.leaves.len())?;
             let is_meant = block.log_root == vote.log_root && vote_tally::root(block, &leaves) == vote.ballot;
             is_meant.then(|| chosen(block, &leaves).copied().collect())
         });
@@ -123,7 +123,7 @@ impl Logs {
     }
 }
 
-fn chosen<'b>(block: &'b Block, leaves: &LeafSet) -> impl Iterator<Item = &'b Leaf> {
+fn chosen<'b>(block: &'b Block, leaves: &VerdictBitmap) -> impl Iterator<Item = &'b Leaf> {
     (0..).zip(&block.leaves).filter(|(place, _)| leaves.contains(*place)).map(|(_, leaf)| leaf)
 }
 
@@ -134,12 +134,12 @@ pub(super) struct Disk {
     log: Option<LogHead>,
     voted: HashMap<(ExchangeId, Round), Digest>,
     /// By sequence: number, leaves, ballot and log.
-    ballots: BTreeMap<u64, (u64, LeafSet, Digest, Digest)>,
+    ballots: BTreeMap<u64, (u64, VerdictBitmap, Digest, Digest)>,
     votes: HashMap<(u64, Digest), Vec<CountedVote>>,
-    held: BTreeMap<(ExchangeId, Round), CertificateLocation>,
+    held: BTreeMap<(ExchangeId, Round), QuorumCertificateLocation>,
     blocks: HashMap<(u64, Digest), Block>,
     promised: BTreeMap<ExchangeId, Round>,
-    stated: HashMap<(ExchangeId, Round), StoredStatement>,
+    stated: HashMap<(ExchangeId, Round), StoredRoundChange>,
     acknowledged: HashMap<(ExchangeId, Round), (u64, Digest)>,
     quorums: HashMap<(ExchangeId, Round), Vec<Cose<CertificateAcknowledgement>>>,
     receipts: HashMap<ExchangeId, Receipt>,
@@ -177,8 +177,12 @@ impl Disk {
                     let block = tally.block();
                     let (sequence, entry) = (block.sequence, name(block));
                     for (place, leaf) in tally.fresh(certified) {
-                        let held =
-                            CertificateLocation { round: leaf.round, sequence, entry, place: place as u32 };
+                        let held = QuorumCertificateLocation {
+                            round: leaf.round,
+                            sequence,
+                            entry,
+                            place: place as u32,
+                        };
                         self.held.insert((leaf.exchange, leaf.round), held);
                     }
                     self.votes.insert((sequence, entry), tally.shown().cloned().collect());
@@ -201,7 +205,7 @@ impl Disk {
                 self.number += 1;
                 self.promised.insert(*exchange, *round);
                 self.stated
-                    .insert((*exchange, *round), StoredStatement { number: self.number, ..stated.clone() });
+                    .insert((*exchange, *round), StoredRoundChange { number: self.number, ..stated.clone() });
             }
             Write::RolledBack { own, found } => self.rolled_back = Some((*own, *found)),
         }
@@ -381,7 +385,7 @@ impl EngineInputs for Place {
         Ok(self.disk(|disk| disk.promised.keys().copied().collect()))
     }
 
-    fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<StoredStatement>, Problem> {
+    fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<StoredRoundChange>, Problem> {
         Ok(self.disk(|disk| disk.stated.get(&(*exchange, round)).cloned()))
     }
 
@@ -405,7 +409,7 @@ impl EngineInputs for Place {
         Ok(self.disk(|disk| disk.quorums.get(&(*exchange, round)).cloned().unwrap_or_default()))
     }
 
-    fn held(&self, exchange: &ExchangeId) -> Result<Option<CertificateLocation>, Problem> {
+    fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, Problem> {
         let of = |disk: &mut Disk| {
             let all = disk.held.range((*exchange, Round::FIRST)..);
             all.take_while(|((held, _), _)| held == exchange).last().map(|(_, held)| *held)
@@ -426,7 +430,7 @@ impl EngineInputs for Place {
         Ok(receipt.filter(|_| !self.is(Mutant::Receipts)))
     }
 
-    fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<PartyCommand>, Problem> {
+    fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Problem> {
         // What it had in the other log it has kept.
         let local = self.0.borrow();
         let (logs, seen) = (local.logs.0.borrow(), &local.disk.seen);
@@ -434,7 +438,7 @@ impl EngineInputs for Place {
             let rounds = written.rounds.get(exchange).into_iter().flatten();
             rounds.filter(move |held| seen.contains_key(&(log, held.sequence)))
         });
-        let demand = |held: &Exchange| PartyCommand {
+        let demand = |held: &Exchange| ClientCommand {
             verdict: held.leaf.verdict,
             nro: held.nro.clone(),
             evidence: held.evidence.clone(),

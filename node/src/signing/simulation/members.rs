@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
-use fairpost_proto::log_entry::PartyCommand;
+use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
 
@@ -403,7 +403,7 @@ impl Honest {
         self.place.disk(|disk| disk.keep_token(exchange, verdict));
     }
 
-    pub(super) fn see_receipt(&self, clock: u64, exchange: &ExchangeId, demand: &PartyCommand) {
+    pub(super) fn see_receipt(&self, clock: u64, exchange: &ExchangeId, demand: &ClientCommand) {
         let signed = demand.evidence.clone().map(|nrr| (demand.nro.clone(), nrr));
         let receipt = Receipt { seen: self.now(clock).clock, signed };
         self.place.disk(|disk| disk.see_receipt(exchange, receipt));
@@ -432,7 +432,7 @@ impl Honest {
         self.engine.statement(exchange, round).ok().flatten()
     }
 
-    pub(super) fn evidence(&self, exchange: &ExchangeId) -> Vec<PartyCommand> {
+    pub(super) fn evidence(&self, exchange: &ExchangeId) -> Vec<ClientCommand> {
         self.past.evidence(exchange).unwrap()
     }
 

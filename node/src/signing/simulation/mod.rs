@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 
 use fairpost_proto::feature_level::Level;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
-use fairpost_proto::log_entry::{Command, PartyCommand};
+use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -35,8 +35,8 @@ use rand_chacha::ChaCha8Rng;
 
 use self::disk::{Logs, Mutant};
 use self::members::{Honest, Parcel, Post};
-use super::voting_rounds::{self, CollectedStatements};
-use crate::messages::StatementReply;
+use super::voting_rounds::{self, CollectedRoundChanges};
+use crate::messages::RoundChangeReply;
 use crate::testing::{LIFETIME, World, after};
 
 const MEMBERS: usize = 4;
@@ -63,7 +63,7 @@ struct Stage {
     world: Arc<World>,
     count: u8,
     /// By exchange and verdict.
-    commands: BTreeMap<(u8, Verdict), PartyCommand>,
+    commands: BTreeMap<(u8, Verdict), ClientCommand>,
     exchanges: Vec<ExchangeId>,
 }
 
@@ -233,13 +233,13 @@ impl<'s> Run<'s> {
         let Some(last) = self.logs.last(log, &exchange) else { return };
         let next = last.next().unwrap();
         let world = Arc::clone(&self.stage.world);
-        let (mut collected, clock) = (CollectedStatements::default(), self.clock);
+        let (mut collected, clock) = (CollectedRoundChanges::default(), self.clock);
         for member in asked {
             let answer = if self.lies(*member) {
                 let receipt = self.random.gen_bool(0.5).then(|| after(1));
                 let lie =
                     world.statement(*member, (number, next.get()), self.time(), |lie| lie.receipt = receipt);
-                StatementReply { statement: lie, evidence: Vec::new() }
+                RoundChangeReply { statement: lie, evidence: Vec::new() }
             } else {
                 let crash = self.random.gen_bool(crashes).then(|| self.random.gen_range(0..2));
                 let stated = self.members[*member].state(clock, &exchange, next, crash, &mut self.post);
@@ -247,7 +247,7 @@ impl<'s> Run<'s> {
                 self.post.record_statement(*member, &statement);
                 let collects = asked.iter().find(|other| *other != member && !self.lies(**other));
                 collects.iter().for_each(|other| self.members[**other].note(*member, &statement));
-                StatementReply { statement, evidence: self.members[*member].evidence(&exchange) }
+                RoundChangeReply { statement, evidence: self.members[*member].evidence(&exchange) }
             };
             collected.add(&world.view, exchange, next, answer).unwrap();
         }

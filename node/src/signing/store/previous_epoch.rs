@@ -3,7 +3,7 @@
 
 use fairpost_proto::cbor::{Reader, Writer};
 use fairpost_proto::ids::{ExchangeId, Timestamp};
-use fairpost_proto::log_entry::PartyCommand;
+use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::verdict_leaf::Round;
 use fairpost_proto::vote::QuorumCertificate;
 use parking_lot::Mutex;
@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use super::truncated_forks::{left_key, write_demand};
 use super::{Error, HANDED, HELD, LEFT, META, RECEIPTS, Receipt, Store, VOTED, put_receipt};
 use crate::ledger::read_time;
-use crate::signing::records::InheritedState;
+use crate::signing::records::StateFromEarlierEpochs;
 use crate::store::{Durability, IdPage, WriteOps};
 
 /// Before an exchange's id. A column of its own would keep released versions from opening the store.
@@ -56,7 +56,7 @@ impl Store {
         Ok(self.database.exchange_ids(column, prefix, from)?)
     }
 
-    pub fn inherited(&self, exchange: &ExchangeId) -> Result<Option<InheritedState>, Error> {
+    pub fn inherited(&self, exchange: &ExchangeId) -> Result<Option<StateFromEarlierEpochs>, Error> {
         let Some(bytes) = self.database.get(META, key(exchange))? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         reader.array_of("an inherited exchange", 4, "4")?;
@@ -65,7 +65,7 @@ impl Store {
         let certificate = reader.bytes_or_null()?.map(QuorumCertificate::parse).transpose();
         let certificate = certificate.map_err(|error| Error::Damaged(error.to_string()))?;
         reader.finish()?;
-        Ok(Some(InheritedState { since, is_blocked, voted, certificate }))
+        Ok(Some(StateFromEarlierEpochs { since, is_blocked, voted, certificate }))
     }
 
     /// Writes, synced and as a whole, what an exchange brings from earlier epochs. Its evidence is submitted like
@@ -73,18 +73,18 @@ impl Store {
     pub async fn inherit(
         &self,
         exchange: &ExchangeId,
-        inherited: &InheritedState,
-        evidence: &[PartyCommand],
+        inherited: &StateFromEarlierEpochs,
+        evidence: &[ClientCommand],
         receipt: Option<Receipt>,
     ) -> Result<(), Error> {
-        let (InheritedState { since, is_blocked, voted, certificate }, mut ops) =
+        let (StateFromEarlierEpochs { since, is_blocked, voted, certificate }, mut ops) =
             (inherited, WriteOps::new());
         let mut writer = Writer::new();
         writer.array(4).uint(since.millis()).uint(u64::from(*is_blocked));
         writer.uint(voted.map_or(0, Round::get).into());
         writer.bytes_or_null(certificate.as_ref().map(QuorumCertificate::to_bytes).as_deref());
         ops.put(META, key(exchange), writer.finish());
-        for PartyCommand { verdict, nro, evidence } in evidence {
+        for ClientCommand { verdict, nro, evidence } in evidence {
             let record = write_demand(*verdict, nro, evidence.as_deref());
             ops.put(LEFT, left_key(exchange, Round::FIRST, &record), record);
         }

@@ -1,7 +1,7 @@
 //! Stores quorum certificates received from other members, with their evidence.
 
 use fairpost_proto::ids::ExchangeId;
-use fairpost_proto::log_entry::PartyCommand;
+use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::vote::QuorumCertificate;
 
 use super::truncated_forks::{read_demand, write_demand};
@@ -28,7 +28,7 @@ impl Store {
     }
 
     /// The evidence that came with certificates for an exchange.
-    pub fn bundle_evidence(&self, exchange: &ExchangeId) -> Result<Vec<PartyCommand>, Error> {
+    pub fn bundle_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
         let handed = self.database.prefix(HANDED_EVIDENCE, exchange.as_bytes(), Order::Ascending)?;
         handed.map(|entry| read_demand(&entry?.1)).collect()
     }
@@ -37,7 +37,7 @@ impl Store {
     pub async fn take_over(&self, all: &[CertificateBundle]) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for handed in all {
-            let (leaf, PartyCommand { verdict, nro, evidence }) = (handed.leaf(), handed.demand());
+            let (leaf, ClientCommand { verdict, nro, evidence }) = (handed.leaf(), handed.demand());
             let key = round_key(&leaf.exchange, leaf.round);
             ops.put(HANDED, &key, handed.certificate().to_bytes());
             ops.put(HANDED_EVIDENCE, &key, write_demand(*verdict, nro, evidence.as_deref()));

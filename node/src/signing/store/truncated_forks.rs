@@ -8,7 +8,7 @@ use fairpost_proto::cbor::{Reader, Writer};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
-use fairpost_proto::log_entry::{Command, PartyCommand, RoundOpening};
+use fairpost_proto::log_entry::{ClientCommand, Command, NewRoundJustification};
 use fairpost_proto::verdict_leaf::Round;
 use fairpost_proto::voting_round::RoundChangeStatement;
 
@@ -37,7 +37,7 @@ pub struct TruncatedEntry {
     pub seen: Timestamp,
     pub exchanges: Vec<Exchange>,
     /// What opened its leaves' later rounds.
-    pub openings: Vec<RoundOpening>,
+    pub openings: Vec<NewRoundJustification>,
     /// What operators had ordered there.
     pub commands: Vec<Command>,
 }
@@ -48,7 +48,7 @@ impl TruncatedEntry {
         let signed =
             |exchange: &Exchange| exchange.nro.len() + exchange.evidence.as_ref().map_or(0, Vec::len);
         let exchanges = self.exchanges.iter().map(|exchange| size_of::<Exchange>() + signed(exchange));
-        let openings = self.openings.iter().map(RoundOpening::size);
+        let openings = self.openings.iter().map(NewRoundJustification::size);
         let commands = self.commands.iter().map(Command::size);
         size_of::<Self>() + exchanges.chain(openings).chain(commands).sum::<usize>()
     }
@@ -186,7 +186,7 @@ impl Store {
     }
 
     /// The evidence for an exchange in branches that this server left.
-    pub fn left(&self, exchange: &ExchangeId) -> Result<Vec<PartyCommand>, Error> {
+    pub fn left(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
         let left = self.database.prefix(LEFT, exchange.as_bytes(), Order::Ascending)?;
         left.map(|entry| read_demand(&entry?.1)).collect()
     }
@@ -210,7 +210,11 @@ impl Store {
     }
 
     /// What opened this round in such a branch, if it was not dropped.
-    pub fn left_opening(&self, exchange: &ExchangeId, round: Round) -> Result<Option<RoundOpening>, Error> {
+    pub fn left_opening(
+        &self,
+        exchange: &ExchangeId,
+        round: Round,
+    ) -> Result<Option<NewRoundJustification>, Error> {
         let bytes = self.database.get(LEFT_OPENINGS, round_key(exchange, round))?;
         bytes.map(|bytes| read_opening(&bytes)).transpose()
     }
@@ -230,7 +234,7 @@ impl Store {
     }
 }
 
-pub(super) fn put_openings(ops: &mut WriteOps, openings: &[RoundOpening]) {
+pub(super) fn put_openings(ops: &mut WriteOps, openings: &[NewRoundJustification]) {
     for opening in openings {
         if let Some((exchange, round)) = place(opening) {
             let bytes = Command::Round(opening.clone()).to_bytes();
@@ -239,7 +243,7 @@ pub(super) fn put_openings(ops: &mut WriteOps, openings: &[RoundOpening]) {
     }
 }
 
-pub(super) fn read_opening(bytes: &[u8]) -> Result<RoundOpening, Error> {
+pub(super) fn read_opening(bytes: &[u8]) -> Result<NewRoundJustification, Error> {
     match Command::parse(bytes) {
         Ok(Command::Round(opening)) => Ok(opening),
         _ => Err(damaged(OPENING)),
@@ -247,7 +251,7 @@ pub(super) fn read_opening(bytes: &[u8]) -> Result<RoundOpening, Error> {
 }
 
 /// The exchange and the round that an opening is for, as it says.
-fn place(opening: &RoundOpening) -> Option<(ExchangeId, Round)> {
+fn place(opening: &NewRoundJustification) -> Option<(ExchangeId, Round)> {
     let nro = Signed::<Nro>::parse(&opening.nro).ok()?;
     let first = Signed::<RoundChangeStatement>::parse(opening.statements.first()?).ok()?;
     Some((nro.payload().terms.exchange(), first.payload().round))
@@ -262,12 +266,12 @@ pub(super) fn write_demand(verdict: Verdict, nro: &[u8], evidence: Option<&[u8]>
     Writer::new().array(3).uint(u64::from(verdict.code())).bytes(nro).bytes_or_null(evidence).finish()
 }
 
-pub(crate) fn read_demand(bytes: &[u8]) -> Result<PartyCommand, Error> {
+pub(crate) fn read_demand(bytes: &[u8]) -> Result<ClientCommand, Error> {
     let mut reader = Reader::new(bytes);
     reader.array_of("evidence from a truncated fork", 3, "3")?;
     let code = reader.uint()?;
     let verdict = u8::try_from(code).ok().and_then(Verdict::from_code).ok_or_else(|| damaged("a verdict"))?;
     let (nro, evidence) = (reader.bytes()?.to_vec(), reader.bytes_or_null()?.map(<[u8]>::to_vec));
     reader.finish()?;
-    Ok(PartyCommand { verdict, nro, evidence })
+    Ok(ClientCommand { verdict, nro, evidence })
 }

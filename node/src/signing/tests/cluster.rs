@@ -21,12 +21,12 @@ use crate::consensus::state_machine_trait::{CommittedEntry, ReplicatedStateMachi
 use crate::ledger::State;
 use crate::members::{CallFuture, NoMembers};
 use crate::messages::{
-    CertificateBundle, ReceivedVote, ReplicatedToken, ShareOrToken, ShareReply, ShareRequestError,
-    StatementReply,
+    CertificateBundle, PartialOrFullSignature, ReceivedVote, ReplicatedVerdictSignature, RoundChangeReply,
+    ShareReply, ShareRequestError,
 };
 use crate::signing::collect_shares::{self, Collector};
 use crate::signing::combine_shares;
-use crate::signing::token_replication::{Handle as Copies, Service as Copying};
+use crate::signing::verdict_signature_replication::{Handle as Copies, Service as Copying};
 use crate::signing::voting_rounds::{self, LeaderAccess};
 use crate::state_machine::LedgerMachine;
 
@@ -159,7 +159,11 @@ impl Link {
     }
 
     /// What this member gives instead of its share, if it lies.
-    fn lie(&self, member: u16, exchange: ExchangeId) -> Option<Result<ShareOrToken, ShareRequestError>> {
+    fn lie(
+        &self,
+        member: u16,
+        exchange: ExchangeId,
+    ) -> Option<Result<PartialOrFullSignature, ShareRequestError>> {
         if self.net.has(Fault::Garbage, member) {
             return Some(Err(ShareRequestError::Malformed {
                 bytes: vec![7; 96],
@@ -167,12 +171,12 @@ impl Link {
             }));
         }
         if self.net.has(Fault::WrongToken, member) {
-            return Some(Ok(ShareOrToken::Token(self.world.token(&exchange, Verdict::Withdrawn))));
+            return Some(Ok(PartialOrFullSignature::Token(self.world.token(&exchange, Verdict::Withdrawn))));
         }
         let cluster = self.world.view.cluster();
         let other = Message::Verdict { cluster, verdict: Verdict::Withdrawn, exchange };
         let share = self.world.shares[usize::from(member)].sign(&other);
-        self.net.has(Fault::WrongShare, member).then_some(Ok(ShareOrToken::Share(share)))
+        self.net.has(Fault::WrongShare, member).then_some(Ok(PartialOrFullSignature::Share(share)))
     }
 }
 
@@ -210,7 +214,7 @@ impl Members for Link {
         })
     }
 
-    fn statement(&self, member: u16, exchange: ExchangeId, round: Round) -> CallFuture<StatementReply> {
+    fn statement(&self, member: u16, exchange: ExchangeId, round: Round) -> CallFuture<RoundChangeReply> {
         self.net.asked_to_state.lock().push((self.own, member, Instant::now()));
         let (handle, net, world) = (self.handle(member), Arc::clone(&self.net), Arc::clone(&self.world));
         let hasty = net.has(Fault::Hasty, self.own);
@@ -227,7 +231,7 @@ impl Members for Link {
                 let (said, signer) = (statement.payload().clone(), *statement.signer());
                 statement = Signed::sign(said, signer, &world.identities[own]);
             }
-            Ok(StatementReply { statement, evidence: handle.evidence(&exchange).unwrap() })
+            Ok(RoundChangeReply { statement, evidence: handle.evidence(&exchange).unwrap() })
         })
     }
 
@@ -243,14 +247,17 @@ impl Members for Link {
             }
             let handle = handle.ok_or_else(|| none(&"not reached"))?;
             if let Some((verdict, token)) = handle.token(&exchange).map_err(|error| none(&error))? {
-                return Ok((verdict, ShareOrToken::Token(Token::parse(&token.to_bytes()).unwrap())));
+                return Ok((
+                    verdict,
+                    PartialOrFullSignature::Token(Token::parse(&token.to_bytes()).unwrap()),
+                ));
             }
             if apart {
                 return Err(ShareRequestError::Nothing);
             }
             let decided = handle.certified(&exchange).await.map_err(|error| none(&error))?;
             let (verdict, share) = handle.share(&decided).map_err(|error| none(&error))?;
-            Ok((verdict, lie.unwrap_or(Ok(ShareOrToken::Share(share)))?))
+            Ok((verdict, lie.unwrap_or(Ok(PartialOrFullSignature::Share(share)))?))
         })
     }
 
@@ -261,18 +268,18 @@ impl Members for Link {
             let handle = handle.ok_or_else(|| none(&"not reached"))?;
             handle.take_over(handed).await.map_err(|error| none(&error))?;
             let (verdict, share) = handle.share_for(&exchange).map_err(|error| none(&error))?;
-            Ok((verdict, lie.unwrap_or(Ok(ShareOrToken::Share(share)))?))
+            Ok((verdict, lie.unwrap_or(Ok(PartialOrFullSignature::Share(share)))?))
         })
     }
 
-    fn send_tokens(&self, member: u16, copies: Vec<ReplicatedToken>) -> CallFuture<()> {
+    fn send_tokens(&self, member: u16, copies: Vec<ReplicatedVerdictSignature>) -> CallFuture<()> {
         let (handle, own) = (self.copies(member), self.own);
         Box::pin(async move {
             handle.ok_or("not reached")?.ingest(own, copies).map_err(|error| error.to_string())
         })
     }
 
-    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> CallFuture<Vec<ReplicatedToken>> {
+    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> CallFuture<Vec<ReplicatedVerdictSignature>> {
         let handle = self.copies(member);
         Box::pin(
             async move { handle.ok_or("not reached")?.held(&exchanges).map_err(|error| error.to_string()) },

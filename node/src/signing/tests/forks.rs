@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use fairpost_proto::ids::{Digest, Span, Verdict};
-use fairpost_proto::log_entry::{Command, PartyCommand};
+use fairpost_proto::log_entry::{ClientCommand, Command};
 
 use super::cluster::{Cluster, Fault, MEMBERS, Member, commit};
 use super::*;
 use crate::api::peer;
 use crate::consensus::state_machine_trait::{AppliedPosition, SnapshotRecords, SnapshotStager as _};
-use crate::ledger::{Exchanges as _, State};
+use crate::ledger::{DecidedMails as _, State};
 use crate::signing::collect_shares;
 use crate::signing::store::{Receipt, TruncatedEntry};
 
@@ -347,7 +347,7 @@ async fn who_has_an_earlier_verdict_gives_its_share_on_a_later_certificate_that_
     }
     cluster.certified(&[3], &exchange).await;
     // The others have seen a receipt as well, and open a round of which member 3 never hears.
-    let PartyCommand { nro, evidence, .. } = cluster.world.command(1, Verdict::Released);
+    let ClientCommand { nro, evidence, .. } = cluster.world.command(1, Verdict::Released);
     let (nrr, mut statements) = (evidence.unwrap(), Vec::new());
     for Member { witness, .. } in &cluster.members[..3] {
         witness.saw_receipt(&exchange, after(12), nro.clone(), nrr.clone()).await.unwrap();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use fairpost_proto::ids::Verdict;
-use fairpost_proto::log_entry::{Command, Entry, PartyCommand};
+use fairpost_proto::log_entry::{ClientCommand, Command, Entry};
 use fairpost_proto::verdict_leaf::Leaf;
 use futures::future::BoxFuture;
 
@@ -13,11 +13,11 @@ use super::*;
 use crate::consensus::state_machine_trait::{AppliedPosition, SnapshotRecords, SnapshotStager as _};
 use crate::ledger::ClaimedPosition;
 use crate::ledger::tests::Memory as LedgerMemory;
-use crate::ledger::{self, Block, Exchange, Exchanges as _, LogRoot, Rebuild, State};
+use crate::ledger::{self, Block, DecidedMails as _, Exchange, LogRoot, Rebuild, State};
 use crate::messages::ReceivedVote;
 use crate::signing::checkpoint;
 use crate::signing::store::TruncatedEntry;
-use crate::signing::vote_tally::{LeafSet, Tally};
+use crate::signing::vote_tally::{Tally, VerdictBitmap};
 use crate::state_machine::LedgerMachine;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,9 +139,9 @@ async fn a_ledger_knows_what_it_had_when_the_log_was_applied_so_far() {
 }
 
 /// One command that decides nothing, and two that decide something each.
-fn three(world: &World) -> [PartyCommand; 3] {
+fn three(world: &World) -> [ClientCommand; 3] {
     let (withdrawn, released) = (world.command(1, Verdict::Withdrawn), world.command(2, Verdict::Released));
-    [PartyCommand { nro: b"no NRO".to_vec(), ..withdrawn.clone() }, withdrawn, released]
+    [ClientCommand { nro: b"no NRO".to_vec(), ..withdrawn.clone() }, withdrawn, released]
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -334,7 +334,7 @@ async fn a_certificate_that_the_ledger_does_not_have_is_not_passed_over_in_a_sta
         for (number, verdict) in [(2, Verdict::Refused), (1, Verdict::Withdrawn)].into_iter().skip(skipped) {
             other.order(&world, after(11), &[world.command(number, verdict)]);
         }
-        let certified = (Tally::new(other.blocks.last().unwrap().clone()), LeafSet::of(1, [0]));
+        let certified = (Tally::new(other.blocks.last().unwrap().clone()), VerdictBitmap::of(1, [0]));
         let put = async |store: &Store| store.put_certificates(&[certified]).await.unwrap();
         with_store(folder.path(), &world, put).await;
 

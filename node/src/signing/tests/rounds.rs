@@ -1,7 +1,7 @@
 //! Later voting rounds: when members give statements, and who opens a round.
 
 use fairpost_proto::ids::{Span, Verdict};
-use fairpost_proto::log_entry::PartyCommand;
+use fairpost_proto::log_entry::ClientCommand;
 
 use super::cluster::{Cluster, Fault, Member};
 use super::*;
@@ -45,7 +45,7 @@ async fn who_does_not_answer_is_not_waited_for_where_too_few_state() {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_asks_only_after_the_retention_gets_expired_although_a_receipt_was_seen() {
     let cluster = Cluster::of(World::new(), |options| options.clock = due).await;
-    let PartyCommand { nro, evidence, .. } = cluster.world.command(1, Verdict::Released);
+    let ClientCommand { nro, evidence, .. } = cluster.world.command(1, Verdict::Released);
     let (nrr, exchange) = (evidence.unwrap(), cluster.world.exchange(1));
     for member in &cluster.members {
         member.witness.saw_receipt(&exchange, after(990), nro.clone(), nrr.clone()).await.unwrap();

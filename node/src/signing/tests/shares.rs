@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use fairpost_proto::ids::{Span, Verdict};
-use fairpost_proto::log_entry::PartyCommand;
+use fairpost_proto::log_entry::ClientCommand;
 
 use super::cluster::{Cluster, Fault, MEMBERS, Member};
 use super::*;
@@ -157,7 +157,7 @@ async fn an_old_exchange_is_found_at_once_however_many_came_since() {
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_that_decide_nothing_do_not_keep_the_log_for_ever() {
     let cluster = Cluster::start().await;
-    let invalid = PartyCommand { nro: b"no NRO".to_vec(), ..cluster.world.command(1, Verdict::Released) };
+    let invalid = ClientCommand { nro: b"no NRO".to_vec(), ..cluster.world.command(1, Verdict::Released) };
     for _ in 0..300 {
         cluster.net.order(&cluster.world, invalid.clone(), Span::from_millis(0)).await;
     }

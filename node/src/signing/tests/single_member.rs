@@ -17,7 +17,7 @@ use crate::ledger::Block;
 use crate::members::NoMembers;
 use crate::messages::ReceivedVote;
 use crate::signing::engine::AddVoteResult;
-use crate::signing::vote_tally::LeafSet;
+use crate::signing::vote_tally::VerdictBitmap;
 use crate::state_machine::LedgerMachine;
 use crate::store::Column;
 
@@ -189,7 +189,7 @@ pub(super) fn counted_for(
     number: u64,
     places: std::ops::Range<usize>,
 ) -> ReceivedVote {
-    world.ballot(member, block, &LeafSet::of(block.leaves.len(), places), number)
+    world.ballot(member, block, &VerdictBitmap::of(block.leaves.len(), places), number)
 }
 
 /// The votes of all others on this entry, each with who sent it.

@@ -4,8 +4,8 @@ use fairpost_proto::ids::Verdict;
 
 use super::cluster::{Cluster, Fault, Member};
 use super::*;
-use crate::ledger::Exchanges as _;
-use crate::messages::ReplicatedToken;
+use crate::ledger::DecidedMails as _;
+use crate::messages::ReplicatedVerdictSignature;
 
 impl Cluster {
     /// From now on members copy tokens to each other.
@@ -70,7 +70,9 @@ async fn waiting_copies_are_checked_when_asked() {
     for number in 1..=3 {
         let exchange = cluster.order(number, Verdict::Refused).await;
         let token = cluster.world.token(&exchange, Verdict::Refused).to_bytes();
-        copies.ingest(1, vec![ReplicatedToken { exchange, verdict: Verdict::Refused, token }]).unwrap();
+        copies
+            .ingest(1, vec![ReplicatedVerdictSignature { exchange, verdict: Verdict::Refused, token }])
+            .unwrap();
         exchanges.push(exchange);
     }
     let kept = || exchanges.iter().filter(|id| ledger.token(id, Verdict::Refused).unwrap().is_some()).count();
@@ -93,10 +95,10 @@ async fn a_wrong_copy_keeps_no_right_one_out() {
     let exchange = cluster.order(1, Verdict::Released).await;
     let copy = |verdict| {
         let token = cluster.world.token(&exchange, verdict).to_bytes();
-        ReplicatedToken { exchange, verdict: Verdict::Released, token }
+        ReplicatedVerdictSignature { exchange, verdict: Verdict::Released, token }
     };
     let (Member { copies, ledger, witness, .. }, wrong) = (&cluster.members[0], copy(Verdict::Refused));
-    copies.ingest(1, vec![wrong, ReplicatedToken { token: [7; 96], ..wrong }]).unwrap();
+    copies.ingest(1, vec![wrong, ReplicatedVerdictSignature { token: [7; 96], ..wrong }]).unwrap();
     assert_eq!(copies.token(&exchange, Verdict::Released).await.unwrap(), None);
     until("blame", || witness.blame().is_blamed(1)).await;
 

@@ -3,7 +3,7 @@
 use fairpost_proto::ids::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{EpochState, History, KEPT, RECORDS, StoredLeaf, key};
+use super::{EpochState, History, KEPT, RECORDS, StoredVerdictRecord, key};
 use crate::store::{Error, Order, WriteOps};
 
 /// How many leaves or records are dropped in one write, about.
@@ -65,7 +65,7 @@ impl History {
             }
             for index in entry.first()..entry.log_size {
                 if let Some(kept) = self.kept(epoch, index)?.filter(|kept| kept.dropped.is_none()) {
-                    let kept = StoredLeaf { nro: None, evidence: None, dropped: Some(now), ..kept };
+                    let kept = StoredVerdictRecord { nro: None, evidence: None, dropped: Some(now), ..kept };
                     ops.put(KEPT, key(epoch, index), kept.to_bytes(index));
                     dropped += 1;
                 }

@@ -15,7 +15,7 @@ fn log(world: &World, numbers: &[u8], voters: &[usize], has_tokens: bool) -> Vec
         let ballot = |member: &usize| Ballot { vote: world.vote(*member, sequence, |_| ()), leaves: vec![1] };
         let (log_size, log_root, votes) =
             (frontier.size(), frontier.root(), voters.iter().map(ballot).collect());
-        let kept = StoredLeaf {
+        let kept = StoredVerdictRecord {
             nro: Some(b"q7zk2vxw9jh4".to_vec()),
             evidence: None,
             dropped: None,

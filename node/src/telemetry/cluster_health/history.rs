@@ -13,7 +13,7 @@ use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
 use super::alarms::Finding;
-use super::{ClusterHealth, Kind, QuorumStatus, Report, StatusQuery, acknowledged};
+use super::{ClusterHealth, Kind, QuorumStatus, Report, StatusQuery, alarm_acknowledgement};
 use crate::history_replication::holders;
 
 /// The hand-over of an epoch that has ended.
@@ -78,7 +78,7 @@ impl Report {
             report.state = ClusterHealth::Degraded;
         }
         report.alarms.extend(found.iter().map(|(.., text)| text.clone()));
-        report.alarm_details.extend(acknowledged::alarms(found, &report.acknowledged));
+        report.alarm_details.extend(alarm_acknowledgement::alarms(found, &report.acknowledged));
         report
     }
 }

@@ -19,7 +19,7 @@
 //! `a_node_that_is_down_counts_as_down_whatever_others_say`). Text from a server is truncated and stripped of control
 //! characters ([`StatusResponse::new`]; test `what_a_hostile_node_says_is_cut_and_cleaned`).
 
-mod acknowledged;
+mod alarm_acknowledgement;
 mod alarms;
 mod history;
 mod reconfiguration;
@@ -32,7 +32,7 @@ use fairpost_proto::cluster_view::View;
 use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
 
-pub use acknowledged::{Acknowledgement, Alarm, MOST as MOST_ACKNOWLEDGED};
+pub use alarm_acknowledgement::{Acknowledgement, Alarm, MOST as MOST_ACKNOWLEDGED};
 pub use alarms::{Kind, authority, node_problem};
 pub use history::{EarlierEpoch, EpochHistory, FetchProgress};
 pub use reconfiguration::ChangeUnderWay;
@@ -217,8 +217,8 @@ impl Report {
             (alarms::all(view, &nodes, &answers, now), reconfiguration::under_way(&answers, now));
         found.extend(change.as_ref().and_then(ChangeUnderWay::alarm).map(|text| (Kind::Change, None, text)));
         let alarms: Vec<String> = found.iter().map(|(.., text)| text.clone()).collect();
-        let acknowledged = acknowledged::standing(view, &answers, now);
-        let alarm_details = acknowledged::alarms(found, &acknowledged);
+        let acknowledged = alarm_acknowledgement::standing(view, &answers, now);
+        let alarm_details = alarm_acknowledgement::alarms(found, &acknowledged);
 
         let state = if answers.is_empty() {
             ClusterHealth::Unreached

@@ -22,7 +22,7 @@ use sha2::{Digest as _, Sha256};
 
 use self::html::EscapedText;
 use super::cluster_health::{ClusterHealth, Report};
-use super::verdicts::RecentVerdicts;
+use super::verdict_counts::RecentVerdicts;
 use crate::telemetry::health::Check;
 
 const STYLE: &str = include_str!("style.css");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::html::{Day, EscapedText, HumanDuration, Number};
 use super::{Document, Icon};
 use crate::telemetry::cluster_health::{self, Alarm, ClusterHealth, Report};
-use crate::telemetry::verdicts::{KINDS, RecentVerdicts};
+use crate::telemetry::verdict_counts::{KINDS, RecentVerdicts};
 
 pub(super) struct Epoch<'a>(pub(super) Option<&'a Report>);
 

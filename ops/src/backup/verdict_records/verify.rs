@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use fairpost_proto::cluster_view::View;
-use fairpost_proto::evidence_log::{PendingTokens, VerdictRecord};
+use fairpost_proto::evidence_log::{PendingSignatures, VerdictRecord};
 use fairpost_proto::trust::Trust;
 use rand::rngs::OsRng;
 
@@ -85,7 +85,7 @@ pub(crate) fn verify(
 }
 
 fn check(view: &View, batch: Vec<VerdictRecord>) -> Result<Vec<VerdictRecord>, String> {
-    let (mut tokens, now) = (PendingTokens::new(view.cluster(), view.public_key()), now());
+    let (mut tokens, now) = (PendingSignatures::new(view.cluster(), view.public_key()), now());
     for record in &batch {
         let exchange = record.leaf.exchange;
         let checked = record.verify_except_token(view, now);

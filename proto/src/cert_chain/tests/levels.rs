@@ -216,7 +216,7 @@ proptest! {
         prop_assume!(changed.is_some());
         let changed = changed.unwrap();
         // Whatever level 1 reads, the others read as well.
-        if feature_level1::parse(std::slice::from_ref(&changed)).is_ok() {
+        if legacy_validation::parse(std::slice::from_ref(&changed)).is_ok() {
             prop_assert!(Certificate::parse(&changed, 0).err().is_none());
         }
         match certificates.get_mut(place) {

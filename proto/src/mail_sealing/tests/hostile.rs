@@ -31,7 +31,7 @@ fn a_copy_of_another_lock_is_refused() {
 
 #[test]
 fn a_copy_of_an_invalid_lock_is_refused() {
-    let mut identity = [0; LockedKey::SIZE];
+    let mut identity = [0; EncryptedFileKey::SIZE];
     identity[0] = 0xc0;
     let body = with_stanza(&body(Protocol::Cmp2, b"mail").0, Protocol::Cmp2, |header| {
         let public = <hpke::kem::X25519HkdfSha256 as hpke::Kem>::PublicKey::from_bytes(

@@ -7,7 +7,7 @@ use super::header::{self, Header};
 use super::seal::seal_plaintext;
 use super::*;
 use crate::ids::{ClusterId, Protocol, Verdict};
-use crate::key_encryption::LockedKey;
+use crate::key_encryption::EncryptedFileKey;
 use crate::threshold_signing::{Message, PublicKey, Token, combine, deal};
 use crate::vectors;
 

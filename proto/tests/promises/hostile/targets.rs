@@ -8,18 +8,18 @@ use fairpost_proto::config_change::{ApprovedChange, ChangeApproval};
 use fairpost_proto::cose::{self, Payload, Signed, Signer};
 use fairpost_proto::election_vote::VoteGrant;
 use fairpost_proto::epoch::EpochStart;
-use fairpost_proto::escrow::{Escrow, KeyPart};
-use fairpost_proto::evidence::{self, ExchangeReference, Nro, Nrr, Refusal, Withdrawal};
+use fairpost_proto::evidence::{self, MailReference, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::evidence_log::{self, Record};
 use fairpost_proto::exchange_terms::{Address, ExchangeTerms};
 use fairpost_proto::ids::{Digest, KeyId, Protocol, Timestamp, Verdict};
 use fairpost_proto::key_ceremony::{
     self, Action, Ceremony, Kind, MemberSecrets, Message, NewShares, ResharingTranscript, Transcript,
 };
-use fairpost_proto::key_encryption::{self, LockedKey};
+use fairpost_proto::key_encryption::{self, EncryptedFileKey};
+use fairpost_proto::key_share_escrow::{Escrow, KeyPart};
 use fairpost_proto::leader_suspicion::Suspicion;
 use fairpost_proto::leader_transfer::Transfer;
-use fairpost_proto::log_entry::{self, Command, Entry, EntryHeader, PartyCommand};
+use fairpost_proto::log_entry::{self, ClientCommand, Command, Entry, EntryHeader};
 use fairpost_proto::mail_sealing::{self, SealingPublicKey};
 use fairpost_proto::merkle::{self, ConsistencyProof, Frontier, InclusionProof};
 use fairpost_proto::misconduct::{self, Misconduct};
@@ -188,7 +188,7 @@ fn what_people_and_servers_sign() {
     let world = world();
     let nro = world.nro(|_| {});
     let receipt = world.answer(Verdict::Released, &nro).unwrap();
-    let answer = ExchangeReference::to(&nro);
+    let answer = MailReference::to(&nro);
     let card = Card {
         address: world.recipient.address.clone(),
         sealing_key: world.recipient.sealing.public(),
@@ -408,7 +408,7 @@ fn what_the_cluster_keeps_and_hands_out() {
     let nro = world.nro(|_| {});
     let evidence = world.answer(Verdict::Refused, &nro);
     let command =
-        Command::Party(PartyCommand { verdict: Verdict::Refused, nro: nro.bytes().to_vec(), evidence });
+        Command::Party(ClientCommand { verdict: Verdict::Refused, nro: nro.bytes().to_vec(), evidence });
     let records = |target: Target| target.places(FILES);
     run(vec![
         records(Target::one_encoding("leaf", |bytes| Leaf::parse(bytes).map(|leaf| leaf.to_bytes())))
@@ -668,11 +668,11 @@ fn what_is_a_point_a_key_or_a_certificate() {
         }))
         .seed(world.shares[0].to_bytes().to_vec()),
         small(Target::one_encoding("lock", |bytes| {
-            LockedKey::parse(bytes).map(|lock| lock.to_bytes().to_vec())
+            EncryptedFileKey::parse(bytes).map(|lock| lock.to_bytes().to_vec())
         }))
         .seed(lock.to_bytes()),
         small(Target::new("unlock", move |bytes| {
-            LockedKey::parse(bytes)?.unlock(&token)?;
+            EncryptedFileKey::parse(bytes)?.unlock(&token)?;
             Ok::<_, key_encryption::Error>(())
         }))
         .seed(lock.to_bytes()),

@@ -5,7 +5,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::election_vote::{self, VoteGrant};
 use fairpost_proto::ids::{Digest, KeyId, Verdict};
 use fairpost_proto::leader_suspicion::{self, Suspicion};
-use fairpost_proto::log_entry::{self, Command, Entry, EntryHeader, PartyCommand};
+use fairpost_proto::log_entry::{self, ClientCommand, Command, Entry, EntryHeader};
 use fairpost_proto::tls_binding::{self, Binding};
 use serde_json::json;
 
@@ -37,7 +37,7 @@ fn entries_are_taken_as_in_the_vectors() {
     let nro = world.nro(|_| {});
     let command = |verdict: Verdict| {
         let (nro, evidence) = (nro.bytes().to_vec(), world.answer(verdict, &nro));
-        Command::Party(PartyCommand { verdict, nro, evidence })
+        Command::Party(ClientCommand { verdict, nro, evidence })
     };
     let identity = hex::encode(world.members[0].verifying_key().as_bytes());
     let fields = |bytes: &[u8]| json!({ "leader": identity, "entry": hex::encode(bytes) });

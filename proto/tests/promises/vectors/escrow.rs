@@ -1,6 +1,6 @@
 //! How the operators open a member's secret together.
 
-use fairpost_proto::escrow::{Escrow, KeyPart};
+use fairpost_proto::key_share_escrow::{Escrow, KeyPart};
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 use serde_json::json;

@@ -2,7 +2,7 @@
 
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence::{self, ExchangeReference, Nro, Nrr, Refusal, Withdrawal};
+use fairpost_proto::evidence::{self, MailReference, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{ClusterId, Digest, Protocol, Timestamp, Verdict};
 use serde_json::{Value, json};
 
@@ -135,7 +135,7 @@ fn valid_evidence(world: &World, made: &mut Made) {
     );
 
     let open = world.nro(|terms| (terms.protocol, terms.recipient.key) = (Protocol::Cmp1, None));
-    let receipt = world.renewed.sign(Nrr(ExchangeReference::to(&open)));
+    let receipt = world.renewed.sign(Nrr(MailReference::to(&open)));
     let meaning = "CMP1 without a key id: any valid certificate for the address will do.";
     made.valid(
         "receipt-any-key",
@@ -146,7 +146,7 @@ fn valid_evidence(world: &World, made: &mut Made) {
 
 /// One kind offered for another.
 fn mixed_up(world: &World, made: &mut Made, nro: &Signed<Nro>) {
-    let answer = ExchangeReference::to(nro);
+    let answer = MailReference::to(nro);
     let receipt = world.recipient.sign(Nrr(answer));
     let refusal = world.recipient.sign(Refusal(answer));
     let withdrawal = world.sender.sign(Withdrawal(answer));
@@ -287,7 +287,7 @@ fn against_the_rules(world: &World, made: &mut Made, nro: &Signed<Nro>) {
         fields,
     );
 
-    let receipt = Nrr(ExchangeReference::to(nro));
+    let receipt = Nrr(MailReference::to(nro));
     let mut receipts = |name: &str, meaning: &str, receipt: &[u8], at: Timestamp, error: &str| {
         made.invalid(name, meaning, error, command(Verdict::Released, nro.bytes(), Some(receipt), at));
     };
@@ -328,7 +328,7 @@ fn against_the_rules(world: &World, made: &mut Made, nro: &Signed<Nro>) {
         "receipt: signed by key",
     );
 
-    let withdrawal = Withdrawal(ExchangeReference::to(nro));
+    let withdrawal = Withdrawal(MailReference::to(nro));
     let by_recipient = world.recipient.sign(withdrawal);
     let fields = command(Verdict::Withdrawn, nro.bytes(), Some(by_recipient.bytes()), now());
     made.invalid(
@@ -337,12 +337,12 @@ fn against_the_rules(world: &World, made: &mut Made, nro: &Signed<Nro>) {
         "withdrawal: signed by key",
         fields,
     );
-    let refusal = world.sender.sign(Refusal(ExchangeReference::to(nro)));
+    let refusal = world.sender.sign(Refusal(MailReference::to(nro)));
     let fields = command(Verdict::Refused, nro.bytes(), Some(refusal.bytes()), now());
     made.invalid("refusal-by-sender", "Only the recipient refuses.", "refusal: signed by key", fields);
 
     let open = world.nro(|terms| (terms.protocol, terms.recipient.key) = (Protocol::Cmp1, None));
-    let other = world.impostor.sign(Nrr(ExchangeReference::to(&open)));
+    let other = world.impostor.sign(Nrr(MailReference::to(&open)));
     let fields = command(Verdict::Released, open.bytes(), Some(other.bytes()), now());
     let error = "the certificate is for [\"impostor@example.org\"], not for \"recipient@example.org\"";
     made.invalid("receipt-any-key-other-address", "Any key, but not any address.", error, fields);

@@ -5,7 +5,7 @@ use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{ClusterId, Digest, Verdict};
 use fairpost_proto::log_entry::EntryHeader;
-use fairpost_proto::misconduct::{self, Culprit, Equivocation, LeafVote, Misconduct, VerdictSignature};
+use fairpost_proto::misconduct::{self, Culprit, Equivocation, Misconduct, VerdictSignature, VerdictVote};
 use fairpost_proto::threshold_signing::{Message, combine, deal};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verdict_leaf::{Leaf, Round};
@@ -19,9 +19,9 @@ use super::{Made, bytes as field, foreign_trust, same, sealed, second_view, show
 use crate::item::{Item, bytes};
 use crate::world::{World, after, constitution, now, signing_key, world};
 
-fn voted(world: &World, member: usize, leaf: Leaf, change: impl FnOnce(&mut Vote)) -> LeafVote {
+fn voted(world: &World, member: usize, leaf: Leaf, change: impl FnOnce(&mut Vote)) -> VerdictVote {
     let (vote, proof) = world.vote(member, &leaf, change);
-    LeafVote { leaf, vote, proof }
+    VerdictVote { leaf, vote, proof }
 }
 
 fn rooted(world: &World, member: usize, change: impl FnOnce(&mut Vote)) -> Signed<Vote> {
@@ -49,7 +49,7 @@ fn said(world: &World, verdict: Verdict) -> VerdictSignature {
     VerdictSignature { exchange, verdict, token: world.token(verdict, exchange) }
 }
 
-fn leaves(first: LeafVote, second: LeafVote) -> Equivocation {
+fn leaves(first: VerdictVote, second: VerdictVote) -> Equivocation {
     Equivocation::Leaves(Box::new([first, second]))
 }
 
@@ -133,7 +133,7 @@ fn servers_are_convicted_as_in_the_vectors() {
         "both are for Released at",
         leaves(one(released), one(released)),
     );
-    let borrowed = LeafVote { leaf: withdrawn, ..one(released) };
+    let borrowed = VerdictVote { leaf: withdrawn, ..one(released) };
     innocent(
         "foreign-proof",
         "The vote is for another leaf.",

@@ -4,7 +4,7 @@ use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{Payload, Signed};
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ExchangeId, KeyId, Verdict};
-use fairpost_proto::log_entry::RoundOpening;
+use fairpost_proto::log_entry::NewRoundJustification;
 use fairpost_proto::verdict_leaf::{Leaf, Round};
 use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
 use serde_json::{Value, json};
@@ -57,9 +57,9 @@ pub(crate) fn acknowledgement(world: &World, member: usize) -> Signed<Certificat
 }
 
 /// A second round for this NRO, with a receipt and a withdrawal. What is stated in it is about another exchange.
-pub(crate) fn opening(world: &World, nro: &Signed<Nro>) -> RoundOpening {
+pub(crate) fn opening(world: &World, nro: &Signed<Nro>) -> NewRoundJustification {
     let bare = |member| statement(world, member, |statement| statement.certificate = None).bytes().to_vec();
-    RoundOpening {
+    NewRoundJustification {
         nro: nro.bytes().to_vec(),
         statements: [0, 1, 2].map(bare).to_vec(),
         receipt: world.answer(Verdict::Released, nro),

@@ -4,10 +4,10 @@
 //!
 //! Four servers, one of which lies: it signs and votes whatever serves. Anybody may ask any server to end its epoch so or so, at any time: two operators, or one
 //! whose command was cut off. Time passes in steps of ten seconds, and in each an exchange is created. Whether a server may sign is for the server's own rules to say
-//! ([`sign_next_view::is_in_time`]), and whose exchange it is ([`EpochOwnership`]).
+//! ([`sign_next_config::is_in_time`]), and whose exchange it is ([`EpochOwnership`]).
 
 use fairpost_node::ledger::{EpochEnd, EpochOwnership, Owner};
-use fairpost_node::reconfiguration::sign_next_view;
+use fairpost_node::reconfiguration::sign_next_config;
 use fairpost_proto::ids::{Span, Timestamp};
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
 
@@ -110,7 +110,7 @@ struct Machine(Without);
 impl Machine {
     fn may_sign(&self, state: &State, server: &Server, next: Next) -> bool {
         let is_free = server.signed.is_none() || self.0 == Without::OneWord && server.signed != Some(next);
-        let in_time = sign_next_view::is_in_time(time(next.from), time(state.now), Span::from_seconds(0));
+        let in_time = sign_next_config::is_in_time(time(next.from), time(state.now), Span::from_seconds(0));
         let joins = match self.0 {
             Without::Joining => false,
             Without::LookingBack => true,

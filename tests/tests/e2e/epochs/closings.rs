@@ -11,7 +11,7 @@ use fairpost_api::v1::{EndEpochRequest, ExchangeStage, GetClosingResponse, GetEx
 use fairpost_node::config::Config;
 use fairpost_ops::operator::read_key;
 use fairpost_ops::reconfiguration;
-use fairpost_proto::evidence::{ExchangeReference, Nrr};
+use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::{Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_tests::stage::{Place, Stage};
@@ -36,7 +36,7 @@ async fn until(time: Timestamp) {
 
 /// Shows the recipient's receipt to this server, until that has noted it. Nobody orders it.
 async fn show_receipt(cluster: &Cluster, people: &People, sealed: &SealedMail, node: usize) {
-    let receipt = people.recipient.sign(Nrr(ExchangeReference::to(sealed.nro()))).unwrap();
+    let receipt = people.recipient.sign(Nrr(MailReference::to(sealed.nro()))).unwrap();
     let is_noted = async || {
         let asked = request(cluster.trust.cluster(), Method::Redeem, sealed.nro(), Some(receipt.bytes()));
         let message = envelope(&people.recipient, asked, sealed.nro().bytes(), Some(receipt.bytes())).ok()?;

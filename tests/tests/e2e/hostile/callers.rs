@@ -19,7 +19,7 @@ use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{ClusterId, Protocol, Verdict};
 use fairpost_proto::leader_suspicion::Suspicion;
-use fairpost_proto::log_entry::{Command, PartyCommand};
+use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_tests::{Cluster, People, about};
 use rand::rngs::OsRng;
 use tonic::transport::Channel;
@@ -183,7 +183,7 @@ async fn leads_on(cluster: &Cluster, people: &People) -> bool {
     let nothing = peer.forward(ForwardRequest::default()).await.unwrap().into_inner();
     assert_eq!(nothing.results, []);
     // As much as a call may have, and more than fits in an entry.
-    let demand = |evidence: usize| PartyCommand {
+    let demand = |evidence: usize| ClientCommand {
         verdict: Verdict::Withdrawn,
         nro: vec![1; 24_000],
         evidence: (evidence > 0).then(|| vec![1; evidence]),

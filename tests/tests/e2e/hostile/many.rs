@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_api::v1::{Outcome, PartyRequest, State};
-use fairpost_proto::evidence::{ExchangeReference, Nrr, Refusal, Withdrawal};
+use fairpost_proto::evidence::{MailReference, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_tests::stage::level;
@@ -46,7 +46,7 @@ fn one(outcomes: &[Outcome]) -> State {
 pub(super) async fn the_same_receipt_two_hundred_times_has_one_answer(cluster: &Cluster, people: &People) {
     let mut sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let nro = sealed.nro().clone();
-    let receipt = people.recipient.sign(Nrr(ExchangeReference::to(&nro))).unwrap();
+    let receipt = people.recipient.sign(Nrr(MailReference::to(&nro))).unwrap();
     let evidence = Some(receipt.bytes());
     let nodes = nodes(cluster);
     // Whoever is behind still has to decide what came before, and to vote for it.
@@ -73,7 +73,7 @@ pub(super) async fn a_race_for_the_verdict_has_one_winner_everywhere(cluster: &C
     for round in 0..8 {
         let protocol = if round % 2 == 0 { Protocol::Cmp1 } else { Protocol::Cmp2 };
         let sealed = people.seal(cluster, protocol, HOUR).unwrap();
-        let (nro, answer) = (sealed.nro(), ExchangeReference::to(sealed.nro()));
+        let (nro, answer) = (sealed.nro(), MailReference::to(sealed.nro()));
         let receipt = people.recipient.sign(Nrr(answer)).unwrap().bytes().to_vec();
         let refusal = people.recipient.sign(Refusal(answer)).unwrap().bytes().to_vec();
         let withdrawal = people.sender.sign(Withdrawal(answer)).unwrap().bytes().to_vec();
@@ -104,7 +104,7 @@ pub(super) async fn a_race_for_the_verdict_has_one_winner_everywhere(cluster: &C
 pub(super) async fn a_deadline_is_kept_when_there_is_no_quorum(cluster: &mut Cluster, people: &People) {
     let mut sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let nro = sealed.nro().clone();
-    let receipt = people.recipient.sign(Nrr(ExchangeReference::to(&nro))).unwrap();
+    let receipt = people.recipient.sign(Nrr(MailReference::to(&nro))).unwrap();
     let evidence = Some(receipt.bytes());
     let (contact, id) = (ExchangeClient::new(cluster.channel(0).unwrap()), cluster.trust.cluster());
     let ask = async |seconds: u64| {

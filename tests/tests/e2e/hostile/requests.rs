@@ -4,7 +4,7 @@ use fairpost::identity::Identity;
 use fairpost::{ca, sealed_mail::SealedMail};
 use fairpost_api::v1::{PartyRequest, State};
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence::{ExchangeReference, Nro, Nrr, Refusal, Withdrawal};
+use fairpost_proto::evidence::{MailReference, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::exchange_terms::{ExchangeTerms, UncheckedTerms};
 use fairpost_proto::ids::{ClusterId, Digest, Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::request::{Method, Request};
@@ -35,7 +35,7 @@ pub(super) async fn bad_input_is_refused_and_the_exchange_stays_undecided(
     people: &People,
 ) {
     let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
-    let receipt = people.recipient.sign(Nrr(ExchangeReference::to(sealed.nro()))).unwrap().bytes().to_vec();
+    let receipt = people.recipient.sign(Nrr(MailReference::to(sealed.nro()))).unwrap().bytes().to_vec();
     let foreign_ca = tempfile::tempdir().unwrap();
     ca::init(foreign_ca.path(), "Another CA", fairpost::now()).unwrap();
     let stranger = certified(&cluster.ca(), "stranger@example.org", 365, fairpost::now()).unwrap();
@@ -200,7 +200,7 @@ impl Scene<'_> {
 
     /// Evidence that is in order, and not what it is offered for.
     async fn swapped(&self) {
-        let (answer, people) = (ExchangeReference::to(self.nro()), self.people);
+        let (answer, people) = (MailReference::to(self.nro()), self.people);
         let refusal = people.recipient.sign(Refusal(answer)).unwrap();
         let withdrawal = people.sender.sign(Withdrawal(answer)).unwrap();
         for (bytes, typ) in [(refusal.bytes(), "refusal"), (withdrawal.bytes(), "withdrawal")] {
@@ -217,7 +217,7 @@ impl Scene<'_> {
         expect_field("no receipt", &status, "evidence", "PRESENCE", &["receipt", "without"]);
 
         let other = people.seal(self.cluster, Protocol::Cmp2, HOUR).unwrap();
-        let receipt = people.recipient.sign(Nrr(ExchangeReference::to(other.nro()))).unwrap();
+        let receipt = people.recipient.sign(Nrr(MailReference::to(other.nro()))).unwrap();
         let status = self.redeem(self.nro(), Some(receipt.bytes())).await;
         let ids = [self.sealed.exchange().to_string(), other.exchange().to_string()];
         expect_field("another exchange", &status, "evidence", "FOREIGN", &[&ids[0], &ids[1]]);
@@ -225,7 +225,7 @@ impl Scene<'_> {
         // The same terms, signed for another sealed mail: another NRO of the same exchange.
         let terms = self.sealed.terms().clone();
         let twin = people.sender.sign(Nro { terms, sealed: Digest::of(b"another mail") }).unwrap();
-        let receipt = people.recipient.sign(Nrr(ExchangeReference::to(&twin))).unwrap();
+        let receipt = people.recipient.sign(Nrr(MailReference::to(&twin))).unwrap();
         let status = self.redeem(self.nro(), Some(receipt.bytes())).await;
         let digests = [self.nro().digest().to_string(), twin.digest().to_string()];
         expect_field("another NRO", &status, "evidence", "FOREIGN", &[&digests[0], &digests[1]]);
@@ -281,7 +281,7 @@ impl Scene<'_> {
 
         let asked = right();
         let signed_for = asked.body.to_string();
-        let swapped = people.recipient.sign(Nrr(ExchangeReference::to(other.nro()))).unwrap();
+        let swapped = people.recipient.sign(Nrr(MailReference::to(other.nro()))).unwrap();
         let message = PartyRequest {
             evidence: swapped.bytes().to_vec(),
             ..envelope(&people.recipient, asked, self.nro().bytes(), receipt).unwrap()
@@ -320,7 +320,7 @@ impl Scene<'_> {
         let expired = recipient(&self.cluster.ca(), 1, past);
         let foreign = recipient(self.foreign_ca.path(), 365, fairpost::now());
         for (what, identity) in [("expired", &expired), ("foreign", &foreign)] {
-            let receipt = identity.sign(Nrr(ExchangeReference::to(self.nro()))).unwrap();
+            let receipt = identity.sign(Nrr(MailReference::to(self.nro()))).unwrap();
             let status = self.redeem(self.nro(), Some(receipt.bytes())).await;
             expect_field(what, &status, "evidence", "CERTIFICATE", &["receipt", "recipient@example.org"]);
         }
@@ -360,7 +360,7 @@ impl Scene<'_> {
 
     /// The recipient answers a statement with a receipt that is in order.
     async fn answered(&self, nro: &Signed<Nro>) -> Status {
-        let receipt = self.people.recipient.sign(Nrr(ExchangeReference::to(nro))).unwrap();
+        let receipt = self.people.recipient.sign(Nrr(MailReference::to(nro))).unwrap();
         self.redeem(nro, Some(receipt.bytes())).await
     }
 
@@ -423,7 +423,7 @@ impl Scene<'_> {
         let message = envelope(&self.people.sender, asked, nro.bytes(), None).unwrap();
         let outcome = call(&self.nodes[1], Method::Status, message).await.unwrap();
         assert_eq!(outcome.state(), State::Expired);
-        let receipt = self.people.recipient.sign(Nrr(ExchangeReference::to(&nro))).unwrap();
+        let receipt = self.people.recipient.sign(Nrr(MailReference::to(&nro))).unwrap();
         let asked = request(self.id(), Method::Redeem, &nro, Some(receipt.bytes()));
         let message = envelope(&self.people.recipient, asked, nro.bytes(), Some(receipt.bytes())).unwrap();
         let late = call(&self.nodes[2], Method::Redeem, message).await.unwrap();

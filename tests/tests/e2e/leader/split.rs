@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::Verdict;
-use fairpost_proto::log_entry::{Command, RoundOpening};
+use fairpost_proto::log_entry::{Command, NewRoundJustification};
 use fairpost_proto::verdict_leaf::Round;
 use fairpost_tests::rogue::{Branch, Page, Reign};
 use fairpost_tests::{Settings, eventually, stage};
@@ -167,7 +167,7 @@ async fn a_vote_that_an_elected_leader_keeps_back_brings_about_no_second_token()
         let mut seen = stage.tokens(&sealed).await;
 
         // The second decides otherwise, by statements without a certificate.
-        let refused = add(Command::Round(RoundOpening {
+        let refused = add(Command::Round(NewRoundJustification {
             nro: sealed.nro().bytes().to_vec(),
             statements: statements.iter().map(|signed| signed.bytes().to_vec()).collect(),
             receipt: None,

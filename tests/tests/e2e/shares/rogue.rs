@@ -1,7 +1,7 @@
 //! A member that follows, and gives shares that are of no use.
 
 use fairpost_api::v1::{Outcome, State};
-use fairpost_proto::evidence::{ExchangeReference, Nrr};
+use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::{ClusterId, ExchangeId, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_proto::threshold_signing::{self, Token};
@@ -82,7 +82,7 @@ async fn decides(stage: &Stage, contact: usize) {
     let mut sealed = stage.seal();
     let cluster = stage.cluster.trust.cluster();
     let (recipient, nro) = (&stage.people.recipient, sealed.nro().clone());
-    let receipt = recipient.sign(Nrr(ExchangeReference::to(&nro))).unwrap();
+    let receipt = recipient.sign(Nrr(MailReference::to(&nro))).unwrap();
     let evidence = Some(receipt.bytes());
     let message =
         envelope(recipient, request(cluster, Method::Redeem, &nro, evidence), nro.bytes(), evidence).unwrap();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use maud::{Markup, PreEscaped, html};
 
-use super::html::{self, Budget};
+use super::html::{self, ParseLimits};
 use super::plain::{directed, linked};
 use super::resources::Resources;
 use super::{Attachment, AttachmentRole, Block, Heading, MailStructure, OmittedContent};
@@ -81,11 +81,11 @@ impl MailStructure {
             return Document::with(&self.sections(resources, texts));
         };
         resources.message = *message;
-        html::document(source, resources, &mut Budget::default())
+        html::document(source, resources, &mut ParseLimits::default())
     }
 
     fn sections(&self, resources: &mut Resources<'_>, texts: &Texts) -> Markup {
-        let mut budget = Budget::default();
+        let mut budget = ParseLimits::default();
         html! {
             @for (number, block) in self.blocks.iter().enumerate() {
                 // Without siblings, a part is out of reach of the selectors of other parts.
@@ -99,7 +99,7 @@ impl MailStructure {
         block: &Block,
         number: usize,
         resources: &mut Resources<'_>,
-        budget: &mut Budget,
+        budget: &mut ParseLimits,
         texts: &Texts,
     ) -> Markup {
         match block {

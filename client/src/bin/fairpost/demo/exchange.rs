@@ -5,7 +5,7 @@ use fairpost_proto::proof::Proof;
 use serde_json::Value;
 
 use super::mail;
-use super::scene::{Excerpt, LAST_LINE, Scene, first};
+use super::narrated_commands::{Excerpt, LAST_LINE, Scene, first};
 
 /// One mail. Its files are `NAME.eml`, `NAME.sealed`, `NAME.opened` and `NAME.proof`.
 pub(super) struct Exchange<'s> {

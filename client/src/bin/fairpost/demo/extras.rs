@@ -4,7 +4,7 @@ use fairpost::local_cluster::{self, Servers};
 use serde_json::Value;
 
 use super::exchange::Exchange;
-use super::scene::{EVERYTHING, Scene, TRUST_FILE};
+use super::narrated_commands::{EVERYTHING, Scene, TRUST_FILE};
 use super::story::{STATUS, WORKING, poll, start_server};
 
 /// Arguments of `fairpostctl init` that let a mail expire within seconds.

@@ -1,7 +1,8 @@
 //! `fairpost demo`: a guided tour on a temporary cluster.
 //!
-//! [`story`] is the main story and [`extras`] what `--all` adds. [`exchange`] has the steps of one mail, [`scene`] runs
-//! and prints commands, [`fairpost::local_cluster`] owns the server processes, and [`mail`] is the sample mail.
+//! [`story`] is the main story and [`extras`] what `--all` adds. [`exchange`] has the steps of one mail,
+//! [`narrated_commands`] runs and prints commands, [`fairpost::local_cluster`] owns the server processes, and [`mail`]
+//! is the sample mail.
 //!
 //! # Guarantees
 //!
@@ -14,7 +15,7 @@
 mod exchange;
 mod extras;
 mod mail;
-mod scene;
+mod narrated_commands;
 mod story;
 
 use std::path::{Path, PathBuf};
@@ -23,7 +24,7 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use fairpost::interrupt;
 
-use self::scene::Scene;
+use self::narrated_commands::Scene;
 use crate::exit::Exit;
 use crate::files::{block_on, named};
 

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::exchange::Exchange;
 use super::extras;
-use super::scene::{EVERYTHING, LAST_LINE, NOTHING, Scene, TRUST_FILE, first};
+use super::narrated_commands::{EVERYTHING, LAST_LINE, NOTHING, Scene, TRUST_FILE, first};
 
 /// The exit codes of `fairpostctl status` for a working cluster: fine, or degraded (by a nearly full disk, say).
 pub(super) const WORKING: &[i32] = &[0, 2];

@@ -11,7 +11,7 @@ use fairpost::{delivery_certificate, mail};
 use fairpost_proto::cbor::Reader;
 use fairpost_proto::proof;
 
-use crate::exit::NoProof;
+use crate::exit::NotAProof;
 use crate::files::{open, shown};
 
 /// What a judge was given.
@@ -113,5 +113,5 @@ pub(super) fn no_proof(bytes: &[u8], error: proof::Error) -> anyhow::Error {
     } else {
         return error.into();
     };
-    NoProof(why).into()
+    NotAProof(why).into()
 }

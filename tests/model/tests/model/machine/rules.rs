@@ -1,8 +1,8 @@
 //! The rules, which are the server's own: each question that can come up is put to them once, and the answers are kept.
 
-use fairpost_node::ledger::voting_round::{self, RoundDecision, StatementContent};
+use fairpost_node::ledger::voting_round::{self, RoundChangeContent, RoundDecision};
 use fairpost_node::signing::safety_rules::{
-    AcknowledgementCount, ContestedExchange, DecisionGrounds, ExchangeObservations, PriorSignatures,
+    AcknowledgementCount, GroundsForNewRound, ObservedMailState, PriorSignatures, VotingRoundStatus,
     may_acknowledge, may_share, may_state, may_vote,
 };
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict as Decided};
@@ -200,7 +200,7 @@ impl Rules {
                         let (held, promised) = (hash(round, held), promise(promised));
                         let signed = PriorSignatures { voted: held, acknowledged: held, promised };
                         for receipt in [None, Some(time())] {
-                            let seen = ExchangeObservations { entry: Some(time()), receipt };
+                            let seen = ObservedMailState { entry: Some(time()), receipt };
                             vote.push(may_vote(&signed, &seen, &leaf, second).is_ok());
                         }
                         acknowledge.push(may_acknowledge(&signed, &leaf).is_ok());
@@ -214,9 +214,9 @@ impl Rules {
                     }
                 }
                 for token in [false, true] {
-                    let outlook = DecisionGrounds { answered: true, ..DecisionGrounds::default() };
+                    let outlook = GroundsForNewRound { answered: true, ..GroundsForNewRound::default() };
                     let last = number(round - 1);
-                    let contested = ContestedExchange { last, waited: second, token, outlook };
+                    let contested = VotingRoundStatus { last, waited: second, token, outlook };
                     let late = changes.contains(&Change::LateStatements);
                     let signed = PriorSignatures {
                         promised: number(promised).filter(|_| !late),
@@ -231,20 +231,20 @@ impl Rules {
         let known = |code: usize| {
             let statement = Statement(code as u8);
             let certified = statement.certificate();
-            statement.is_there().then(|| StatementContent {
+            statement.is_there().then(|| RoundChangeContent {
                 certified: certified.map(|(round, verdict)| leaf(round.into(), verdict.into())),
                 inherited: None,
                 receipt: statement.receipt().then(time),
                 clock: time(),
             })
         };
-        let known: Vec<Option<StatementContent>> = (0..END).map(known).collect();
+        let known: Vec<Option<RoundChangeContent>> = (0..END).map(known).collect();
         let f = Quorum::new(HONEST + LIAR, LIAR).unwrap().f();
         for first in 0..END {
             for second in first..END {
                 for third in second..END {
                     let set = [first, second, third].map(|code| known[code]);
-                    let set: Vec<StatementContent> = set.into_iter().flatten().collect();
+                    let set: Vec<RoundChangeContent> = set.into_iter().flatten().collect();
                     if set.len() < self.quorum() {
                         continue;
                     }

@@ -4,7 +4,7 @@
 use cssparser::{Delimiter, ParseError, Parser, ToCss as _, Token, serialize_identifier};
 
 use super::allowed::{ElementPolicy, element_name, is_allowed_function, support};
-use super::backgrounds::Backgrounds;
+use super::dark_background::Backgrounds;
 use crate::pickup_pages::mail_viewer::OmittedContent;
 use crate::pickup_pages::mail_viewer::resources::Resources;
 

@@ -21,7 +21,7 @@ const DISCARDED: usize = usize::MAX;
 
 /// What all HTML parts of a mail may still use.
 #[derive(Clone, Copy)]
-pub(crate) struct Budget {
+pub(crate) struct ParseLimits {
     nodes: usize,
     attribute_bytes: usize,
     /// The sum of the depths of all nodes, to which the parser's time is proportional.
@@ -31,13 +31,13 @@ pub(crate) struct Budget {
     comparisons: usize,
 }
 
-impl Budget {
+impl ParseLimits {
     /// Enough for a document without content.
     pub(super) const SMALL: Self =
         Self { nodes: 100, attribute_bytes: 16 << 10, depths: 1000, comparisons: 1 << 16 };
 }
 
-impl Default for Budget {
+impl Default for ParseLimits {
     fn default() -> Self {
         Self { nodes: 100_000, attribute_bytes: 4 << 20, depths: 4 << 20, comparisons: 1 << 27 }
     }
@@ -82,7 +82,7 @@ impl Element {
 
 impl Dom {
     /// None if the document exceeds a limit.
-    pub(super) fn parse(mut html: &str, budget: &mut Budget) -> Option<Self> {
+    pub(super) fn parse(mut html: &str, budget: &mut ParseLimits) -> Option<Self> {
         let document = Node { data: Data::Document, children: Vec::new(), parent: None, depth: 0 };
         let sink = Sink {
             dom: RefCell::new(Self { nodes: vec![document], mode: QuirksMode::NoQuirks }),
@@ -168,7 +168,7 @@ struct Handle {
 
 struct Sink {
     dom: RefCell<Dom>,
-    budget: Cell<Budget>,
+    budget: Cell<ParseLimits>,
     is_exceeded: Cell<bool>,
     /// How many spaces, slashes and quotes were read since the last node.
     separators: Cell<usize>,
@@ -178,7 +178,7 @@ struct Sink {
 impl Sink {
     fn spend(&self, nodes: usize, attribute_bytes: usize, depth: usize) -> bool {
         let old = self.budget.get();
-        let new = Budget {
+        let new = ParseLimits {
             nodes: old.nodes.saturating_sub(nodes),
             attribute_bytes: old.attribute_bytes.saturating_sub(attribute_bytes),
             depths: old.depths.saturating_sub(depth),

@@ -6,8 +6,8 @@
 //! parsed into anything active. The frame's sandbox and content security policy are a second line of defense.
 
 mod allowed;
-mod backgrounds;
 mod css;
+mod dark_background;
 mod dom;
 #[cfg(test)]
 mod tests;
@@ -21,11 +21,11 @@ use super::OmittedContent;
 use super::render::Document;
 use super::resources::Resources;
 use crate::mime::find;
-pub(super) use dom::Budget;
+pub(super) use dom::ParseLimits;
 use dom::{Data, Dom};
 
 /// HTML that is the whole text of the mail.
-pub(super) fn document(source: &str, resources: &mut Resources<'_>, budget: &mut Budget) -> Document {
+pub(super) fn document(source: &str, resources: &mut Resources<'_>, budget: &mut ParseLimits) -> Document {
     let Some(dom) = Dom::parse(source, budget) else {
         return Document::with(&html! { div data-part { (unformatted(source, resources)) } });
     };
@@ -43,7 +43,7 @@ pub(super) fn fragment(
     source: &str,
     part: usize,
     resources: &mut Resources<'_>,
-    budget: &mut Budget,
+    budget: &mut ParseLimits,
 ) -> Markup {
     let Some(dom) = Dom::parse(source, budget) else { return unformatted(source, resources) };
     PreEscaped(writer::write(&dom, Some(part), resources).concat() + "</mail-html>")
@@ -51,7 +51,7 @@ pub(super) fn fragment(
 
 /// Whether HTML certainly shows nothing, as the HTML part of many invitations does.
 pub(super) fn is_blank(source: &str) -> bool {
-    let mut budget = Budget::SMALL;
+    let mut budget = ParseLimits::SMALL;
     let Some(dom) = Dom::parse(source, &mut budget) else { return false };
     let Some((body, _)) = dom.find(0, "body").next() else { return false };
     // Styles can draw pictures and text in empty elements.

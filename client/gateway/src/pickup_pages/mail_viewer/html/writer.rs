@@ -7,8 +7,8 @@ use maud::Render as _;
 use url::Url;
 
 use super::allowed::element_name;
-use super::backgrounds::Backgrounds;
 use super::css::{BACKDROP, Css};
+use super::dark_background::Backgrounds;
 use super::dom::{Data, Dom, Element};
 use crate::pickup_pages::mail_viewer::OmittedContent;
 use crate::pickup_pages::mail_viewer::resources::Resources;

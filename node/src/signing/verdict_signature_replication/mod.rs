@@ -37,11 +37,11 @@ use super::collect_shares::Collector;
 use super::misbehavior;
 use crate::host::background;
 use crate::host::shutdown::halted;
-use crate::ledger::Exchanges as _;
+use crate::ledger::DecidedMails as _;
 use crate::members::Members;
-use crate::messages::ReplicatedToken;
+use crate::messages::ReplicatedVerdictSignature;
 use crate::signing;
-use crate::store::{self, Ledger, VerifiedToken};
+use crate::store::{self, Ledger, VerifiedVerdictSignature};
 use pending::PendingTokens;
 use repair::RepairScan;
 use verification::VerificationResult;
@@ -55,7 +55,7 @@ struct Inner {
     blame: misbehavior::Handle,
     pending: PendingTokens,
     arrived: Notify,
-    made: mpsc::Sender<ReplicatedToken>,
+    made: mpsc::Sender<ReplicatedVerdictSignature>,
 }
 
 /// Finds tokens, and takes them in.
@@ -73,7 +73,7 @@ impl Handle {
         &self,
         exchange: &ExchangeId,
         verdict: Verdict,
-    ) -> Result<Option<VerifiedToken>, store::Error> {
+    ) -> Result<Option<VerifiedVerdictSignature>, store::Error> {
         let held = self.0.ledger.token(exchange, verdict)?;
         if held.is_some() || !self.0.pending.has(exchange, verdict) {
             return Ok(held);
@@ -97,7 +97,7 @@ impl Handle {
 
     /// A token was made here, and is kept: the others get it as well.
     pub fn made(&self, exchange: &ExchangeId, verdict: Verdict, token: &Token) {
-        let copy = ReplicatedToken { exchange: *exchange, verdict, token: token.to_bytes() };
+        let copy = ReplicatedVerdictSignature { exchange: *exchange, verdict, token: token.to_bytes() };
         if self.0.made.try_send(copy).is_err() {
             debug!(%exchange, "the token replication queue is full: the other members will fetch the dropped \
                 tokens later");
@@ -119,7 +119,7 @@ impl Handle {
     }
 
     /// Takes in what the member at this index has handed over: it is checked later.
-    pub fn ingest(&self, from: u16, copies: Vec<ReplicatedToken>) -> Result<(), store::Error> {
+    pub fn ingest(&self, from: u16, copies: Vec<ReplicatedVerdictSignature>) -> Result<(), store::Error> {
         for copy in copies {
             if self.0.ledger.token(&copy.exchange, copy.verdict)?.is_none()
                 && !self.0.pending.insert(from, copy)
@@ -148,14 +148,14 @@ impl Handle {
     }
 
     /// The tokens that are here for the verdicts on these exchanges.
-    pub fn held(&self, exchanges: &[ExchangeId]) -> Result<Vec<ReplicatedToken>, store::Error> {
+    pub fn held(&self, exchanges: &[ExchangeId]) -> Result<Vec<ReplicatedVerdictSignature>, store::Error> {
         let ledger = &self.0.ledger;
         let mut copies = Vec::new();
         for exchange in exchanges {
             if let Some(last) = ledger.standing(exchange)?
                 && let Some(token) = ledger.token(exchange, last.verdict)?
             {
-                copies.push(ReplicatedToken {
+                copies.push(ReplicatedVerdictSignature {
                     exchange: *exchange,
                     verdict: last.verdict,
                     token: token.to_bytes(),
@@ -170,7 +170,7 @@ impl Inner {
     /// Keeps those that are right, and blames who sent the others.
     async fn settle(&self, checked: VerificationResult) -> Result<(), store::Error> {
         let VerificationResult { right, wrong, all } = checked;
-        for (from, ReplicatedToken { exchange, verdict, token }) in wrong {
+        for (from, ReplicatedVerdictSignature { exchange, verdict, token }) in wrong {
             self.blame.share(from, &exchange, verdict, &token);
         }
         if !right.is_empty() {
@@ -186,7 +186,7 @@ impl Inner {
 /// The tasks that spread, check and look for what is missing.
 pub struct Service {
     inner: Arc<Inner>,
-    made: mpsc::Receiver<ReplicatedToken>,
+    made: mpsc::Receiver<ReplicatedVerdictSignature>,
     index: u16,
     members: Arc<dyn Members>,
 }

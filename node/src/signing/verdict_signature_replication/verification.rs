@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::pending::ReceivedToken;
-use super::{Inner, ReplicatedToken};
+use super::{Inner, ReplicatedVerdictSignature};
 
 /// How many are checked together.
 pub(super) const TOGETHER: usize = 128;
@@ -71,7 +71,7 @@ pub(super) fn check(view: &View, copies: Vec<ReceivedToken>) -> VerificationResu
     let (key, mut checked) = (view.public_key(), VerificationResult::default());
     let mut parsed = Vec::new();
     for (from, copy) in &copies {
-        let ReplicatedToken { exchange, verdict, token } = *copy;
+        let ReplicatedVerdictSignature { exchange, verdict, token } = *copy;
         let message = Message::Verdict { cluster: view.cluster(), verdict, exchange };
         match Token::parse(&token) {
             Ok(token) => parsed.push((*from, *copy, (message, token))),

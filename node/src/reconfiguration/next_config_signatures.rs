@@ -10,7 +10,7 @@ use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::threshold_signing::{self, SignatureShare, combine};
 use fairpost_proto::trust::{self, Trust};
 
-use super::epoch_files::ConfirmedView;
+use super::epoch_files::ConfirmedConfig;
 
 /// Why that is no word, or nothing comes of them.
 #[derive(Debug, thiserror::Error)]
@@ -28,14 +28,14 @@ pub enum Error {
 }
 
 /// What one of them has signed.
-pub struct ViewSignature {
+pub struct ConfigSignature {
     member: u16,
     view: View,
     share: SignatureShare,
     start: Signed<EpochStart>,
 }
 
-impl ViewSignature {
+impl ConfigSignature {
     /// What this member of the view has answered, if its share holds.
     ///
     /// # Errors
@@ -55,9 +55,9 @@ impl ViewSignature {
 /// # Errors
 ///
 /// If what they say does not follow.
-pub fn agreed(trust: &Trust, words: &[ViewSignature]) -> Result<Option<ConfirmedView>, Error> {
+pub fn agreed(trust: &Trust, words: &[ConfigSignature]) -> Result<Option<ConfirmedConfig>, Error> {
     let needed = trust.view().quorum().q();
-    let mut alike: BTreeMap<(Digest, Timestamp), Vec<&ViewSignature>> = BTreeMap::new();
+    let mut alike: BTreeMap<(Digest, Timestamp), Vec<&ConfigSignature>> = BTreeMap::new();
     for word in words {
         alike.entry((word.view.digest(), word.start.payload().from)).or_default().push(word);
     }
@@ -67,5 +67,5 @@ pub fn agreed(trust: &Trust, words: &[ViewSignature]) -> Result<Option<Confirmed
     let mut trust = trust.clone();
     trust.extend(first.view.clone(), combine(needed, &shares)?)?;
     let starts: Vec<_> = words.iter().map(|word| word.start.clone()).collect();
-    Ok(Some(ConfirmedView::new(trust, write_starts(&starts))?))
+    Ok(Some(ConfirmedConfig::new(trust, write_starts(&starts))?))
 }

@@ -29,7 +29,7 @@ const RECORD: u64 = 32;
 const TOGETHER: u64 = 2048;
 
 #[derive(Debug)]
-pub struct ClaimedExchanges {
+pub struct VotedMails {
     file: File,
     since: Timestamp,
     count: u64,
@@ -44,7 +44,7 @@ fn damaged(problem: &str) -> io::Error {
     )
 }
 
-impl ClaimedExchanges {
+impl VotedMails {
     /// Writes the file for these exchanges, which ascend, of all that were created after `since`.
     ///
     /// # Errors
@@ -187,21 +187,21 @@ pub fn merge(mut lists: Vec<SortedIds<'_>>, least: usize) -> SortedIds<'_> {
 }
 
 /// What earlier epochs have kept: of all that was created after `since`, the exchanges that no quorum leaves.
-pub struct EarlierClaims {
+pub struct MailsKeptByEarlierEpochs {
     pub since: Timestamp,
-    claims: Vec<Arc<ClaimedExchanges>>,
+    claims: Vec<Arc<VotedMails>>,
     /// By so many of them an exchange is kept.
     least: usize,
 }
 
-impl EarlierClaims {
+impl MailsKeptByEarlierEpochs {
     /// Everything that was created until then, and nothing else.
     pub const fn until(since: Timestamp) -> Self {
         Self { since, claims: Vec::new(), least: 1 }
     }
 
     /// What these members' claims amount to; none if they are too few.
-    pub fn by(mut claims: Vec<Arc<ClaimedExchanges>>, quorum: usize) -> Option<Self> {
+    pub fn by(mut claims: Vec<Arc<VotedMails>>, quorum: usize) -> Option<Self> {
         claims.sort_by_key(|claims| claims.since);
         let since = claims.get(quorum.checked_sub(1)?)?.since;
         claims.retain(|claims| claims.since <= since);
@@ -235,14 +235,14 @@ pub(crate) mod tests {
     use super::*;
     use crate::testing::after;
 
-    pub(crate) fn read(bytes: &[u8]) -> io::Result<ClaimedExchanges> {
+    pub(crate) fn read(bytes: &[u8]) -> io::Result<VotedMails> {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         file.write_all(bytes).unwrap();
-        ClaimedExchanges::open(file.path())
+        VotedMails::open(file.path())
     }
 
-    pub(crate) fn claims(since: Timestamp, exchanges: &[ExchangeId]) -> ClaimedExchanges {
-        read(&ClaimedExchanges::encode(since, exchanges.to_vec())).unwrap()
+    pub(crate) fn claims(since: Timestamp, exchanges: &[ExchangeId]) -> VotedMails {
+        read(&VotedMails::encode(since, exchanges.to_vec())).unwrap()
     }
 
     fn id(number: u16) -> ExchangeId {
@@ -261,7 +261,7 @@ pub(crate) mod tests {
                     let shown: Vec<String> = found.iter().map(|id| hex::encode(id.as_bytes())).collect();
                     assert_eq!(vector["exchanges"], serde_json::json!(shown));
                     assert_eq!(vector["since"], claims.since.millis());
-                    assert_eq!(ClaimedExchanges::encode(claims.since, found), bytes);
+                    assert_eq!(VotedMails::encode(claims.since, found), bytes);
                 }
                 Err(error) => {
                     assert!(error.to_string().contains(vector["error"].as_str().unwrap()), "{error}")
@@ -291,7 +291,7 @@ pub(crate) mod tests {
         };
         for times in [&[0, 0, 0, 0][..], &[0, 0, 0], &[0, 0, 9, 0], &[0, 5, 9, 0]] {
             let all: Vec<_> = (0..).zip(times).map(|(member, since)| of(member, *since)).collect();
-            let kept = EarlierClaims::by(all.clone(), 3).unwrap();
+            let kept = MailsKeptByEarlierEpochs::by(all.clone(), 3).unwrap();
             let from = |first| kept.exchanges(&first).unwrap().map(Result::unwrap).collect::<Vec<_>>();
             let listed = from(ExchangeId::new([0; 32]));
             let first = kept.since.plus(fairpost_proto::ids::Span::from_seconds(1));
@@ -302,7 +302,7 @@ pub(crate) mod tests {
             }
             assert_eq!(from(listed[2]), listed[2..]);
         }
-        assert!(EarlierClaims::by(vec![of(0, 0), of(1, 0)], 3).is_none());
+        assert!(MailsKeptByEarlierEpochs::by(vec![of(0, 0), of(1, 0)], 3).is_none());
     }
 
     #[test]

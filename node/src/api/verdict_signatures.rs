@@ -17,8 +17,8 @@ use super::admission::{Admission, Client};
 use super::auth::Authenticator;
 use super::error::{self, Answer};
 use crate::members::wire::{exchange, token, token_copy};
-use crate::messages::{ReplicatedToken, TOKENS};
-use crate::signing::token_replication::Handle;
+use crate::messages::{ReplicatedVerdictSignature, TOKENS};
+use crate::signing::verdict_signature_replication::Handle;
 
 /// How many calls of one member may be under way: it has one for each moment at which it makes tokens.
 const CALLS: usize = 32;
@@ -45,7 +45,7 @@ impl TokensService {
         let [token] = tokens else {
             return Err(too_many(tokens.len(), 1));
         };
-        let ReplicatedToken { exchange, verdict, token } = token_copy(token)?;
+        let ReplicatedVerdictSignature { exchange, verdict, token } = token_copy(token)?;
         let view = Arc::clone(&self.view);
         let checked = self.admission.check(client, &[], move || {
             let wrong = |fault| error::bad_field("tokens", "invalid", format!("{fault}"));

@@ -32,7 +32,7 @@ use super::backoff::Backoff;
 use super::change_driver::timed;
 use super::epoch_files::Files;
 use crate::keys::secret_file::sync_names;
-use crate::ledger::{ClaimedExchanges, EpochOwnership};
+use crate::ledger::{EpochOwnership, VotedMails};
 use crate::members::calls::connect;
 
 /// How many bytes of a member's claims come with one call.
@@ -111,7 +111,7 @@ impl ClaimFetcher<'_> {
         place: u16,
         server: EpochsClient<Channel>,
         sizes: &watch::Sender<Sizes>,
-    ) -> Result<ClaimedExchanges, Error> {
+    ) -> Result<VotedMails, Error> {
         let size = self.ask(&server, u64::MAX).await?.0;
         sizes.send_modify(|sizes| {
             sizes.insert(place, size);
@@ -125,8 +125,7 @@ impl ClaimFetcher<'_> {
             return Err(error);
         }
         let kept = spawn_blocking(move || {
-            let claims =
-                ClaimedExchanges::open(&partial).inspect_err(|_| drop(std::fs::remove_file(&partial)))?;
+            let claims = VotedMails::open(&partial).inspect_err(|_| drop(std::fs::remove_file(&partial)))?;
             std::fs::rename(&partial, &path)?;
             sync_names(&path).map(|()| claims)
         });

@@ -115,7 +115,7 @@ pub struct IncompleteEpoch {
 
 /// How much there is of an epoch.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct EpochExtent {
+pub(crate) struct StoredEpochSize {
     /// The size of its log; none without one.
     pub(crate) size: Option<u64>,
     /// Whether there are verdict records that stand in for the log.
@@ -124,7 +124,7 @@ pub(crate) struct EpochExtent {
     pub(crate) final_size: Option<u64>,
 }
 
-impl EpochExtent {
+impl StoredEpochSize {
     /// What is missing, if anything is known to be.
     pub(crate) fn gap(self, trust: &Trust, epoch: u32) -> Option<IncompleteEpoch> {
         // The next view has one member's word from before the hand-over, so it counts only for want of better.

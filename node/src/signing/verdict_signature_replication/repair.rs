@@ -23,7 +23,7 @@ use tracing::{info, warn};
 
 use super::{Inner, metrics};
 use crate::host::ticker;
-use crate::ledger::Exchanges as _;
+use crate::ledger::DecidedMails as _;
 use crate::members::Members;
 use crate::messages::TOKENS;
 use crate::signing;

@@ -36,13 +36,13 @@ const SEQUENCE_16: [u8; 2] = [0x30, 0x82];
 const HEAD: usize = 4;
 
 /// An exchange's record, and the certificates that were taken out of it.
-pub(crate) struct PackedExchange<'e> {
+pub(crate) struct CompactMailRecord<'e> {
     pub(crate) record: Vec<u8>,
     pub(crate) certificates: Vec<(Digest, &'e [u8])>,
 }
 
 /// The record of an exchange.
-pub(crate) fn pack(exchange: &Exchange) -> PackedExchange<'_> {
+pub(crate) fn pack(exchange: &Exchange) -> CompactMailRecord<'_> {
     let (leaf, mut certificates) = (&exchange.leaf, Vec::new());
     let mut writer = Writer::new();
     writer.array(if exchange.dropped.is_some() { 8 } else { 7 });
@@ -62,7 +62,7 @@ pub(crate) fn pack(exchange: &Exchange) -> PackedExchange<'_> {
             writer.uint(time.millis());
         }
     }
-    PackedExchange { record: writer.finish(), certificates }
+    CompactMailRecord { record: writer.finish(), certificates }
 }
 
 /// The message as parts: its own bytes and certificates, in turn.

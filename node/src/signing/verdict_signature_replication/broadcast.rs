@@ -9,14 +9,14 @@ use tracing::debug;
 
 use crate::ledger::{EpochOwnership, HandoverStage};
 use crate::members::Members;
-use crate::messages::{ReplicatedToken, TOKENS};
+use crate::messages::{ReplicatedVerdictSignature, TOKENS};
 
 /// How long tokens gather.
 const GATHER: Duration = Duration::from_millis(400);
 
 /// Hands on what is made, until nobody makes any more.
 pub(super) async fn run(
-    mut made: mpsc::Receiver<ReplicatedToken>,
+    mut made: mpsc::Receiver<ReplicatedVerdictSignature>,
     others: Vec<u16>,
     members: Arc<dyn Members>,
     ownership: &EpochOwnership,

@@ -8,20 +8,20 @@ use std::ops::Bound;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use parking_lot::Mutex;
 
-use super::ReplicatedToken;
+use super::ReplicatedVerdictSignature;
 
 /// How many copies of one member may wait. They take some megabytes.
 const EACH: usize = 32 * 1024;
 
 type Key = (ExchangeId, Verdict, u16);
-pub(super) type ReceivedToken = (u16, ReplicatedToken);
+pub(super) type ReceivedToken = (u16, ReplicatedVerdictSignature);
 
 #[derive(Default)]
 pub(super) struct PendingTokens(Mutex<Waiting>);
 
 #[derive(Default)]
 struct Waiting {
-    copies: BTreeMap<Key, ReplicatedToken>,
+    copies: BTreeMap<Key, ReplicatedVerdictSignature>,
     counts: BTreeMap<u16, usize>,
     /// The last that was given out to be checked: the next ones come after it.
     last: Option<Key>,
@@ -29,7 +29,7 @@ struct Waiting {
 
 impl PendingTokens {
     /// Has a copy wait; whether there was room.
-    pub(super) fn insert(&self, from: u16, copy: ReplicatedToken) -> bool {
+    pub(super) fn insert(&self, from: u16, copy: ReplicatedVerdictSignature) -> bool {
         let waiting = &mut *self.0.lock();
         let count = waiting.counts.entry(from).or_default();
         let key = (copy.exchange, copy.verdict, from);
@@ -70,7 +70,7 @@ impl PendingTokens {
     pub(super) fn next(&self, most: usize) -> Vec<ReceivedToken> {
         let waiting = &mut *self.0.lock();
         let start = waiting.last.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut next: Vec<(Key, ReplicatedToken)> = waiting
+        let mut next: Vec<(Key, ReplicatedVerdictSignature)> = waiting
             .copies
             .range((start, Bound::Unbounded))
             .take(most)
@@ -100,8 +100,8 @@ impl PendingTokens {
 mod tests {
     use super::*;
 
-    fn copy(number: u8, byte: u8) -> ReplicatedToken {
-        ReplicatedToken {
+    fn copy(number: u8, byte: u8) -> ReplicatedVerdictSignature {
+        ReplicatedVerdictSignature {
             exchange: ExchangeId::new([number; 32]),
             verdict: Verdict::Released,
             token: [byte; 96],
@@ -131,7 +131,7 @@ mod tests {
         let numbered = |number: usize| {
             let mut id = [0; 32];
             id[..8].copy_from_slice(&number.to_be_bytes());
-            ReplicatedToken { exchange: ExchangeId::new(id), ..copy(0, 0) }
+            ReplicatedVerdictSignature { exchange: ExchangeId::new(id), ..copy(0, 0) }
         };
         assert!((0..EACH).all(|number| pending.insert(1, numbered(number))));
         assert!(!pending.insert(1, numbered(EACH)));

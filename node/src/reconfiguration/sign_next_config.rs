@@ -26,7 +26,7 @@ use fairpost_proto::trust::Trust;
 use parking_lot::Mutex;
 use tracing::warn;
 
-use super::epoch_files::{self, Files, SignedNextView};
+use super::epoch_files::{self, Files, SignedNextConfig};
 use crate::ledger::EpochEnd;
 use crate::signing;
 use crate::store::Ledger;
@@ -112,7 +112,7 @@ impl SigningRequest {
 }
 
 /// This server's part in it.
-pub struct ViewSignatureShare {
+pub struct ConfigSignatureShare {
     pub view: View,
     pub share: SignatureShare,
     pub start: Signed<EpochStart>,
@@ -122,7 +122,7 @@ pub struct ViewSignatureShare {
     pub is_new: bool,
 }
 
-pub struct NextViewSigner {
+pub struct NextConfigSigner {
     pub trust: Arc<Trust>,
     pub identity: Arc<SigningKey>,
     pub witness: signing::Handle,
@@ -132,7 +132,7 @@ pub struct NextViewSigner {
     pub writing: Mutex<()>,
 }
 
-impl NextViewSigner {
+impl NextConfigSigner {
     /// Signs the next view, once and for all; gives the same view again if it has signed one before, whatever is asked for.
     ///
     /// From then on this server votes for nothing that is created after the next epoch has begun. All that it has voted for by now was created
@@ -147,7 +147,7 @@ impl NextViewSigner {
         request: &EndEpochRequest,
         caller: Caller,
         now: Timestamp,
-    ) -> Result<ViewSignatureShare, Error> {
+    ) -> Result<ConfigSignatureShare, Error> {
         let _writing = self.writing.lock();
         let (successor, is_new) = match self.files.successor(&self.trust)? {
             Some(signed) => (self.move_start(signed, request, now)?, false),
@@ -168,7 +168,7 @@ impl NextViewSigner {
             from_millis: successor.from.millis(),
             ..self.files.asked()?.unwrap_or_default()
         };
-        Ok(ViewSignatureShare { view: successor.view, share, start, asked, is_new })
+        Ok(ConfigSignatureShare { view: successor.view, share, start, asked, is_new })
     }
 
     /// The view that this server has signed, with the start that is asked for if it may sign that too.
@@ -177,10 +177,10 @@ impl NextViewSigner {
     /// Claims need one border, so this takes level 4.
     fn move_start(
         &self,
-        signed: SignedNextView,
+        signed: SignedNextConfig,
         request: &EndEpochRequest,
         now: Timestamp,
-    ) -> Result<SignedNextView, Error> {
+    ) -> Result<SignedNextConfig, Error> {
         let skew = self.trust.view().parameters().skew;
         let from = Timestamp::from_millis(request.from_millis).filter(|from| {
             // Nobody decides new exchanges between the earliest start that was signed and the one that counts.
@@ -188,11 +188,11 @@ impl NextViewSigner {
             signed.view.level() >= Level::FOURTH && is_in_time(*from, now, skew) && is_soon
         });
         let Some(from) = from else { return Ok(signed) };
-        let moved = SignedNextView { view: signed.view, from };
+        let moved = SignedNextConfig { view: signed.view, from };
         // "Nothing after this time" implies the same of a later one. An earlier one is a new promise.
         if from < signed.from {
             if self.ledger.tenure().ends().is_some_and(|end| end.is_agreed) {
-                return Ok(SignedNextView { from: signed.from, ..moved });
+                return Ok(SignedNextConfig { from: signed.from, ..moved });
             }
             self.ledger.tenure().end(EpochEnd { with: from, is_agreed: false });
             self.files.put_successor(&moved)?;
@@ -220,7 +220,7 @@ impl NextViewSigner {
         request: &EndEpochRequest,
         caller: Caller,
         now: Timestamp,
-    ) -> Result<SignedNextView, Error> {
+    ) -> Result<SignedNextConfig, Error> {
         let asked = SigningRequest::read(request)?;
         let change = asked.change.agreed(&self.trust)?;
         if self.files.is_cancelled(change.digest())? {
@@ -234,7 +234,7 @@ impl NextViewSigner {
         if caller == Caller::Member && view.level() >= Level::FOURTH && !self.is_requested(&view, request) {
             return Err(Error::Unrequested);
         }
-        let successor = SignedNextView { view, from: asked.from };
+        let successor = SignedNextConfig { view, from: asked.from };
         self.stop_voting(asked.from, now)?;
         let written = self.files.put_asked(request).and_then(|()| self.files.put_successor(&successor));
         if let Err(error) = written {

@@ -2,9 +2,9 @@
 
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{EndEpochRequest, EndEpochResponse, ShareState};
-use fairpost_node::reconfiguration::epoch_files::ConfirmedView;
-use fairpost_node::reconfiguration::sign_next_view;
-use fairpost_node::reconfiguration::view_signatures::{self, ViewSignature};
+use fairpost_node::reconfiguration::epoch_files::ConfirmedConfig;
+use fairpost_node::reconfiguration::next_config_signatures::{self, ConfigSignature};
+use fairpost_node::reconfiguration::sign_next_config;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::config_change::{self, ApprovedChange};
@@ -60,18 +60,18 @@ pub(super) async fn end(
     servers: &[Server],
     request: EndEpochRequest,
     key: &SigningKey,
-) -> Result<ConfirmedView, Error> {
+) -> Result<ConfirmedConfig, Error> {
     let needed = plan.trust.view().quorum().q();
     let all: Vec<(u16, &Server)> = (0..).zip(servers).collect();
     let mut said = ask(plan.trust.view(), &all, request.clone()).await;
-    if let Some(begun) = view_signatures::agreed(plan.trust, &said.words)? {
+    if let Some(begun) = next_config_signatures::agreed(plan.trust, &said.words)? {
         return Ok(begun);
     }
     // Somebody has signed long ago, and the others have decided more since.
     if plan.change.change().next().draft().parameters.feature_level >= Level::FOURTH.get() {
-        let from = sign_next_view::next_start(operator::now(), plan.trust.view().parameters().skew);
+        let from = sign_next_config::next_start(operator::now(), plan.trust.view().parameters().skew);
         said = ask(plan.trust.view(), &all, EndEpochRequest { from_millis: from.millis(), ..request }).await;
-        if let Some(begun) = view_signatures::agreed(plan.trust, &said.words)? {
+        if let Some(begun) = next_config_signatures::agreed(plan.trust, &said.words)? {
             return Ok(begun);
         }
     } else if said.refuse.len() >= needed {
@@ -79,7 +79,7 @@ pub(super) async fn end(
         let shares = NewShares::parse(&request.new_shares)?;
         let proposed = propose(plan, servers, &shares, key).await?;
         said = ask(plan.trust.view(), &said.refuse, proposed).await;
-        if let Some(begun) = view_signatures::agreed(plan.trust, &said.words)? {
+        if let Some(begun) = next_config_signatures::agreed(plan.trust, &said.words)? {
             return Ok(begun);
         }
     }
@@ -90,7 +90,7 @@ pub(super) async fn end(
 /// The servers' responses to a request to end their epoch.
 #[derive(Default)]
 struct SigningResponses<'s> {
-    words: Vec<ViewSignature>,
+    words: Vec<ConfigSignature>,
     /// Those that have signed nothing, and don't sign this.
     refuse: Vec<(u16, &'s Server)>,
     problems: Vec<String>,
@@ -114,7 +114,7 @@ async fn ask<'s>(
                 return None;
             }
         };
-        match ViewSignature::read(view, member, &answer) {
+        match ConfigSignature::read(view, member, &answer) {
             Ok(word) => said.words.push(word),
             Err(error) => {
                 said.problems.push(format!("{} says {error}", server.name));
@@ -202,7 +202,7 @@ pub(super) async fn propose(
         return Err(Error::Waiting(problems.join("; ")));
     }
     let log = there.into_iter().max_by_key(|status| status.evidence_log_size).unwrap_or_default();
-    let from = sign_next_view::next_start(operator::now(), plan.trust.view().parameters().skew);
+    let from = sign_next_config::next_start(operator::now(), plan.trust.view().parameters().skew);
     let root = Digest::from_slice(&log.evidence_log_root);
     let root = root
         .ok_or_else(|| Error::Waiting("a server did not report the root hash of its evidence log".into()))?;
