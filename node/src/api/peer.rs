@@ -143,7 +143,8 @@ impl Peer for PeerService {
         let of_next = |command: &Command| matches!(command, Command::Party(demand) if tenure.owner_of(&demand.nro) == Owner::Next);
         if tenure.ends().is_some() && commands.iter().any(of_next) {
             return Err(error::unavailable(
-                "this mail belongs to the next cluster configuration (epoch), whose members decide its outcome",
+                "a reconfiguration has moved this mail to the cluster's new members, so the old ones cannot decide \
+                 its outcome",
             ));
         }
         let unordered = |fault: sequencer::Error| error::unavailable(fault.to_string());
@@ -278,8 +279,8 @@ impl Peer for PeerService {
         let told = self.healing.answer(member, LogResetStatus { era, call, start }).await;
         let unhealthy = || {
             Status::unavailable(
-                "this server is not known to be healthy, so it does not take part in \
-                 the vote on resetting the Raft log",
+                "this server has not passed a recent health check, so it does not take part in the vote on resetting \
+                 the Raft log",
             )
         };
         let LogResetStatus { era, call, start } = told.map_err(error::internal)?.ok_or_else(unhealthy)?;

@@ -74,7 +74,7 @@ impl RaftService {
         }
         let found = found.map_or("no Raft group".into(), hex::encode);
         Err(Status::failed_precondition(format!(
-            "this server is in the Raft group of {}, but the call is for {found}: one of the two servers has not \
+            "the servers are in different Raft groups (this one in {}, the caller in {found}): one of them has not \
              finished, or not started, its key ceremony (DKG)",
             self.group
         )))

@@ -134,7 +134,7 @@ impl Epochs for EpochService {
             self.prepare_newcomer(pending, change).await?
         } else {
             return Err(not_now(
-                &"this server is not running the cluster configuration (epoch) that this reconfiguration replaces",
+                &"this reconfiguration starts from a cluster configuration (epoch) that this server is not running",
             ));
         };
         Ok(Response::new(PrepareEpochResponse { runs }))
@@ -179,7 +179,7 @@ impl Epochs for EpochService {
         let engine = match ApprovedChange::parse(&request.get_ref().change) {
             Ok(change) => self.ended_by(&change).ok_or_else(|| {
                 not_now(
-                    &"this server is not running the cluster configuration (epoch) that this reconfiguration replaces",
+                    &"this reconfiguration starts from a cluster configuration (epoch) that this server is not running",
                 )
             }),
             Err(_) => self.engines.of(&request),

@@ -60,8 +60,8 @@ impl SkewPolicy {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnfitToLead {
     #[error(
-        "this server's clock shows {now}, and {} more than {skew} away, so fewer than {quorum} of {members} members \
-         would vote for its entries; synchronize the clock (NTP)",
+        "this server's clock shows {now}, and differs from other members' clocks by more than {skew} ({}), so fewer \
+         than {quorum} of {members} members would vote for its entries; synchronize the clock (NTP)",
         listed(away)
     )]
     Clock {
@@ -74,18 +74,21 @@ pub enum UnfitToLead {
     },
     #[error(
         "this server's clock shows {now}, but its log has an uncommitted entry dated {last}, more than {skew} ahead; \
-         another leader will replace it"
+         another member will take over as leader"
     )]
     Log { now: Timestamp, last: Timestamp, skew: Span },
-    #[error("this server was told to step down as leader")]
+    #[error(
+        "this server is giving up leadership because of a drain, a leadership transfer, low disk space or a \
+         shutdown"
+    )]
     Resting,
     #[error(
         "too many members suspect this server of being a faulty leader, and have stopped following it in this Raft term"
     )]
     Suspected,
     #[error(
-        "this server's data was rolled back, so it may have lost entries that it acknowledged; another leader will \
-         replace it"
+        "this server's data was rolled back, so it may have lost entries that it acknowledged; another member will \
+         take over as leader"
     )]
     SetBack,
 }

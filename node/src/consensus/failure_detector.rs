@@ -225,7 +225,8 @@ impl Handle {
         let doubts = &self.inner().doubts;
         let signed = doubts.0.electorate.suspect(leader, term);
         if let Some(signed) = signed.filter(|signed| !doubts.0.known.lock().has(signed)) {
-            warn!(leader, term, %problem, "suspecting the leader of being faulty");
+            warn!(leader, term, %problem, "this server suspects the leader of being faulty, and reports that to the \
+                other members");
             // What this node has signed is right.
             let _ = doubts.hear(&[signed], Some((leader, term)));
         }

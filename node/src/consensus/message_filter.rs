@@ -63,9 +63,13 @@ pub const AHEAD: u64 = 1 << 20;
 pub enum Violation {
     #[error("node {found} sent a message in the name of node {expected}")]
     NotTheSender { expected: u64, found: u64 },
-    #[error("node {found} acts as leader of term {term}, but its Raft vote is not marked as elected")]
+    #[error(
+        "node {found} acts as leader of term {term}, but its message does not say that it won that election"
+    )]
     NotElected { term: u64, found: u64 },
-    #[error("node {found} requests votes in term {term}, but its Raft vote is already marked as elected")]
+    #[error(
+        "node {found} requests votes in term {term}, but its message claims that it has already won that election"
+    )]
     AlreadyElected { term: u64, found: u64 },
     #[error("{what} in a Raft message is {found}, but the maximum is {MAX_NUMBER}")]
     TooGreat { what: &'static str, found: u64 },
@@ -89,7 +93,10 @@ pub enum Violation {
     NotSent { sent: String, found: String },
     #[error("node {node} has lost entry {index}, which it had acknowledged")]
     Forgotten { node: u64, index: u64 },
-    #[error("the follower reports a conflict before the first log entry")]
+    #[error(
+        "the follower reports a log mismatch, which is impossible: the leader sent entries from the very start \
+         of the log"
+    )]
     BeforeFirst,
     #[error("entry {expected} expected, {found} found")]
     NotConsecutive { expected: u64, found: u64 },

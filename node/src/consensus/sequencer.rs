@@ -63,7 +63,10 @@ pub enum Error {
     /// It is not known whether the entry was ordered: the ledger will tell.
     #[error("the entry may not have been committed: {0}")]
     Unknown(String),
-    #[error("this mail belongs to the next cluster configuration (epoch), whose members decide its outcome")]
+    #[error(
+        "a reconfiguration has moved this mail to the cluster's new members, so the old ones cannot decide its \
+         outcome"
+    )]
     NextEpoch,
     #[error("the server is shutting down")]
     Stopped,

@@ -81,8 +81,7 @@ impl Handle {
                 }
             }
             let staged = staged.inspect(|_| {
-                info!(from, position = ?meta.last_log_id, "a snapshot was verified after it was \
-                    received from the leader")
+                info!(from, position = ?meta.last_log_id, "received and verified a snapshot from the leader")
             });
             SnapshotData::Staged(staged.inspect_err(|_| metrics::snapshot_refused())?)
         };

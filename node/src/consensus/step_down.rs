@@ -34,8 +34,13 @@ pub(super) async fn watch(handle: Handle) {
         if unfit.is_some() != held {
             held = unfit.is_some();
             match &unfit {
-                Some(unfit) => warn!(%unfit, "this server is unfit to be leader"),
-                None => info!("this server is eligible to be leader again"),
+                Some(unfit) => {
+                    warn!(%unfit, "this server must not be leader at the moment: it stops sending \
+                    heartbeats, so that another member is elected")
+                }
+                None => info!(
+                    "this server is eligible to be leader again: the problem reported earlier is resolved"
+                ),
             }
         }
         handle.inner().silent.store(held, Ordering::Relaxed);

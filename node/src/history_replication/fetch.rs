@@ -259,7 +259,8 @@ impl Batch {
             for bytes in encoded {
                 let Record::Kept(leaf) = Record::parse(&bytes).map_err(invalid)? else {
                     return Err(invalid(
-                        "the fetched log has the wrong record type where a mail's signed evidence should be",
+                        "the log fetched from another member is malformed: expected a mail's signed evidence, found \
+                         a different kind of record",
                     ));
                 };
                 verifier.take(Record::Kept(leaf.clone()), &mut tokens);

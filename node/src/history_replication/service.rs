@@ -194,7 +194,10 @@ impl Handle {
             ),
             Err(error) => self.warn_of(
                 &error,
-                &format!("the history of configuration epoch {epoch} could not be fetched from {member}"),
+                &format!(
+                    "failed to fetch the history of epoch {epoch} (an earlier cluster configuration) from \
+                     {member}"
+                ),
             ),
         }
         *self.0.fetching.lock() = None;

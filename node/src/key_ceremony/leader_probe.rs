@@ -102,8 +102,8 @@ async fn run(orderer: &MessageProposer, account: ProbeRequester, message: &Messa
             // Whoever leads next is not kept waiting by one that does not answer.
             tokio::select! {
                 given = orderer.submit(account, bytes, false) => if let Err(problem) = given {
-                    debug!(problem, "the test message that checks whether the leader makes progress is not committed \
-                        yet");
+                    debug!(problem, "the leader has not yet committed the key ceremony message that this server sent \
+                        to check its progress; retrying");
                 },
                 _ = leader.changed() => {}
             }

@@ -94,7 +94,8 @@ impl CeremonyMachine {
             return refusal.to_string();
         }
         let author = author(state.ceremony.proposal(), &message);
-        info!(index, kind = %message.kind(), author, "applied a key ceremony message");
+        info!(index, kind = %message.kind(), author, "applied a committed message of the key ceremony (distributed \
+            key generation)");
         state.transcript.push(message);
         String::new()
     }

@@ -68,9 +68,8 @@ pub enum Error {
     #[error("{path}: {source}")]
     Passphrase { path: PathBuf, source: passphrase::Error },
     #[error(
-        "the key share {path} is a read-only systemd credential, and is not yet bound to the database that records \
-         this server's signatures: point `share` at a file, run the server once, then create the credential from that \
-         file"
+        "the key share {path} is a read-only systemd credential, but the server must write its database's ID into it \
+         on first use: point `share` at a file, run the server once, then create the credential from that file"
     )]
     Credential { path: PathBuf },
     #[error("the key share in {path} does not match the cluster's public commitment: restore the right file")]
@@ -327,7 +326,7 @@ fn read(path: &Path, owner: &Owner) -> Result<(Content, Option<[u8; 16]>), Error
         }
         (3, ..) => {
             return Err(malformed(
-                "key share file format 3 marks an erased share, so the file must not contain a share".into(),
+                "the key share file is marked as erased (format 3), but still contains a share".into(),
             ));
         }
         (found, ..) => {

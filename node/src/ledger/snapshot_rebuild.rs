@@ -199,8 +199,8 @@ impl Rebuild {
         }
         if (sequence > 0 && block.index <= index) || block.time < time || block.time > self.state.time {
             return Err(wrong(format!(
-                "the snapshot's block {} has index {} and time {}: it must follow index {index} and time {time}, and \
-                 not be later than {}",
+                "the snapshot's block {} is out of order: it has index {} and time {}, but the previous block has \
+                 index {index} and time {time}, and the snapshot ends at time {}",
                 block.sequence, block.index, block.time, self.state.time
             )));
         }
@@ -308,8 +308,8 @@ impl Rebuild {
         // Without any entry there is no time either.
         if expected != found || self.progress.last.2 != self.state.time {
             return Err(wrong(format!(
-                "the snapshot's state declares the log position {expected:?} at time {}, but its blocks give {found:?} \
-                 at {}",
+                "the snapshot is inconsistent: it says that its log ends at {expected:?} (time {}), but its blocks \
+                 end at {found:?} (time {})",
                 self.state.time, self.progress.last.2
             )));
         }

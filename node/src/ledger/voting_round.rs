@@ -50,37 +50,46 @@ use crate::messages::signer::{SignerError, signed_by};
 pub enum Error {
     #[error("NRO: {0}")]
     Nro(cose::Error),
-    #[error("cannot open another voting round on the outcome of mail {0}: it has had no first round")]
+    #[error("cannot open a new voting round on mail {0}: the log has no first round for that mail")]
     NoFirst(ExchangeId),
-    #[error("the outcome of mail {0} is already decided in the same log entry")]
+    #[error(
+        "cannot open a new voting round on mail {0}: an earlier command in the same log entry already proposes \
+         its outcome"
+    )]
     SameEntry(ExchangeId),
     #[error("the vote on the outcome of mail {0} has reached the maximum number of voting rounds")]
     NoMore(ExchangeId),
-    #[error("request {place} for a new voting round is invalid: {source}")]
+    #[error("a request for a new voting round (number {place} in the list) is invalid: {source}")]
     Statement { place: usize, source: cose::Error },
     /// The statements do not stand in ascending order of their signers, so that one may be there twice.
     #[error(
-        "the requests for a new voting round are not sorted by signer: request {place} is signed by {found}, which \
-         must sort after {before}"
+        "the requests for a new voting round must be in ascending order of signer, but number {place} is signed by \
+         {found} and follows one signed by {before}"
     )]
     Order { place: usize, before: KeyId, found: KeyId },
-    #[error("request {place} for a new voting round is invalid: {source}")]
+    #[error("a request for a new voting round (number {place} in the list) is invalid: {source}")]
     Signer { place: usize, source: SignerError },
     #[error(
-        "request {place} for a new voting round is about mail {found}, but the sender's signed evidence is for mail \
-         {expected}"
+        "a request for a new voting round (number {place} in the list) is for mail {found}, but the round is for \
+         mail {expected}"
     )]
     Exchange { place: usize, expected: ExchangeId, found: ExchangeId },
-    #[error("request {place} for a new voting round asks for round {found}, expected {expected}")]
+    #[error(
+        "a request for a new voting round (number {place} in the list) names round {found}, expected {expected}"
+    )]
     Round { place: usize, expected: Round, found: Round },
-    #[error("a new voting round has signed requests from {found} members, but {needed} are required")]
+    #[error("only {found} members have signed a request for a new voting round, but {needed} are required")]
     Count { needed: usize, found: usize },
-    #[error("request {place} for a new voting round has an invalid quorum certificate: {source}")]
+    #[error(
+        "a request for a new voting round (number {place} in the list) has an invalid quorum certificate: \
+         {source}"
+    )]
     Certificate { place: usize, source: vote::Error },
     #[error("{verdict} at {time}: {source}")]
     Evidence { verdict: Verdict, time: Timestamp, source: evidence::Error },
     #[error(
-        "the quorum voted on evidence with the digests {expected:?}, but evidence with {found:?} was submitted"
+        "the evidence submitted for the new voting round differs from what the quorum voted on: its digests are \
+         {found:?}, expected {expected:?}"
     )]
     ForeignEvidence {
         /// The digests that the leaf names: of the NRO and of the evidence.
@@ -88,8 +97,8 @@ pub enum Error {
         found: (Digest, Option<Digest>),
     },
     #[error(
-        "the mail's outcome cannot be decided at {time}: it was not accepted in time, withdrawn or refused, and \
-         expires only at {due}"
+        "the mail's outcome cannot be decided at {time}: there is no timely receipt, withdrawal or refusal, and the \
+         mail does not expire until {due}"
     )]
     Nothing { time: Timestamp, due: Timestamp },
 }

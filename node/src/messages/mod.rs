@@ -39,7 +39,10 @@ pub enum PartialOrFullSignature {
 pub enum ShareRequestError {
     #[error("{0}")]
     None(String),
-    #[error("the member gave no signature share: it has not seen a quorum of votes yet, or may not sign")]
+    #[error(
+        "the member gave no signature share: either it has not seen a quorum of votes yet, or it is not allowed \
+         to sign"
+    )]
     Nothing,
     #[error("the response is not a valid signature share: {problem}")]
     Malformed { bytes: Vec<u8>, problem: String },

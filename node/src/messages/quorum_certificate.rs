@@ -56,7 +56,9 @@ pub enum Error {
     )]
     Evidence { expected: (Digest, Option<Digest>), found: (Digest, Option<Digest>) },
     /// An acknowledgement is by nobody in the view, for something else, or there twice.
-    #[error("the acknowledgement by {0} does not match this quorum certificate")]
+    #[error(
+        "the acknowledgement that member {0} signed is a duplicate, or is for a different quorum certificate"
+    )]
     Acknowledgement(KeyId),
     #[error("an acknowledgement: {0}")]
     Signer(#[from] SignerError),

@@ -137,7 +137,8 @@ impl ChangeDriver {
                 }
                 Ok(None) => debug!("too few servers have signed the same new configuration"),
                 Err(error) => {
-                    debug!(%error, "the servers' signatures do not yet yield a valid new configuration")
+                    debug!(%error, "failed to combine the servers' signatures on the new cluster configuration; \
+                        retrying")
                 }
             }
             tokio::select! {

@@ -86,17 +86,16 @@ impl ClaimFetcher<'_> {
                         self.tenure.hear(place, claims);
                         return info!(
                             member = member.name,
-                            "fetched the list of mails on which a member of the previous cluster configuration has \
-                             voted or may still vote"
+                            "fetched a previous member's list of the mails that it has voted on or may still vote on"
                         );
                     }
                     Err(Error::NotGiven(status)) => {
-                        debug!(member = member.name, %status, "failed to fetch the list of mails on which a member of \
-                            the previous cluster configuration has voted or may still vote")
+                        debug!(member = member.name, %status, "failed to fetch a previous member's list of the mails \
+                            that it has voted on or may still vote on; retrying")
                     }
                     Err(Error::NotKept(error)) => {
-                        warn!(member = member.name, %error, "failed to store the list of mails on which a member of \
-                            the previous cluster configuration has voted or may still vote");
+                        warn!(member = member.name, %error, "failed to store a previous member's list of the mails \
+                            that it has voted on or may still vote on; retrying");
                         sleep(REST).await;
                     }
                 }

@@ -188,7 +188,8 @@ impl EpochHandover {
         match timeout(2 * DRAIN, self.is_frozen.subscribe().wait_for(|is_frozen| *is_frozen)).await {
             Ok(Ok(_)) => Ok(&self.closer),
             _ => Err(Status::aborted(
-                "this server has not yet stopped voting under the old cluster configuration: retry",
+                "the reconfiguration is still in progress on this server, which can still vote under the old cluster \
+                 configuration: retry",
             )),
         }
     }
@@ -305,8 +306,8 @@ impl EpochHandover {
             pauses.pause_briefly().await;
         }
         warn!(
-            "no leader confirmed the last log entry of the old cluster configuration: using this server's own log to \
-             close it"
+            "no leader confirmed where the old cluster configuration's log ends: treating this server's own last \
+             entry as the end"
         );
     }
 
@@ -320,8 +321,8 @@ impl EpochHandover {
         persist("erasing the key share", move || witness.erase_share()).await;
         if self.own.witness.is_share_erased() {
             info!(
-                "erased the key share of the old cluster configuration, which from here on only serves the outcomes \
-                 already decided"
+                "erased the key share of the old cluster configuration: outcomes decided under that configuration \
+                 remain available"
             );
         } else {
             warn!(

@@ -36,14 +36,14 @@ pub(super) async fn forward_revocations(ledger: &Ledger, next: &View, own: KeyId
             if let Err(problem) =
                 ApprovedRevocation::parse(&revocation).and_then(|approved| approved.agreed(next))
             {
-                warn!(%problem, "a certificate must be revoked again: the new cluster configuration has different \
-                    operators or CAs");
+                warn!(%problem, "a certificate revocation does not carry over to the new cluster configuration, \
+                    whose operators or CAs differ: revoke the certificate again");
                 continue;
             }
             let (request, pauses) = (RevokeCertificateRequest { revocation }, Backoff::new());
             while let Err(status) = server.revoke_certificate(timed(request.clone())).await {
-                debug!(%status, "the new cluster configuration has not yet accepted a certificate revocation carried \
-                    over from the old one");
+                debug!(%status, "failed to forward a certificate revocation to the new cluster configuration; \
+                    retrying");
                 pauses.pause().await;
             }
         }

@@ -364,13 +364,13 @@ async fn bring_in(
     let deadline = Signed::<Nro>::parse(&demand.nro).ok().map(|nro| nro.payload().terms.expires);
     match order(&exchange, demand, ledger, orders).await? {
         Handed::Decided => {
-            info!(%exchange, "a request that was resubmitted after a log truncation is in the log again");
+            info!(%exchange, "a client request lost in a log truncation was resubmitted, and is in the log again");
             Ok(None)
         }
         Handed::Missing => Ok(Some(Turn { from: clock::now(), exchange, expires: None })),
         Handed::Refused(problem) => {
-            warn!(%exchange, ?deadline, "a request that was resubmitted after a log truncation was rejected: this \
-                server will propose that its mail expires once the deadline has passed");
+            warn!(%exchange, ?deadline, "a client request lost in a log truncation was rejected on resubmission: \
+                after the mail's deadline, this server will propose to record the mail as expired");
             // What is wrong with a certificate may name its person.
             debug!(%exchange, problem, "reason for the rejection");
             Ok(deadline.map(|deadline| Turn { from: deadline, exchange, expires: Some(deadline) }))
@@ -389,14 +389,15 @@ async fn expire(
     let demand = ClientCommand { verdict: Verdict::Expired, nro, evidence: None };
     match order(&exchange, demand, ledger, orders).await? {
         Handed::Decided => {
-            info!(%exchange, "a request was rejected after a log truncation, but the log already records an outcome \
-                for its mail")
+            info!(%exchange, "no need to record a mail as expired after a log truncation: the log already has an \
+                outcome for it")
         }
         Handed::Missing => {
             return Ok(Some(Turn { from: clock::now(), exchange, expires: Some(deadline) }));
         }
         Handed::Refused(problem) => {
-            warn!(%exchange, "failed to propose that a mail expires, after its resubmitted request was rejected");
+            warn!(%exchange, "failed to record a mail as expired: its request was lost in a log truncation and could \
+                not be resubmitted, so the mail remains undecided");
             debug!(%exchange, problem, "reason why it did not expire");
         }
     }
@@ -454,8 +455,8 @@ async fn openings(ledger: &Ledger, witness: &Store, orders: &impl Resubmitter) -
                             is open again")
                     }
                     Err(problem) => {
-                        debug!(%exchange, %round, problem, "a voting round that was lost when a forked log was \
-                            truncated has not been reopened yet")
+                        debug!(%exchange, %round, problem, "failed to reopen a mail's voting round that was lost in \
+                            a log truncation; retrying")
                     }
                 }
                 tried = true;

@@ -195,7 +195,10 @@ impl Engine {
             match fork::plan(to, ledger, &self.log).await {
                 Ok(()) => self.restart = Some(StopReason::TruncateFork),
                 Err(error) => {
-                    let problem = format!("failed to record where to truncate the forked log: {error}");
+                    let problem = format!(
+                        "the log has forked and must be truncated, but the truncation point could \
+                         not be saved: {error}"
+                    );
                     signals.fatal.send_replace(Some(problem));
                 }
             }

@@ -232,7 +232,12 @@ impl Actor {
                  answers, but does not sign"
             ),
             SigningState::RolledBack { own, found } => {
-                error!(own, found, "this server's data was rolled back: it still answers, but does not sign");
+                error!(
+                    own,
+                    found,
+                    "this server's data was rolled back to an older copy: the server still answers, \
+                     but does not sign, to avoid contradicting its earlier signatures"
+                );
             }
             _ => {}
         }
@@ -453,12 +458,12 @@ impl Actor {
         let stated = decided.and_then(|()| {
             let stated = self.shared.engine(|engine| engine.statement(&exchange, round))?;
             stated.ok_or_else(|| {
-                Error::Closed("failed to store this server's statement for a new voting round".into())
+                Error::Closed("failed to store this server's request for a new voting round".into())
             })
         });
         if let Err(Error::Refused(refusal)) = &stated {
             debug!(%exchange, %round, %refusal, "refusing to sign a request for a new voting round on a mail's \
-                outcome");
+                outcome: a safety rule forbids it");
             self.shared.refusals.add(
                 SignatureKind::Statement,
                 &exchange,
@@ -499,8 +504,7 @@ impl Actor {
                         Err(problem) => debug!(
                             member,
                             problem,
-                            "checking whether this server's data was rolled back: a member did not report the \
-                             latest signature that it has from this server"
+                            "a member did not answer the check for whether this server's data was rolled back; retrying"
                         ),
                     }
                     tokio::time::sleep(pause).await;

@@ -203,8 +203,13 @@ impl Handle {
         self.0.past.facts.consult(exchange).await;
         let (answer, stated) = oneshot::channel();
         let ask = StatementRequest { exchange: *exchange, round, answer };
-        let busy =
-            || Error::Closed("too many requests for statements, or the server is shutting down".into());
+        let busy = || {
+            Error::Closed(
+                "cannot sign a request for a new voting round: too many are queued, or the server is \
+                 shutting down"
+                    .into(),
+            )
+        };
         self.0.asked.try_send(ask).map_err(|_| busy())?;
         stated.await.unwrap_or_else(|_| Err(busy()))
     }

@@ -386,8 +386,7 @@ impl Handle {
             Err(problem) => {
                 throttled!(
                     self.0.reported, (signer, None) => info,
-                    kind = kind.word(), %signer, %problem, "a supposed proof that a member misbehaved failed \
-                        verification"
+                    kind = kind.word(), %signer, %problem, "ignoring an invalid proof of a member's misbehaviour"
                 );
                 return false;
             }

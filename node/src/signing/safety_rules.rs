@@ -18,20 +18,24 @@ pub enum Refusal {
     )]
     AlreadyVoted { round: Round, held: Digest, asked: Digest },
     #[error(
-        "this server has promised not to sign before voting round {promised}, so cannot sign in round {asked}"
+        "this server cannot sign in round {asked}: it has signed a request for a new voting round ({promised}), \
+         which rules that out"
     )]
     Promised { promised: Round, asked: Round },
     #[error("the entry's timestamp is {time}, but it arrived at {seen}: more than {skew} apart")]
     NotWitnessed { time: Timestamp, seen: Timestamp, skew: Span },
-    #[error("this server does not know the arrival time of the log entry dated {time}")]
+    #[error(
+        "this server cannot check the log entry's timestamp ({time}), because it has no record of the entry's \
+         arrival time"
+    )]
     NeverSeen { time: Timestamp },
     #[error(
-        "the recipient's receipt arrived in time, at {seen}, but the leader proposes to record the mail as expired"
+        "this server does not vote to record the mail as expired: the recipient's receipt arrived in time, at {seen}"
     )]
     ReceiptSeen { seen: Timestamp },
     #[error(
-        "this server already signed the evidence log of size {held} with root {held_root}, so cannot sign size {asked} \
-         with root {asked_root}"
+        "signing the evidence log at size {asked} with root {asked_root} could contradict this server's earlier \
+         signature, at size {held} with root {held_root}"
     )]
     NotLonger { held: u64, held_root: Digest, asked: u64, asked_root: Digest },
     #[error("this server has no quorum certificate (a quorum's signed votes) for this mail")]
@@ -44,36 +48,45 @@ pub enum Refusal {
         "this server already acknowledged the mail outcome {held} in round {round}, so cannot acknowledge {asked}"
     )]
     AlreadyAcknowledged { round: Round, held: Digest, asked: Digest },
-    #[error("this request applies only to voting rounds after the first, not to round {asked}")]
+    #[error(
+        "round {asked} is the mail's first voting round, which needs neither acknowledgements nor a request for \
+         a new voting round"
+    )]
     FirstRound { asked: Round },
     #[error(
-        "this server was asked to agree to voting round {asked}, but the last round in the log is {last}"
+        "this server cannot sign a request for a new voting round ({asked}): it must directly follow the mail's last \
+         round in the log ({last})"
     )]
     NotNext {
         /// The exchange's last round in the applied log; none if it has none.
         last: u32,
         asked: Round,
     },
-    #[error("the current voting round has been open for {waited}, and times out only after {patience}")]
+    #[error(
+        "it is too early to request a new voting round: the current one has been open for {waited}, and times \
+         out after {patience}"
+    )]
     TooSoon { waited: Span, patience: Span },
     #[error("the mail's outcome is already decided: this server has the cluster's threshold signature on it")]
     Decided,
     #[error(
-        "the stored quorum certificate of round {round} belongs to a different branch of the log than the one that \
-         this server has applied"
+        "this server cannot produce its quorum certificate for voting round {round}: the votes are for another \
+         branch of a forked log"
     )]
     Elsewhere { round: Round },
     #[error(
-        "the mail's outcome cannot be decided yet: no quorum has voted on it, and it was not accepted in time, \
-         withdrawn or refused, nor has it expired"
+        "the mail's outcome cannot be decided yet: the mail has not expired, and there is no quorum of votes, timely \
+         receipt, withdrawal or refusal"
     )]
     NothingYet,
     #[error(
-        "the mail was created under another cluster configuration (epoch), whose members decide its outcome"
+        "this server does not vote on the mail: it belongs to another cluster configuration (epoch), whose members \
+         decide its outcome"
     )]
     OtherEpoch,
     #[error(
-        "members of an earlier cluster configuration have voted on this mail's outcome: a new voting round is required"
+        "this server cannot vote on the mail in this round, which an earlier cluster configuration already used: a \
+         new voting round is required"
     )]
     Inherited,
 }

@@ -87,15 +87,16 @@ pub fn root(block: &Block, leaves: &VerdictBitmap) -> Digest {
 pub enum Problem {
     #[error(transparent)]
     Signer(#[from] SignerError),
-    #[error("the vote is on log entry {found}, expected {expected}")]
+    #[error("the member's vote is for log entry {found}, but was received for entry {expected}")]
     Sequence { expected: u64, found: u64 },
     #[error(
-        "the vote is signed for the Merkle root {expected}, but the mail outcomes that it lists hash to {found}"
+        "the member's vote does not match the mail outcomes that it lists: it signs the Merkle root {expected}, but \
+         they hash to {found}"
     )]
     Ballot { expected: Digest, found: Digest },
     #[error(
-        "a member acknowledged the mail outcome {found} in voting round {round}, but the log entry does not contain \
-         that outcome"
+        "a member acknowledged a mail outcome that the log entry does not propose (outcome {found}, voting round \
+         {round})"
     )]
     NoLeaf { round: Round, found: Digest },
     #[error("{}", contradiction(both))]

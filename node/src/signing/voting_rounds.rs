@@ -148,7 +148,8 @@ impl Service {
                             match &tried {
                                 Ok(Ok(())) => {}
                                 Ok(Err(problem)) => debug!(%exchange, problem, "failed to open a new voting round"),
-                                Err(_) => debug!(%exchange, "timed out opening a new voting round"),
+                                Err(_) => debug!(%exchange, "timed out opening a new voting round on a mail's \
+                                    outcome; will retry while the mail is undecided"),
                             }
                             (exchange, matches!(tried, Ok(Ok(()))))
                         });
@@ -224,8 +225,8 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
         let answer = match answer {
             Ok(answer) => answer,
             Err(problem) => {
-                debug!(%exchange, round = %next, problem, "a member did not send its signed agreement to a new voting \
-                    round");
+                debug!(%exchange, round = %next, problem, "a member did not send its signed request for a new voting \
+                    round on a mail's outcome");
                 continue;
             }
         };
@@ -241,8 +242,8 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
                     .map_err(|error| fail(&error))?;
             }
             Err(problem) => {
-                debug!(%exchange, round = %next, member, %problem, "a member's signed agreement to a new voting round \
-                    is invalid");
+                debug!(%exchange, round = %next, member, %problem, "a member sent an invalid request for a new \
+                    voting round on a mail's outcome");
                 if problem.is_lie() && member != own_index {
                     options.witness.blame().statement(member, &exchange, &problem, &bytes);
                 }
@@ -255,14 +256,15 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
         if let Some((opening, leaf)) = assembled.map_err(|error| fail(&error))? {
             options.lead.order(Command::Round(opening)).await?;
             let (round, verdict) = (leaf.round, leaf.verdict);
-            info!(%exchange, %round, %verdict, "opened a new voting round after a split vote");
+            info!(%exchange, %round, %verdict, "opened a new voting round on a mail's outcome, because the members' \
+                votes were split");
             metrics::opened();
             return Ok(());
         }
     }
     Err(format!(
-        "the states that {} members reported for voting round {next} do not determine which outcome to propose for the \
-         mail",
+        "{} members sent a request for a new voting round ({next}), but these are not enough to determine which \
+         outcome to propose for the mail",
         collected.statements.len()
     ))
 }

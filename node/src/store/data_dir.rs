@@ -123,7 +123,7 @@ impl DataDir {
             None => Ok(1),
             Some(bytes) => match serde_json::from_slice(&bytes) {
                 Ok(Current { generation: 0 }) => {
-                    Err(corrupt("the database generation number is 0, expected 1 or more".into()))
+                    Err(corrupt("the ledger database's generation number is 0, expected 1 or more".into()))
                 }
                 Ok(Current { generation }) => Ok(generation),
                 Err(error) => Err(corrupt(error.to_string())),

@@ -263,7 +263,7 @@ impl History {
         match Record::parse(&bytes).map_err(|error| self.corrupt(error))? {
             Record::Entry(entry) => Ok(Some(entry)),
             _ => Err(self.corrupt(format!(
-                "the record stored for log entry {sequence} of epoch {epoch} has the wrong type"
+                "expected log entry {sequence} of epoch {epoch}, but found a different kind of record in its place"
             ))),
         }
     }

@@ -124,8 +124,8 @@ pub(super) fn mark(path: &Path) -> io::Result<()> {
         let (_, end) = ends(&log);
         // Neither a length nor a type.
         if let Some([0, 0, 0]) = log.get(end.saturating_add(CHECKSUM)..end.saturating_add(HEADER)) {
-            warn!(file = %path.display(), byte = end, "there are zeros where a record of the write-ahead log should \
-                begin");
+            warn!(file = %path.display(), byte = end, "the write-ahead log has zeros where a record should begin: \
+                marking it as corrupt, so that RocksDB does not silently skip records");
             let file = OpenOptions::new().write(true).open(&path)?;
             // A record without content, whose checksum does not hold.
             file.write_all_at(&[WHOLE], (end + HEADER - 1) as u64)?;

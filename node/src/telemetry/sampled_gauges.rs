@@ -103,7 +103,11 @@ impl Service {
         for (index, member) in others() {
             let Some(heard) = consensus.hears(index.into()) else { return };
             match silence.look(index, heard, QUIET) {
-                Some(true) => info!(member = member.name, "a member answers the leader again"),
+                Some(true) => info!(
+                    member = member.name,
+                    "a member that was unreachable is answering the leader \
+                     again"
+                ),
                 Some(false) => {
                     let because = consensus.failure(index.into());
                     warn!(member = member.name, because, "a member does not answer the leader");

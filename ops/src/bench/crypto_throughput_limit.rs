@@ -68,7 +68,9 @@ pub enum Error {
     #[error(transparent)]
     Identity(#[from] fairpost::identity::Error),
     /// Good tokens do not verify together.
-    #[error("valid threshold signatures failed batch verification")]
+    #[error(
+        "the benchmark's own threshold signatures failed batch verification, although they should be valid"
+    )]
     Tokens,
     /// No key can be dealt.
     #[error(transparent)]

@@ -278,7 +278,12 @@ impl ServerConnections {
         loop {
             let request = self.request(signer, exchange, method, body, evidence)?;
             let Some(client) = self.connection(*turn) else {
-                return Err(self.fault(*turn, method, exchange, "there is no such node".into()));
+                return Err(self.fault(
+                    *turn,
+                    method,
+                    exchange,
+                    "the benchmark has no connection to this server".into(),
+                ));
             };
             let (answer, idle) = (ask(client, request).await, work.answered.get().elapsed());
             match answer {

@@ -185,8 +185,8 @@ fn revoke(files: &ClusterFileArgs, only_approve: bool, parts: &[PathBuf]) -> any
             Ok(()) => format!("and in epoch {epoch}\n"),
             Err(problem) => {
                 format!(
-                    "the certificate is not revoked in epoch {epoch}, an earlier cluster configuration that may still \
-                     decide the mails sent under it: {problem}\n"
+                    "failed to revoke the certificate in epoch {epoch} (the previous cluster configuration), which \
+                     may still accept it for older mails: {problem}\n"
                 )
             }
         })?;

@@ -119,7 +119,7 @@ async fn a_leader_names_a_member_that_is_down_once_and_not_with_every_heartbeat(
     assert!(about.count() <= LINES * terms && !logs.contains("ERROR"), "{logs}");
     assert!(logs.lines().any(|line| line.contains(&name) && line.contains("Connection refused")), "{logs}");
     cluster.launch(down).unwrap();
-    says(&cluster, "a member answers the leader again").await;
+    says(&cluster, "is answering the leader again").await;
 
     // Without a leader whoever is left says whom it can't reach, and why.
     let left = (cluster.leader().await.unwrap() + 1) % 4;

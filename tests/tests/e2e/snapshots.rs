@@ -133,7 +133,7 @@ async fn behind_a_purged_log_nodes_come_back_by_verified_snapshots() {
     let log = cluster.log(3);
     let said = |what: &str| log.lines().filter(|line| line.contains(what)).count();
     // A slow node may need more than one.
-    let (snapshots, skipped) = (said("a snapshot was verified"), said("entries that arrived in a snapshot"));
+    let (snapshots, skipped) = (said("verified a snapshot"), said("received them in a snapshot"));
     assert!(
         (1..=snapshots).contains(&skipped),
         "entries that never were here are passed over together:\n{log}"
@@ -224,7 +224,7 @@ async fn a_node_killed_while_it_takes_a_snapshot_starts_with_the_old_ledger_or_t
     // At each step that it tells of, the process is killed as soon as the step is in its log.
     for step in [
         "receiving a snapshot whose log a quorum has signed",
-        "a snapshot was verified",
+        "verified a snapshot",
         "the ledger (state machine) is restored",
         "serving",
     ] {

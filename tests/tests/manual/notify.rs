@@ -148,7 +148,7 @@ async fn secrets_can_be_credentials_of_the_service_manager() {
     hand_over(credentials.path(), &cluster, "share.toml", 0o400);
     with(&format!("{both}share = 'credential:share.toml'\n"));
     let said = refused(&mut cluster).await;
-    assert!(said.contains("is not yet bound to the database"), "{said}");
+    assert!(said.contains("is a read-only systemd credential"), "{said}");
     with("");
     for node in 0..4 {
         cluster.launch(node).unwrap();

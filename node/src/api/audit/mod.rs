@@ -138,7 +138,8 @@ impl Audit for AuditService {
         let (source, halted) = (engine.audit.clone(), engine.member.halted.clone());
         // Under load thousands of tokens wait, and a backup should have them. What can't be kept now is in the next one.
         if let Ok(Err(problem)) = timeout(CHECKING, source.copies.check_all()).await {
-            warn!(%problem, "failed to store the threshold signatures received from other members before an export");
+            warn!(%problem, "failed to store the threshold signatures received from other members: this export may \
+                lack some of them");
         }
         let begin = spawn_blocking(move || export::Export::begin(source, &asked));
         let export = begin.await.map_err(error::internal)??;

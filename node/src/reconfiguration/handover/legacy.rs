@@ -92,8 +92,8 @@ impl EpochHandover {
                 .await;
         info!(
             bytes = claims.size(),
-            "epoch closed: the members of the new cluster configuration take over all mails except those on which this \
-             server has voted or may still vote"
+            "epoch closed: this server keeps the mails that it has voted on or may still vote on, and the members of \
+             the new cluster configuration take over the rest"
         );
         ledger.tenure().reach(HandoverStage::Closed(Arc::new(claims)));
     }

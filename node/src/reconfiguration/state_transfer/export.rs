@@ -202,7 +202,7 @@ impl StateExporter {
         let (ids, next) = self.page(request, cursor, &outside.exchanges).map_err(error::internal)?;
         if self.ledger.edition() != outside.edition {
             return Err(Status::aborted(
-                "this server's ledger (state machine) was replaced during the listing: retry",
+                "this server's ledger (state machine) was replaced while its mails were being listed: retry",
             ));
         }
         Ok(ListExchangeIdsResponse {

@@ -94,15 +94,19 @@ impl EntryHeaders {
                 match others.compare(member, heads.to_vec()).await {
                     Ok(answer) => break answer,
                     Err(problem) => {
-                        debug!(member, problem, "failed to compare the truncated entries with a member's log")
+                        debug!(
+                            member,
+                            problem,
+                            "failed to ask a member for its log entries, to check whether a \
+                             leader caused the log to fork; retrying"
+                        )
                     }
                 }
                 tokio::time::sleep(pause).await;
                 pause = (pause * 2).min(LONGEST);
             };
             if let Err(error) = self.compare(&answer) {
-                warn!(%error, "failed to compare a member's log entries with those that this server truncated after a \
-                    fork");
+                warn!(%error, "failed to check a member's log entries for proof that a leader caused the log to fork");
             }
         }
     }

@@ -67,14 +67,13 @@ pub(super) async fn resubmit(
         for (_, command) in &left {
             match orders.order(command.clone()).await {
                 Ok(()) => info!(
-                    "the leader reports that an operator command, which was lost when a forked log was truncated, is \
-                     committed again"
+                    "an operator command lost in a log truncation was resubmitted, and the leader reports it as \
+                     committed"
                 ),
                 Err(problem) => {
                     debug!(
                         problem,
-                        "an operator command that was lost when a forked log was truncated has not been \
-                         committed again yet"
+                        "failed to resubmit an operator command that was lost in a log truncation; retrying"
                     )
                 }
             }

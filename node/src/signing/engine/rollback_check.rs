@@ -92,8 +92,8 @@ impl<F: EngineInputs> Engine<F> {
         match checked.and_then(|object| object.check(view, own)) {
             Ok(number) => number,
             Err(problem) => {
-                warn!(member, %problem, "checking whether this server's data was rolled back: a member presented a \
-                    signature that this server never made");
+                warn!(member, %problem, "ignoring a member's answer to the check for whether this server's data was \
+                    rolled back: the signature in it is not this server's");
                 0
             }
         }

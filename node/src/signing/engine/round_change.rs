@@ -122,7 +122,8 @@ impl<F: EngineInputs> Engine<F> {
                     fresh.extend(signed.acknowledged.is_none().then_some(leaf));
                 }
                 Err(refusal) => {
-                    info!(%exchange, %round, %refusal, "refusing to acknowledge a quorum certificate");
+                    info!(%exchange, %round, %refusal, "refusing to acknowledge a quorum's votes on a mail's outcome \
+                        (quorum certificate): a safety rule forbids it");
                     self.refuse(SignatureKind::Acknowledgement, &exchange, round, &refusal);
                 }
             }
@@ -234,8 +235,8 @@ impl<F: EngineInputs> Engine<F> {
         }
         let signed = self.past.facts.signed(exchange, round)?;
         safety_rules::may_state(&signed, &contested, round, span(ROUND_TIME))?;
-        info!(%exchange, %round, "joining a new voting round on a mail's outcome: reporting this server's state, and \
-            promising not to sign in earlier rounds");
+        info!(%exchange, %round, "signing a request for a new voting round on a mail's outcome: this server will not \
+            vote in that mail's earlier rounds");
         metrics::stated();
         let openings = self.unvouched_openings(exchange)?;
         self.writes.push_back(Write::Statement { exchange: *exchange, round, stated, openings });

@@ -83,7 +83,8 @@ impl<F: EngineInputs> Engine<F> {
                 info!(
                     from = next,
                     to,
-                    "not voting on log entries that arrived in a snapshot instead of by normal replication"
+                    "this server does not vote on the mail outcomes in some log entries, because it received them in \
+                     a snapshot"
                 );
                 metrics::skipped(from - next);
             }

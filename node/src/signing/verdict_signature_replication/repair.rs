@@ -129,7 +129,7 @@ impl RepairScan {
                 if look % WRITTEN == 0 { self.write().await } else { Ok(()) }
             };
             if let Err(error) = looked.await {
-                warn!(%error, "failed to scan this server's delivery records for missing proofs");
+                warn!(%error, "failed to scan this server's delivery records for missing proofs; will retry");
             }
             let missing = || self.lacking.values().filter(|lacking| !lacking.comes);
             let oldest = missing().map(|lacking| lacking.since.elapsed()).max();
@@ -265,7 +265,8 @@ impl RepairScan {
             if self.written == 1 {
                 info!(
                     entries = first - 1,
-                    "this server has a complete proof for every mail outcome in the log entries checked so far"
+                    "the scan for missing proofs found a complete proof for every mail outcome in the log entries \
+                     scanned so far"
                 );
             }
             self.written = first;

@@ -67,7 +67,7 @@ pub(crate) fn verify(
                     if last.replace(key) >= Some(key) {
                         return Err(damaged(
                             path,
-                            format!("exchange {} is out of order", record.leaf.exchange),
+                            format!("the record of mail {} is out of order", record.leaf.exchange),
                         ));
                     }
                     each(record);
