@@ -17,9 +17,7 @@ pub enum Error {
     #[error("the card: {0}")]
     Armor(#[from] armor::Error),
     /// The text contains several cards.
-    #[error(
-        "the card: expected one public key block in the file, found {found}: leave only the one that you mean"
-    )]
+    #[error("expected one public key (card) in the file, found {found}: leave only the one that you mean")]
     Several {
         /// How many.
         found: usize,

@@ -29,7 +29,7 @@ pub enum Error {
     #[error("the trust file: {0}")]
     Armor(#[from] armor::Error),
     /// The text contains several trust files.
-    #[error("the trust file: expected one cluster, found {found}: leave only the one that you mean")]
+    #[error("expected one cluster in the trust file, found {found}: leave only the one that you mean")]
     Several {
         /// How many.
         found: usize,

@@ -43,7 +43,10 @@ pub enum Error {
         found: &'static str,
     },
     /// A number or length is not in its shortest form, is of indefinite length, or uses a reserved head.
-    #[error("non-canonical CBOR: the head at {at} (0x{head:02x}) is not the shortest definite one")]
+    #[error(
+        "non-canonical CBOR: the item at {at} (initial byte 0x{head:02x}) does not use the shortest definite-length \
+         encoding"
+    )]
     NotDeterministic {
         /// Offset of the head.
         at: usize,

@@ -40,7 +40,7 @@ pub const MAX_BYTES: usize = 512 * 1024;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is larger than any that a cluster makes.
-    #[error("the view (cluster configuration) has {found} bytes, the limit is {MAX_BYTES}")]
+    #[error("the cluster configuration has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
         found: usize,
@@ -105,7 +105,8 @@ pub enum Error {
     },
     /// Signed bytes would be dropped while their exchange may still be young.
     #[error(
-        "the retention period is {found}, but must be at least the longest mail lifetime plus the grace period, {least}"
+        "the evidence retention period, {found}, is too short: it must be at least {least}, the longest mail lifetime \
+         plus the grace period after a deadline"
     )]
     Retention {
         /// The longest lifetime and the grace.
@@ -445,7 +446,7 @@ pub(crate) fn check_draft(
         {
             return Err(Error::Member {
                 name: member.name.clone(),
-                problem: "this member's name does not come after the previous one: members must be sorted by name",
+                problem: "members must be sorted by name, without duplicates, and this one is out of order",
             });
         }
     }

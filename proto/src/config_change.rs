@@ -89,7 +89,8 @@ pub enum Error {
     },
     /// It replaces a view that this cluster never had.
     #[error(
-        "the change replaces the configuration {found}, which is not this cluster's configuration in epoch {epoch}"
+        "the configuration change is based on configuration {found}, but this cluster has a different one in epoch \
+         {epoch}"
     )]
     View {
         /// The epoch that it would end.
@@ -169,7 +170,9 @@ pub enum Error {
         found: Digest,
     },
     /// The approvals are not in order, or one is there twice.
-    #[error("the approval of {found} does not come after that of {last}: approvals must be sorted by key")]
+    #[error(
+        "the approvals must be sorted by signing key, without duplicates, but key {found} follows key {last}"
+    )]
     Order {
         /// The one before.
         last: KeyId,

@@ -29,7 +29,10 @@ pub enum Error {
     #[error("grant: {0}")]
     Cose(#[from] cose::Error),
     /// It lets somebody else lead, or at another time.
-    #[error("the leader election vote is {found:?}, expected {expected:?}")]
+    #[error(
+        "the leader election vote is for another candidate, Raft term or cluster configuration: found {found:?}, \
+         expected {expected:?}"
+    )]
     Other {
         /// What it should be.
         expected: VoteGrant,

@@ -35,14 +35,14 @@ use crate::vote;
 #[non_exhaustive]
 pub enum Error {
     /// It is not the canonical CBOR that the format requires.
-    #[error("cannot decode the signed start time of a new cluster configuration (epoch): {0}")]
+    #[error("cannot decode the members' confirmations of when a new cluster configuration takes effect: {0}")]
     Cbor(#[from] cbor::Error),
     /// It is not well-formed, or its signature does not verify.
-    #[error("the signed start time of a new cluster configuration (epoch) is invalid: {0}")]
+    #[error("a member's confirmation of when a new cluster configuration takes effect is invalid: {0}")]
     Cose(#[from] cose::Error),
     /// It is of another epoch, view or time.
     #[error(
-        "a member signed the start of the new cluster configuration (epoch) as {found:?}, expected {expected:?}"
+        "a member confirmed the wrong cluster configuration or start time: found {found:?}, expected {expected:?}"
     )]
     Other {
         /// What it should be.
@@ -51,13 +51,19 @@ pub enum Error {
         found: EpochStart,
     },
     /// The signer was not a member of the previous epoch.
-    #[error("key {found} has signed the start of the epoch, but belongs to no member of the previous epoch")]
+    #[error(
+        "key {found} may not confirm when the new cluster configuration takes effect: it belongs to no member of the \
+         previous configuration"
+    )]
     NoMember {
         /// The key.
         found: KeyId,
     },
     /// Too few members have signed it.
-    #[error("only {found} members have signed the start time of the new epoch, but {expected} are required")]
+    #[error(
+        "only {found} members have confirmed when the new cluster configuration takes effect, but {expected} are \
+         required"
+    )]
     TooFew {
         /// As many as make a verdict.
         expected: usize,
@@ -65,7 +71,7 @@ pub enum Error {
         found: usize,
     },
     /// It is the cluster's first epoch, which has no beginning.
-    #[error("the cluster is in its first epoch: it has never been reconfigured")]
+    #[error("there is no reconfiguration to verify: the cluster still has its first configuration")]
     First,
     /// What the operators have approved does not say it.
     #[error(transparent)]
@@ -73,7 +79,8 @@ pub enum Error {
     /// The operators have approved another change, or one after which the members before it say when the next epoch
     /// begins.
     #[error(
-        "the approved configuration change is not a disaster recovery that sets the start time of this epoch"
+        "cannot tell when this cluster configuration took effect: the change supplied as proof is not the disaster \
+         recovery that created the configuration"
     )]
     NoLoss,
 }

@@ -68,7 +68,7 @@ pub enum Error {
         found: KeyId,
     },
     /// It is about another exchange.
-    #[error("{what}: it was signed for the mail with exchange ID {found}, not for {expected}")]
+    #[error("the {what} was signed for the mail with exchange ID {found}, not for {expected}")]
     ForeignExchange {
         /// Which evidence.
         what: Kind,
@@ -79,7 +79,8 @@ pub enum Error {
     },
     /// It is about another NRO of the same exchange.
     #[error(
-        "{what}: it refers to the sender's signed statement (NRO) {found}, but this mail's is {expected}"
+        "the {what} is for another mail: it refers to a sender's statement with digest {found}, but this mail's has \
+         {expected}"
     )]
     ForeignNro {
         /// Which evidence.
@@ -90,7 +91,7 @@ pub enum Error {
         found: Digest,
     },
     /// The terms name another cluster.
-    #[error("the mail's signed metadata (terms) is for cluster {found}, but this cluster is {expected}")]
+    #[error("the mail is for cluster {found}, but this cluster is {expected}")]
     ForeignCluster {
         /// This cluster.
         expected: ClusterId,

@@ -37,7 +37,10 @@ pub enum Error {
         expires: Timestamp,
     },
     /// CMP2 names the key that the recipient will sign with; these terms don't.
-    #[error("protocol CMP2 needs the recipient's key id, but the mail's signed metadata (terms) has none")]
+    #[error(
+        "the terms (the mail's signed metadata) lack the recipient's key id, which end-to-end encryption (CMP2) \
+         requires"
+    )]
     RecipientKey,
 }
 

@@ -58,7 +58,9 @@ pub enum Error {
     )]
     Damaged,
     /// A part does not belong to this escrow.
-    #[error("operator key part {0} is damaged, or belongs to another backup (escrow) of a key share")]
+    #[error(
+        "the operator's part {0} of the backup key is damaged, or belongs to another key share backup (escrow)"
+    )]
     WrongPart(usize),
     /// There are too few parts.
     #[error(

@@ -30,7 +30,7 @@ pub enum Error {
     #[error("suspicion: {0}")]
     Cose(#[from] cose::Error),
     /// It is for another cluster.
-    #[error("the complaint about the leader is for cluster {found}, expected {expected}")]
+    #[error("the no-confidence vote against the leader is for cluster {found}, expected {expected}")]
     Cluster {
         /// This cluster.
         expected: ClusterId,
@@ -38,7 +38,9 @@ pub enum Error {
         found: ClusterId,
     },
     /// It is for another view.
-    #[error("the complaint about the leader is for epoch {found}, expected {expected}")]
+    #[error(
+        "the no-confidence vote against the leader is for configuration epoch {found}, expected {expected}"
+    )]
     Epoch {
         /// The view's.
         expected: u32,
@@ -46,7 +48,9 @@ pub enum Error {
         found: u32,
     },
     /// The signer or the suspect is not a member.
-    #[error("{role} has key {found}, which belongs to no member")]
+    #[error(
+        "invalid no-confidence vote against the leader: {role} has key {found}, which belongs to no member"
+    )]
     NoMember {
         /// Whose key it is.
         role: &'static str,
@@ -127,7 +131,7 @@ pub fn check(
         place.ok_or(Error::NoMember { role, found })
     };
     let (suspect, _) = member("the suspect", found.suspect)?;
-    let (by, key) = member("whoever signed", *suspicion.signer())?;
+    let (by, key) = member("the signer", *suspicion.signer())?;
     if by == suspect {
         return Err(Error::Itself { member: by });
     }

@@ -27,7 +27,10 @@ pub enum Error {
     #[error("transfer: {0}")]
     Cose(#[from] cose::Error),
     /// It names another successor, or is of another term.
-    #[error("the leadership transfer is {found:?}, expected {expected:?}")]
+    #[error(
+        "the leadership transfer is for another successor, Raft term or cluster configuration: found {found:?}, \
+         expected {expected:?}"
+    )]
     Other {
         /// What it should be.
         expected: Transfer,

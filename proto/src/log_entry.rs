@@ -45,7 +45,10 @@ pub enum Error {
     #[error("entry head: {0}")]
     Head(#[from] cose::Error),
     /// Its batch is not the one that was signed.
-    #[error("the batch of commands has digest {found}, but the log entry's header was signed for {expected}")]
+    #[error(
+        "the log entry's commands do not match its signed header: they have digest {found}, but the header has \
+         {expected}"
+    )]
     Batch {
         /// The digest in the head.
         expected: Digest,

@@ -41,7 +41,10 @@ pub enum Error {
     #[error("era: {0}")]
     Cose(#[from] cose::Error),
     /// It is for another cluster, view or era.
-    #[error("the message about a Raft log reset is for {found:?}, expected {expected:?}")]
+    #[error(
+        "the message about a Raft log reset has the wrong cluster, configuration or reset number: found {found:?}, \
+         expected {expected:?}"
+    )]
     Other {
         /// What it should be.
         expected: EraId,
@@ -49,15 +52,13 @@ pub enum Error {
         found: EraId,
     },
     /// The signer is not a member.
-    #[error("key {found} has signed the log reset (era), but belongs to no member")]
+    #[error("a message about a Raft log reset is signed by key {found}, which belongs to no member")]
     NoMember {
         /// The key.
         found: KeyId,
     },
     /// It is another member's turn.
-    #[error(
-        "member {found} starts Raft log reset (era) number {era}, but it is the turn of member {expected}"
-    )]
+    #[error("member {found} may not start Raft log reset number {era}: only member {expected} may")]
     Turn {
         /// The era.
         era: u32,
@@ -67,9 +68,7 @@ pub enum Error {
         found: u16,
     },
     /// Too few call for it.
-    #[error(
-        "only {found} members voted to reset the Raft log (start a new era), but {expected} are required"
-    )]
+    #[error("only {found} members voted for the Raft log reset, but {expected} are required")]
     TooFew {
         /// As many as make a verdict.
         expected: usize,
@@ -78,8 +77,8 @@ pub enum Error {
     },
     /// The calls are not in order, or one member's is there twice.
     #[error(
-        "the members' requests for a Raft log reset are not sorted: that of member {found} does not come after that \
-         of member {last}"
+        "the votes for a Raft log reset must be sorted by member, without duplicates, but member {found} follows \
+         member {last}"
     )]
     Order {
         /// The one before.
@@ -89,7 +88,8 @@ pub enum Error {
     },
     /// The start lies behind what another call shows, or the call that it names is not there.
     #[error(
-        "the Raft log reset (era) begins at entry {found}, but a member has already reached entry {expected}"
+        "the Raft log reset would lose entries: it continues from entry {found}, but a member has already reached \
+         entry {expected}"
     )]
     Behind {
         /// The furthest.

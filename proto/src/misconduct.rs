@@ -62,10 +62,13 @@ pub enum Error {
     #[error("proof of misconduct: the cluster's threshold signature (token) is invalid: {0}")]
     Token(#[from] threshold_signing::Error),
     /// A vote's ballot does not include the leaf.
-    #[error("proof of misconduct: the member's signed vote does not include this verdict record: {0}")]
+    #[error(
+        "proof of misconduct: the member's signed vote does not cover the mail outcome that the proof attributes to \
+         it: {0}"
+    )]
     Ballot(#[from] merkle::Error),
     /// The statements are not in ascending order of their bytes.
-    #[error("proof of misconduct: the two signed messages are not in canonical order")]
+    #[error("malformed proof of misconduct: the two signed messages are not sorted in ascending byte order")]
     Order,
     /// It is about another cluster than the trusted one.
     #[error("proof of misconduct: it is about cluster {found}, but the trust file is for {expected}")]
@@ -77,7 +80,8 @@ pub enum Error {
     },
     /// A statement was made in a view that the file does not verify.
     #[error(
-        "proof of misconduct: a signed message is from epoch {found}, but the file only covers epochs up to {newest}"
+        "proof of misconduct: a signed message is from cluster configuration number {found}, but the proof contains \
+         configurations only up to number {newest}"
     )]
     Epoch {
         /// The newest view's epoch.
@@ -94,7 +98,10 @@ pub enum Error {
         found: KeyId,
     },
     /// The statements are by two members: that convicts neither.
-    #[error("proof of misconduct: the two messages have different signers, {first} and {second}")]
+    #[error(
+        "the proof shows no misconduct: the two messages must be from the same member, but have different signers, \
+         {first} and {second}"
+    )]
     Signers {
         /// Who signed the first.
         first: KeyId,
@@ -103,7 +110,8 @@ pub enum Error {
     },
     /// The statements are about different things, so both may be true.
     #[error(
-        "proof of misconduct: the two messages do not conflict: one is about {first}, the other about {second}"
+        "the proof shows no misconduct: the two messages do not conflict, because one is about {first}, the other \
+         about {second}"
     )]
     Subjects {
         /// What the first is about.
@@ -112,7 +120,7 @@ pub enum Error {
         second: String,
     },
     /// The statements say the same.
-    #[error("proof of misconduct: the two messages do not conflict: both are for {0}")]
+    #[error("the proof shows no misconduct: the two messages do not conflict, because both are for {0}")]
     Alike(String),
 }
 

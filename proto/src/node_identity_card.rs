@@ -18,7 +18,10 @@ pub enum Error {
     #[error("node card: {0}")]
     Cose(#[from] cose::Error),
     /// Its claimed signer differs from the key that it names.
-    #[error("the card with the server's public key names key {expected}, but is signed by {found}")]
+    #[error(
+        "the server's public key file (node card) must be signed by the key that it contains, {expected}, but is \
+         signed by {found}"
+    )]
     Signer {
         /// The key that it names.
         expected: KeyId,

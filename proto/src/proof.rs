@@ -40,7 +40,7 @@ pub enum Error {
     #[error("proof: the token: {0}")]
     Token(#[from] threshold_signing::Error),
     /// The lock that it discloses is malformed.
-    #[error("proof: the disclosed lock (encrypted mail key) is malformed: {0}")]
+    #[error("the encrypted mail key in the proof is malformed: {0}")]
     Disclosure(#[from] key_encryption::Error),
 }
 

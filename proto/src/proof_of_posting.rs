@@ -70,7 +70,10 @@ pub enum Error {
         found: ClusterId,
     },
     /// A posting was signed in another view than the others, or in none that the file has.
-    #[error("proof of posting: a server signed in epoch {found}, expected {expected}")]
+    #[error(
+        "the proof of posting (of when the mail was sent) has a signature from cluster configuration number {found}, \
+         expected number {expected}"
+    )]
     Epoch {
         /// The first posting's, or the newest in the file.
         expected: u32,
@@ -82,8 +85,8 @@ pub enum Error {
     NoMember(KeyId),
     /// A posting is of another mail.
     #[error(
-        "proof of posting: a server confirmed the sender's signed statement (NRO) {found}, but this mail's is \
-         {expected}"
+        "the proof of posting contains a server's confirmation of another mail: the confirmed digest is {found}, but \
+         this mail's is {expected}"
     )]
     Other {
         /// The NRO's digest.
@@ -92,7 +95,10 @@ pub enum Error {
         found: Digest,
     },
     /// The postings are not in strictly ascending order of their signers, so there may be duplicates.
-    #[error("proof of posting: the signers are not sorted: {found} does not come after {before}")]
+    #[error(
+        "the signatures in the proof of posting must be sorted by key, without duplicates, but key {found} follows \
+         key {before}"
+    )]
     Order {
         /// The signer before.
         before: KeyId,

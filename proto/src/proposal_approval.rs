@@ -36,7 +36,7 @@ pub enum Error {
     #[error("approval: {0}")]
     Cose(#[from] cose::Error),
     /// An approval is for another proposal.
-    #[error("the approval is for proposal {found}, but this proposal is {expected}")]
+    #[error("the approval is for another cluster proposal: {found}, not {expected}")]
     Other {
         /// The digest of this proposal.
         expected: Digest,
@@ -45,7 +45,8 @@ pub enum Error {
     },
     /// An approval is signed by a key that is not one of the proposal's operators.
     #[error(
-        "invalid approval of a new cluster: key {found} is not one of the proposal's {operators} operators"
+        "key {found} may not approve the new cluster: it belongs to none of the {operators} operators listed in the \
+         cluster proposal"
     )]
     NoOperator {
         /// How many there are.
@@ -54,7 +55,9 @@ pub enum Error {
         found: KeyId,
     },
     /// The approvals are not in order, or one is there twice.
-    #[error("the approval of {found} does not come after that of {last}: approvals must be sorted by key")]
+    #[error(
+        "the approvals must be sorted by signing key, without duplicates, but key {found} follows key {last}"
+    )]
     Order {
         /// The one before.
         last: KeyId,

@@ -52,8 +52,8 @@ pub enum Error {
     },
     /// It is about another exchange than the NRO that came with it.
     #[error(
-        "the request is about the mail with exchange ID {found}, but the sender's signed statement in it is \
-         for {expected}"
+        "the request is about the mail with exchange ID {found}, but contains the sender's signed statement for \
+         another mail, {expected}"
     )]
     Exchange {
         /// The NRO's exchange.

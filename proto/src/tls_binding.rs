@@ -26,7 +26,7 @@ pub enum Error {
     Cose(#[from] cose::Error),
     /// It binds another TLS key.
     #[error(
-        "the identity key's signature (binding) is for TLS key {found}, but the certificate has {expected}"
+        "the peer's identity key has signed TLS key {found}, but the peer's certificate has TLS key {expected}"
     )]
     Key {
         /// The certificate's key.

@@ -47,7 +47,10 @@ pub enum Error {
         source: threshold_signing::Error,
     },
     /// A view does not have the epoch of its place.
-    #[error("the trust file has the configuration of epoch {found} where that of epoch {expected} should be")]
+    #[error(
+        "the cluster configurations in the trust file are not consecutive: found epoch {found}, expected epoch \
+         {expected}"
+    )]
     Epoch {
         /// The epoch of its place.
         expected: u64,
@@ -69,8 +72,8 @@ pub enum Error {
     },
     /// A view has another public key than the genesis.
     #[error(
-        "the cluster configuration of epoch {epoch} has public key {found:?}, but the first configuration has \
-         {expected:?}"
+        "the cluster's public key must never change, but the configuration of epoch {epoch} has {found:?}, and the \
+         first configuration has {expected:?}"
     )]
     PublicKey {
         /// Its epoch.

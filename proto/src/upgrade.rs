@@ -45,7 +45,9 @@ pub enum Error {
         found: Upgrade,
     },
     /// The approvals are not in order, or one is there twice.
-    #[error("the approval of {found} does not come after that of {last}: approvals must be sorted by key")]
+    #[error(
+        "the approvals must be sorted by signing key, without duplicates, but key {found} follows key {last}"
+    )]
     Order {
         /// The one before.
         last: KeyId,

@@ -47,7 +47,7 @@ pub use self::ContentCheck as Opening;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// Step 1: the proof is of another cluster.
-    #[error("trust: the proof is from cluster {found}, but the trust file is for {expected}")]
+    #[error("trust check failed: the proof is from cluster {found}, but the trust file is for {expected}")]
     Cluster {
         /// The trusted cluster.
         expected: ClusterId,
@@ -56,7 +56,8 @@ pub enum Error {
     },
     /// Step 1: the votes are of a view that the proof does not verify.
     #[error(
-        "trust: the votes are from epoch {found}, but the proof has cluster configurations only up to epoch {newest}"
+        "trust check failed: the votes are from cluster configuration number {found}, but the proof has \
+         configurations only up to number {newest}"
     )]
     Epoch {
         /// The newest view's epoch.
@@ -72,8 +73,8 @@ pub enum Error {
     Evidence(evidence::Error),
     /// Step 4: the leaf is about another exchange.
     #[error(
-        "certificate: the quorum voted on the mail with exchange ID {found}, but the sender's signed statement is \
-         for {expected}"
+        "invalid quorum certificate: the quorum voted on the mail with exchange ID {found}, but the proof is about \
+         mail {expected}"
     )]
     LeafExchange {
         /// The NRO's exchange.
@@ -83,7 +84,8 @@ pub enum Error {
     },
     /// Step 4: the leaf names another NRO.
     #[error(
-        "certificate: the quorum voted on the sender's statement (NRO) {found}, but the proof contains {expected}"
+        "invalid quorum certificate: the quorum voted on the sender's statement with digest {found}, but the one in \
+         the proof has {expected}"
     )]
     LeafNro {
         /// Digest of the proof's NRO.
@@ -92,7 +94,10 @@ pub enum Error {
         found: Digest,
     },
     /// Step 4: the leaf names other evidence.
-    #[error("certificate: the quorum voted on the evidence {found:?}, but the proof contains {expected:?}")]
+    #[error(
+        "invalid quorum certificate: the quorum voted on the evidence with digest {found:?}, but the proof's evidence \
+         has {expected:?}"
+    )]
     LeafEvidence {
         /// Digest of the proof's evidence.
         expected: Option<Digest>,
@@ -101,7 +106,8 @@ pub enum Error {
     },
     /// Step 4: a receipt that was recorded at or after the deadline.
     #[error(
-        "certificate: the verdict Released (delivered) is dated {time}, which is not before the deadline {expires}"
+        "invalid quorum certificate: it records the mail as Released (delivered) at {time}, which is not before the \
+         deadline {expires}"
     )]
     Late {
         /// The leaf's time.
@@ -111,7 +117,8 @@ pub enum Error {
     },
     /// Step 4: an expiry that was recorded before deadline and grace had passed.
     #[error(
-        "certificate: the verdict Expired is dated {time}, before the deadline's grace period ended at {due}"
+        "invalid quorum certificate: it records the mail as Expired at {time}, but the mail cannot expire before \
+         {due} (deadline plus grace period)"
     )]
     Early {
         /// The leaf's time.
@@ -120,11 +127,11 @@ pub enum Error {
         due: Timestamp,
     },
     /// Step 4: there is no quorum.
-    #[error("certificate: {0}")]
+    #[error("invalid quorum certificate: {0}")]
     Certificate(#[from] vote::Error),
     /// Step 5: the token is not the cluster's for this exchange and verdict.
     #[error(
-        "token: the cluster's signature on the outcome {verdict} of mail {exchange} is invalid: {source}"
+        "the cluster's threshold signature (token) on the outcome {verdict} of mail {exchange} is invalid: {source}"
     )]
     Token {
         /// The leaf's verdict.
@@ -135,7 +142,9 @@ pub enum Error {
         source: threshold_signing::Error,
     },
     /// Step 6: the mail at hand is not the one that the NRO is about.
-    #[error("opening: the sealed mail has digest {found}, but the sender signed {expected}")]
+    #[error(
+        "mail content check failed: the sealed mail has digest {found}, but the sender signed {expected}"
+    )]
     OtherMail {
         /// The digest in the NRO.
         expected: Digest,
@@ -143,11 +152,13 @@ pub enum Error {
         found: Digest,
     },
     /// Step 6: fraud is claimed of a mail that was not released, so that nobody can have opened it.
-    #[error("opening: the mail's outcome is {0}, and only a Released (delivered) mail can be decrypted")]
+    #[error(
+        "mail content check failed: the mail's outcome is {0}, and only a Released (delivered) mail can be decrypted"
+    )]
     NotReleased(Verdict),
     /// Step 6: the disclosed lock is missing, or not the one in the mail.
     #[error(
-        "opening: the proof discloses the encrypted mail key (lock) {found:?}, but the mail's is {expected}"
+        "mail content check failed: the proof contains the encrypted mail key {found:?}, but the mail's is {expected}"
     )]
     Disclosure {
         /// Digest of the lock in the mail.
@@ -156,14 +167,15 @@ pub enum Error {
         found: Option<Digest>,
     },
     /// Step 6: the mail can't be read, or its outside is malformed.
-    #[error("opening: {0}")]
+    #[error("mail content check failed: {0}")]
     Sealed(#[from] mail_sealing::Error),
     /// Step 6: the mail does not open to what the sender signed. Against the sender, that is a proof of fraud.
-    #[error("opening: {0}; the sender encrypted something other than what it signed")]
+    #[error("mail content check failed: {0}; the sender encrypted something other than what it signed")]
     Garbage(MalformedContent),
     /// Step 6: fraud is claimed, and the mail opens to what the sender signed.
     #[error(
-        "opening: the proof accuses the sender of fraud, but the mail decrypts to the content that it signed, {found}"
+        "mail content check failed: the proof accuses the sender of fraud, but the mail decrypts to the content that \
+         it signed, {found}"
     )]
     NoFraud {
         /// The content's digest.
@@ -171,8 +183,8 @@ pub enum Error {
     },
     /// Step 6: fraud is claimed, and there is no mail to look at. For callers of [`verify`], which can't know that.
     #[error(
-        "opening: the proof accuses the sender of fraud, which cannot be verified without the sealed mail: supply that \
-         mail"
+        "mail content check failed: the proof accuses the sender of fraud, which cannot be verified without the \
+         sealed mail: supply that mail"
     )]
     FraudUnseen,
 }

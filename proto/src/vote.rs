@@ -46,7 +46,10 @@ pub enum Error {
         source: cose::Error,
     },
     /// The votes are not in strictly ascending order of their signers, so there may be duplicates.
-    #[error("the votes are not sorted: vote {place} is by {found}, which does not come after {before}")]
+    #[error(
+        "the votes must be sorted by key, without duplicates, but vote {place} is by key {found}, which follows key \
+         {before}"
+    )]
     Order {
         /// Its place in the certificate.
         place: usize,
@@ -86,7 +89,7 @@ pub enum Error {
         epoch: u32,
     },
     /// A vote's ballot does not include the leaf.
-    #[error("vote {place} of the quorum certificate does not include this verdict record: {source}")]
+    #[error("vote {place} of the quorum certificate does not cover this outcome of the mail: {source}")]
     Ballot {
         /// Its place.
         place: usize,

@@ -74,7 +74,8 @@ impl Payload for RoundChangeStatement {
             let leaf = certificate.leaf();
             if leaf.exchange != exchange {
                 return Err(cose::Error::Payload(format!(
-                    "the quorum certificate is for exchange {}, but the round-change statement is for {exchange}",
+                    "the request for a new voting round contains a quorum certificate for mail {}, but is itself \
+                     about mail {exchange}",
                     leaf.exchange
                 )));
             }

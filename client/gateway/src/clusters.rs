@@ -127,9 +127,8 @@ impl Clusters {
     pub fn choose(&self) -> anyhow::Result<&Cluster> {
         let all: u64 = self.0.iter().map(|(_, weight)| u64::from(*weight)).sum();
         ensure!(all > 0, "no cluster accepts new mails: give one in [[clusters]] a weight above 0");
-        self.at(rand::thread_rng().gen_range(0..all)).context(
-            "cannot choose a cluster for the mail: the clusters' load-balancing weights have changed",
-        )
+        self.at(rand::thread_rng().gen_range(0..all))
+            .context("internal error: the weighted random choice of a cluster for the mail selected none")
     }
 
     /// The most days to accept that every cluster allows.

@@ -61,8 +61,8 @@ pub(super) fn outcome(
             let kept = terms.created.plus(trust.view().parameters().retention);
             if now.plus(WINDOW) < kept {
                 return Err(format!(
-                    "the server claims to have deleted the evidence, but it is only {now}, and the evidence must be \
-                     kept until {kept}"
+                    "the server claims to have deleted the mail's evidence, which it must keep until {kept} (the time \
+                     is {now})"
                 ));
             }
             None
@@ -80,8 +80,8 @@ pub(super) fn outcome(
         Some(found) if found != expected => {
             if asker == terms.sender.key {
                 return Err(format!(
-                    "the server's evidence is about another mail: it refers to the sender's signed statement {found}, \
-                     not {expected}"
+                    "the server's evidence is about another mail: it refers to a sender's statement with digest \
+                     {found}, but this mail's has {expected}"
                 ));
             }
             None

@@ -146,7 +146,8 @@ impl Shares {
         }
         if leaf.verdict != verdict {
             return Err(format!(
-                "the server reports the mail's outcome as {verdict}, but its quorum certificate is for {}",
+                "the server reports the mail's outcome as {verdict}, but the quorum's signed votes are for the \
+                 outcome {}",
                 leaf.verdict
             ));
         }
@@ -154,7 +155,8 @@ impl Shares {
         let found = (Digest::of(&given.nro), evidence);
         if found != (leaf.nro, leaf.evidence) {
             return Err(format!(
-                "the server's quorum certificate is for the evidence digests {:?}, but the server sent {found:?}",
+                "the evidence that the server sent is not what the quorum voted on: the votes are for the digests \
+                 {:?}, but the evidence has {found:?}",
                 (leaf.nro, leaf.evidence)
             ));
         }

@@ -114,7 +114,7 @@ pub(super) enum VerifyError {
     Malformed,
     #[error("the signature uses an algorithm or format that is not supported")]
     Unsupported,
-    #[error("the signed bytes were changed")]
+    #[error("the PDF's content does not match the digest in its signature")]
     Digest,
     #[error("the CMS signature does not verify")]
     Signature,

@@ -34,7 +34,9 @@ pub(super) fn prepare(
     let (start, unreadable) = (pdf.len(), |error: lopdf::Error| Error::Document(error.to_string()));
     let document = Document::load_mem(&pdf).map_err(unreadable)?;
     if document.catalog().map_err(unreadable)?.has(b"AcroForm") {
-        return Err(Error::Document("the document already has a signature or a form".to_owned()));
+        return Err(Error::Document(
+            "cannot add a signature to a PDF that already has a signature or a form".to_owned(),
+        ));
     }
     let mut update = IncrementalDocument::create_from(pdf, document);
     add_field(&mut update, time, room, data).map_err(unreadable)?;

@@ -132,7 +132,7 @@ async fn ask(
             Ok((answer, bytes))
         }
         _ => Err(Error::Unavailable(format!(
-            "{} gave no valid, current status for {}",
+            "{} gave no valid, current revocation status for the certificate of {}",
             http::describe(service, url),
             x509::name(certificate.subject())
         ))),

@@ -148,10 +148,10 @@ fn files_and_texts_of_people() {
             .memory(24, 512 << 10),
         Target::new("card-text", |bytes| Card::parse(&text(bytes)).map(drop))
             .seed(fs::read(folder.join("recipient.card")).unwrap())
-            .places(&["the card: "]),
+            .places(&["the card: ", "public key (card)"]),
         Target::new("trust-text", |bytes| trust::parse(&text(bytes)).map(drop))
             .seed(fs::read(folder.join("cluster.trust")).unwrap())
-            .places(&["the trust file: "])
+            .places(&["the trust file: ", "cluster in the trust file"])
             .memory(24, 512 << 10),
     ]);
 }

@@ -197,7 +197,7 @@ fn nobody_gets_a_mail_if_one_fails() {
     for (code, arguments, words) in [
         (1, [&carol[..], &["--to", "stranger.card"], &to_folder].concat(), "stranger.card"),
         (1, [&carol[..], &["--to", "nobody.card"], &to_folder].concat(), "nobody.card"),
-        (64, [&carol[..], &carol, &to_folder].concat(), "carol@example.org has two cards"),
+        (64, [&carol[..], &carol, &to_folder].concat(), "carol@example.org is given twice"),
         (64, [&carol[..], &["--to", "recipient.card"]].concat(), "an existing directory"),
         (
             64,

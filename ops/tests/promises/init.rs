@@ -395,7 +395,7 @@ fn servers_that_never_met_become_a_proposal_that_two_operators_approve() {
     output(&["proposal", "approve", "--operator", &path("ada.key"), &path("ada.proposal")], 0);
     let (_, problem) =
         output(&["proposal", "approve", "--operator", &path("eve.key"), &path("ada.proposal")], 1);
-    assert!(problem.contains("not one of the proposal's 2 operators"), "{problem}");
+    assert!(problem.contains("none of the 2 operators listed in the cluster proposal"), "{problem}");
     // One of the two that it takes is not enough to begin.
     let ceremony = |proposal: &str| {
         let (proposal, key, out) = (path(proposal), path("ada.key"), path("cluster.trust"));

@@ -175,7 +175,7 @@ async fn a_client_refuses_another_identity() {
         assert_eq!(status.code(), Code::Unavailable);
         let tls::Error::OtherIdentity { expected, found } = refusal(&status) else { panic!("{status:?}") };
         assert_eq!((expected.as_slice(), *found), ([id(MEMBER)].as_slice(), id(OTHER)));
-        let told = format!("is bound to identity {}, expected {}", id(OTHER), id(MEMBER));
+        let told = format!("belongs to identity key {}, expected {}", id(OTHER), id(MEMBER));
         assert!(status.message().contains(&told), "{}", status.message());
     }
     let nobody = server.call(client_config(Pin::AnyOf(vec![]), None).unwrap()).await.unwrap_err();

@@ -168,7 +168,9 @@ fn validity(content: &[u8]) -> Result<(Timestamp, Timestamp), der::Error> {
     };
     match times.as_slice() {
         [begin, end] => Ok((read(begin)?, read(end)?)),
-        _ => Err(der::Error::Value("the certificate's validity period does not consist of two times")),
+        _ => Err(der::Error::Value(
+            "the certificate's validity period is not a pair of notBefore and notAfter",
+        )),
     }
 }
 

@@ -122,7 +122,7 @@ impl<'a> List<'a> {
         let mut inner = Reader::new(signed.content);
         inner.accept(INTEGER)?;
         if inner.expect(SEQUENCE)?.content != algorithm {
-            return Err(der::Error::Value("the CRL names two signature algorithms"));
+            return Err(der::Error::Value("the CRL's inner and outer signature algorithm fields differ"));
         }
         let issuer = inner.expect(SEQUENCE)?.whole;
         // From when it is, and until when there is another.

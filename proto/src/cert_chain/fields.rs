@@ -75,7 +75,7 @@ impl<'a> Fields<'a> {
             return Err(Error::Value("the certificate's serial number has more than 21 bytes"));
         }
         if inner.expect(SEQUENCE)?.content != algorithm {
-            return Err(Error::Value("the certificate names two signature algorithms"));
+            return Err(Error::Value("the certificate's inner and outer signature algorithm fields differ"));
         }
         let issuer = inner.expect(SEQUENCE)?.whole;
         let validity = inner.expect(SEQUENCE)?.content;

@@ -58,7 +58,9 @@ impl<'a> Attribute<'a> {
         let oid = parts.expect(OBJECT_IDENTIFIER)?.content;
         match parts.all()?.as_slice() {
             [value] => Ok(Self { oid, value: *value }),
-            _ => Err(Error::Value("a name attribute does not have exactly one value")),
+            _ => Err(Error::Value(
+                "an attribute of an X.509 distinguished name does not have exactly one value",
+            )),
         }
     }
 

@@ -37,7 +37,7 @@ pub enum Problem {
     #[error("the token: {0}")]
     Token(#[from] threshold_signing::Error),
     /// It is larger than any that is written.
-    #[error("the record has {found} bytes, the limit is {most}")]
+    #[error("a record of the evidence log has {found} bytes, the limit is {most}")]
     TooLarge {
         /// The limit.
         most: usize,
@@ -59,15 +59,15 @@ pub enum Problem {
         found: &'static str,
     },
     /// The votes of an entry are not in ascending order of their signers.
-    #[error("the entry's votes are not sorted: vote {place} does not come after the one before it")]
+    #[error("the votes in a log entry must be sorted by signer, but vote {place} is out of order")]
     Votes {
         /// Its place, from 0.
         place: usize,
     },
     /// A ballot's bitmap does not have one bit for each leaf.
     #[error(
-        "a vote's bitmap ({found} bytes) does not have exactly one bit for each of the entry's {expected} verdict \
-         records"
+        "a vote's bitmap ({found} bytes) has the wrong size: it needs exactly one bit for each of the {expected} mail \
+         outcomes in the log entry"
     )]
     Ballot {
         /// The entry's leaves.
@@ -85,7 +85,9 @@ pub enum Problem {
         found: &'static str,
     },
     /// The counts in the end record don't match the records that were read.
-    #[error("the end record counts {expected} records before it, but there are {found}")]
+    #[error(
+        "the evidence log is damaged: its final record counts {expected} records before it, but there are {found}"
+    )]
     Count {
         /// The end's.
         expected: u64,
@@ -93,7 +95,9 @@ pub enum Problem {
         found: u64,
     },
     /// The end names another digest than the file has.
-    #[error("the end record gives the file's digest as {expected}, but the digest is {found}")]
+    #[error(
+        "the evidence log is damaged: its final record gives the file's digest as {expected}, but the digest is {found}"
+    )]
     Digest {
         /// The end's.
         expected: Digest,
@@ -101,6 +105,6 @@ pub enum Problem {
         found: Digest,
     },
     /// Something follows the end.
-    #[error("trailing data follows the end record")]
+    #[error("trailing data follows the final record of the evidence log")]
     Trailing,
 }

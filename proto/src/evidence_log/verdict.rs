@@ -95,7 +95,7 @@ impl VerdictRecord {
         let (leaf, rules) = (&self.leaf, view.parameters());
         if self.epoch != view.epoch() {
             return Err(format!(
-                "expected a verdict record from the cluster configuration of epoch {}, found epoch {}",
+                "the mail's outcome must be from the cluster configuration of epoch {}, but was recorded in epoch {}",
                 view.epoch(),
                 self.epoch
             ));
@@ -103,9 +103,11 @@ impl VerdictRecord {
         if let Some(nro) = &self.nro {
             let evidence = self.evidence.as_deref();
             if (leaf.nro, leaf.evidence) != (Digest::of(nro), evidence.map(Digest::of)) {
-                return Err("the verdict record was made for another signed statement of the sender, or \
-                            for other evidence"
-                    .into());
+                return Err(
+                    "the signed statements of sender and recipient do not match the digests recorded \
+                            with the mail's outcome"
+                        .into(),
+                );
             }
             let checked = evidence::check(view, leaf.verdict, nro, evidence, leaf.time);
             let checked = checked.map_err(|error| error.to_string())?;
@@ -121,7 +123,10 @@ impl VerdictRecord {
         if let Some(certificate) = &self.certificate {
             let certificate = QuorumCertificate::parse(certificate).map_err(|error| error.to_string())?;
             if certificate.leaf() != leaf {
-                return Err("the quorum certificate is for another verdict record".into());
+                return Err(
+                    "the quorum certificate stored with a mail's outcome contains votes for another record"
+                        .into(),
+                );
             }
             certificate.check(view).map_err(|error| error.to_string())?;
         }

@@ -82,7 +82,8 @@ impl<'t> Verifier<'t> {
         let (expected, found) = (view.digest(), header.view);
         if expected != found {
             return Err(format!(
-                "the log is from cluster configuration {found}, but the trust file has {expected} for that epoch"
+                "the log is from cluster configuration {found}, but the trust file has configuration {expected} with \
+                 the same epoch number"
             ));
         }
         if view.member_by_name(&header.node).is_none() {
@@ -279,7 +280,10 @@ impl<'t> Verifier<'t> {
         signed: &Signed<P>,
     ) -> Result<String, String> {
         if cluster != self.trust.cluster() {
-            return Err(format!("expected cluster {}, found {cluster}", self.trust.cluster()));
+            return Err(format!(
+                "expected a message signed for cluster {}, but it is for cluster {cluster}",
+                self.trust.cluster()
+            ));
         }
         let view = self.trust.view_of(epoch).ok_or_else(|| format!("no view has epoch {epoch}"))?;
         let (_, member) = view
@@ -342,7 +346,7 @@ impl<'t> Verifier<'t> {
             return match kept.dropped {
                 Some(when) if when >= due => Ok(()),
                 found => Err(format!(
-                    "the signed statements must be kept until {due}, but were deleted at {found:?}"
+                    "a mail's evidence was deleted too early: it must be kept until {due}, but was deleted at {found:?}"
                 )),
             };
         };
@@ -355,7 +359,8 @@ impl<'t> Verifier<'t> {
                 format!("NRO {nro} and evidence {}", evidence.map_or("none".into(), |it| it.to_string()))
             };
             return Err(format!(
-                "the verdict record has the digests of {}, but the log contains {}",
+                "a mail's evidence does not match its recorded outcome, which has the digests of {}, but the log \
+                 contains {}",
                 shown(expected),
                 shown(found)
             ));
@@ -376,8 +381,7 @@ impl<'t> Verifier<'t> {
         let (expected, found) = ((leaf.exchange, leaf.round, hash), (said.exchange, said.round, said.leaf));
         if expected != found {
             return Err(format!(
-                "a member's acknowledgement is for the mail, voting round and verdict record {found:?}, expected \
-                 {expected:?}"
+                "a member acknowledged the wrong mail, voting round or outcome: found {found:?}, expected {expected:?}"
             ));
         }
         Ok(())

@@ -41,8 +41,8 @@ pub enum MemberError {
     },
     /// What is kept belongs to an attempt of the same number that began otherwise.
     #[error(
-        "the saved DKG state is from an attempt with the start message {found}, but the log has the start message \
-         {expected}"
+        "the saved DKG state belongs to another attempt with the same number: its start message has digest {found}, \
+         but the one in the log has {expected}"
     )]
     Begin {
         /// The log's.
@@ -52,8 +52,8 @@ pub enum MemberError {
     },
     /// The log has another message of this member than the one that it kept.
     #[error(
-        "this member's {kind} in the log differs from its saved DKG state: was its disk rolled back, or its \
-         identity key copied?"
+        "this member's DKG message ({kind}) in the log differs from the one that it saved: was its disk rolled back, \
+         or its identity key copied?"
     )]
     Other {
         /// Which message.

@@ -11,7 +11,7 @@ pub enum Refusal {
     #[error(transparent)]
     Signature(#[from] cose::Error),
     /// It is about another proposal.
-    #[error("the DKG message is for cluster proposal {found}, but this DKG is for {expected}")]
+    #[error("the DKG message is for another cluster proposal: {found}, not {expected}")]
     Proposal {
         /// The ceremony's.
         expected: Digest,
@@ -29,7 +29,9 @@ pub enum Refusal {
         found: Digest,
     },
     /// It belongs to an attempt that is over, or has not begun.
-    #[error("the DKG message is for attempt {found}, but the running attempt is {expected} (0: none)")]
+    #[error(
+        "the DKG message is for attempt {found}, but the running attempt is {expected} (0 means that none is running)"
+    )]
     Attempt {
         /// The running attempt, 0 if there is none.
         expected: u32,
@@ -38,7 +40,8 @@ pub enum Refusal {
     },
     /// It belongs to an attempt of this number that began otherwise.
     #[error(
-        "the DKG message is for an attempt with the start message {found}, but the running attempt has {expected}"
+        "the DKG message belongs to another attempt with the same number: it refers to start message {found}, but the \
+         running attempt has {expected}"
     )]
     Begun {
         /// The digest of the begin here.
@@ -56,7 +59,8 @@ pub enum Refusal {
     },
     /// The key is fixed, but not all required members have proved that their shares work.
     #[error(
-        "DKG attempt {attempt} has already determined the cluster's key: only another cluster proposal can replace it"
+        "the DKG cannot be restarted, because attempt {attempt} has already determined the cluster's key: to get \
+         another key, make a new cluster proposal"
     )]
     Fixed {
         /// The attempt.
@@ -70,8 +74,8 @@ pub enum Refusal {
     },
     /// The new shares are fixed, but not all required members have proved that theirs work.
     #[error(
-        "resharing attempt {attempt} has already determined the new shares of the key: only another configuration \
-         change can replace them"
+        "the key resharing cannot be restarted, because attempt {attempt} has already determined the new shares: to \
+         get other shares, propose a new configuration change"
     )]
     SharesFixed {
         /// The attempt.
@@ -93,7 +97,9 @@ pub enum Refusal {
         found: KeyId,
     },
     /// Too few participants are expected to have an old share.
-    #[error("only {found} participants were members before, and resharing requires the shares of {needed}")]
+    #[error(
+        "resharing the key requires {needed} participants that hold an old key share, but there are only {found}"
+    )]
     TooFewDealers {
         /// As many as old shares make a token.
         needed: usize,
@@ -101,7 +107,9 @@ pub enum Refusal {
         found: usize,
     },
     /// A new member deals, which has no old share.
-    #[error("{member} sent a resharing message (dealing), but is a new member: it has no share of the key")]
+    #[error(
+        "{member} cannot contribute to the key resharing: it is a new member, and has no share of the key"
+    )]
     NothingToDeal {
         /// The author.
         member: String,
@@ -152,7 +160,7 @@ pub enum Refusal {
     },
     /// There are as many dealings as there have to be.
     #[error(
-        "the DKG contribution (dealing) of {member} comes too late: all {dealings} dealings have arrived"
+        "the DKG contribution (dealing) of {member} comes too late: all {dealings} required contributions have arrived"
     )]
     Late {
         /// Its author.
@@ -182,7 +190,8 @@ pub enum Refusal {
     },
     /// The dealing is for another number of readers.
     #[error(
-        "the DKG contribution (dealing) of {member} has {found} encrypted shares (rows) for {expected} participants"
+        "the DKG contribution (dealing) of {member} must have one encrypted share for each of the {expected} \
+         participants, but has {found}"
     )]
     Rows {
         /// Its author.
@@ -194,7 +203,8 @@ pub enum Refusal {
     },
     /// A complaint is about a dealing that is not there.
     #[error(
-        "{member} complains about DKG contribution (dealing) number {found}, but there are only {dealings}"
+        "{member} reports DKG contribution (dealing) number {found} as invalid, but there are only {dealings} \
+         contributions"
     )]
     NoSuchPlace {
         /// The author.
@@ -205,7 +215,9 @@ pub enum Refusal {
         found: u16,
     },
     /// An opening is for a dealing that its author did not deal.
-    #[error("{member} reveals a key share from DKG contribution {found}, which is not its own contribution")]
+    #[error(
+        "{member} may reveal key shares only from its own DKG contribution, but revealed one from contribution {found}"
+    )]
     NotItsDealing {
         /// The author.
         member: String,
@@ -214,8 +226,8 @@ pub enum Refusal {
     },
     /// Nobody may ask for this row.
     #[error(
-        "{member} reveals the DKG share of member {reader}, who is not among the {answered} members whose complaints \
-         must be answered"
+        "{member} may not reveal the DKG share of member {reader}: shares are revealed only to the first {answered} \
+         members that report theirs as invalid"
     )]
     NotAsked {
         /// The author.
@@ -227,7 +239,7 @@ pub enum Refusal {
     },
     /// A member signs a set of which it has not all rows.
     #[error(
-        "{member} signs the set of accepted DKG contributions, but lacks its share of the contribution by {dealer}"
+        "{member} voted to accept the DKG contribution of {dealer} without having a valid share of that contribution"
     )]
     Unresolved {
         /// The author.

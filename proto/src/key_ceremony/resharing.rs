@@ -155,8 +155,8 @@ pub enum NewSharesError {
     },
     /// A proof is of nobody who gets a share.
     #[error(
-        "the resharing has a proof from member number {found}, but the cluster has only {members} members after the \
-         change"
+        "the key resharing result contains a proof from member number {found}, but the cluster has only {members} \
+         members after the change"
     )]
     NoMember {
         /// How many there are.
@@ -166,8 +166,8 @@ pub enum NewSharesError {
     },
     /// Too few have shown that their shares work.
     #[error(
-        "only {found} members have shown that their new shares work, but {expected} are required to finish the key \
-         resharing"
+        "the key resharing is incomplete: only {found} members have proved that their new shares can sign, but \
+         {expected} are required"
     )]
     TooFew {
         /// q + f.

@@ -109,7 +109,7 @@ pub enum Error {
     #[error("transcript: {0}")]
     Change(#[from] config_change::Error),
     /// A message is not well-formed.
-    #[error("message {place} of the transcript: {source}")]
+    #[error("message {place} of the DKG transcript is invalid: {source}")]
     Message {
         /// Its place, from 0.
         place: usize,
@@ -117,15 +117,13 @@ pub enum Error {
         source: cose::Error,
     },
     /// A begin message follows the messages of an attempt, and so voids them.
-    #[error(
-        "message {place} of the DKG transcript starts a new attempt, which invalidates the messages before it"
-    )]
+    #[error("the DKG transcript must contain only one attempt, but message {place} starts another")]
     Void {
         /// Its place, from 0.
         place: usize,
     },
     /// A message is not acceptable at its position.
-    #[error("message {place} of the transcript: {source}")]
+    #[error("message {place} of the DKG transcript is invalid: {source}")]
     Refused {
         /// Its place, from 0.
         place: usize,

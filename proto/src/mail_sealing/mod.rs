@@ -196,8 +196,7 @@ pub enum Error {
     Lock(#[from] key_encryption::Error),
     /// In CMP2 the lock lies in the parties' copies only.
     #[error(
-        "under protocol CMP2, reading the lock (encrypted mail key) requires the recipient's or the sender's private \
-         key"
+        "the mail is end-to-end encrypted (CMP2): reading its key requires the recipient's or the sender's private key"
     )]
     NotInTheOpen,
     /// Neither copy opens with this key for this exchange.

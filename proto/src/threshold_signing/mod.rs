@@ -131,7 +131,7 @@ pub enum Error {
     },
     /// New shares come from just as many dealings as old shares make a token.
     #[error(
-        "resharing the key requires contributions (dealings) from {needed} old shares, but there are only {got}"
+        "resharing the key requires contributions from {needed} holders of old key shares, but there are only {got}"
     )]
     Dealings {
         /// The old threshold.
@@ -140,7 +140,9 @@ pub enum Error {
         got: usize,
     },
     /// What was dealt is not the share that its dealer has.
-    #[error("the member with index {index} reshared a value that is not its key share")]
+    #[error(
+        "the member with index {index} contributed a value other than its own key share to the key resharing"
+    )]
     WrongConstant {
         /// The dealer's old index, counted from 0.
         index: u16,

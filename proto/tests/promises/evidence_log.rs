@@ -214,7 +214,7 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
             "NRO of another",
             Box::new(|it| kept(it, 0).nro = Some(nro(9).bytes().to_vec())),
             Check::Statements,
-            "the verdict record has the digests of NRO",
+            "its recorded outcome, which has the digests of NRO",
         ),
         ("evidence gone", Box::new(|it| kept(it, 0).evidence = None), Check::Statements, "evidence none"),
         (
@@ -249,7 +249,7 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
                 kept(it, 5).acknowledgements[0] = acknowledge(0, &other);
             }),
             Check::Acknowledgements,
-            "a member's acknowledgement is for",
+            "a member acknowledged the wrong mail",
         ),
         ("until", Box::new(|it| header(it).until = 4), Check::End, "the log extends to entry 4"),
         ("size in the header", Box::new(|it| header(it).size = 7), Check::End, "size 7"),
@@ -289,7 +289,7 @@ fn what_a_whole_cluster_did_wrong_is_found() {
     assert!(late.findings.first[0].problem.contains("not before the deadline"), "{:?}", late.findings);
     let early = of(now(), vec![line(1, Verdict::Expired, now())]);
     assert!(
-        early.findings.first[0].problem.contains("before the deadline's grace period"),
+        early.findings.first[0].problem.contains("the mail cannot expire before"),
         "{:?}",
         early.findings
     );
@@ -420,11 +420,11 @@ fn a_damaged_file_has_no_end() {
         assert!(end(&bytes).is_err(), "byte {place} was changed");
     }
     let trailing = end(&[&whole[..], b"x"].concat()).unwrap_err();
-    assert!(trailing.contains("trailing data follows the end record"), "{trailing}");
+    assert!(trailing.contains("trailing data follows the final record"), "{trailing}");
     let cut = end(&whole[..whole.len() - 1]).unwrap_err();
     assert!(cut.contains("1 bytes are missing") && cut.contains("in record 4"), "{cut}");
     let count = end(&file_ending(&book.records, |end| end.records = 9)).unwrap_err();
-    assert!(count.contains("the end record counts 9 records before it, but there are 3"), "{count}");
+    assert!(count.contains("its final record counts 9 records before it, but there are 3"), "{count}");
 }
 
 #[test]
@@ -468,7 +468,7 @@ fn a_record_has_a_limit_and_is_not_waited_for() {
     {
         let refused = Reader::new(Cursor::new(head)).next().unwrap_err().to_string();
         assert!(
-            refused.contains("is not the shortest")
+            refused.contains("does not use the shortest")
                 || refused.contains("missing")
                 || refused.contains("end at"),
             "{refused}"

@@ -80,7 +80,7 @@ async fn story() {
         (ended.code == Some(2) && text.contains("refused the connection to")).then_some(text)
     };
     let text = eventually("the impostor's being refused", refused).await.unwrap();
-    assert!(text.contains("the TLS certificate is bound to identity"), "{text}");
+    assert!(text.contains("TLS certificate belongs to identity key"), "{text}");
     other.stop(0).await.unwrap();
 
     // Nobody reads, or there is no room for what is said.

@@ -216,7 +216,7 @@ async fn accepted(pickup: &Pickup, delivery: &Delivery) -> Result<(SealedMail, A
 pub(super) async fn prove_fraud(pickup: &Pickup, delivery: &Delivery) -> Result<Proof, OpenError> {
     let (mail, identity) = accepted(pickup, delivery).await?;
     let proof = pickup.outside.prove_fraud(&delivery.cluster, &identity, &mail).await;
-    Ok(proof.context("cannot get the proof that the sender encrypted something other than what it signed")?)
+    Ok(proof.context("cannot build the proof of sender fraud (content that differs from what was signed)")?)
 }
 
 /// Opens a mail that was accepted: its content, byte for byte, ready to be read from its start.

@@ -66,7 +66,10 @@ pub(crate) fn no_verdict(error: client::Error) -> anyhow::Error {
 /// Prints the verdict that stands; it is an error if another was asked for.
 pub(crate) fn stands(verdict: Verdict, wanted: Verdict) -> anyhow::Result<Exit> {
     if verdict != wanted {
-        bail!("too late: the mail already has a final outcome. Verdict: {verdict}: {}", meaning(verdict));
+        bail!(
+            "too late to change the mail's outcome, which is already final. Verdict: {verdict}: {}",
+            meaning(verdict)
+        );
     }
     print(&format!("{verdict}: {}\n", meaning(verdict)))?;
     Ok(Exit::Yes)

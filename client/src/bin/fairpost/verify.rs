@@ -220,7 +220,7 @@ impl Verify {
         match (judgement, report) {
             (Err(error @ verify::Error::OtherMail { .. }), Some(Report { terms, .. })) => {
                 Err(anyhow::Error::new(error).context(format!(
-                    "{} is not the mail that the proof is about: that one was sealed by {} for {} at {}",
+                    "{} is not the mail that the proof is about: the proof is about a mail from {} to {}, sealed at {}",
                     self.mail_name(),
                     terms.sender.address,
                     terms.recipient.address,

@@ -42,7 +42,7 @@ fn no_sender_is_blamed_for_a_clock_or_another_cluster() {
     desk.write("other", &other.world.seal(Protocol::Cmp2).1);
     for (name, why, advice) in [
         ("later", "the mail is dated", "Check this machine's clock first"),
-        ("other", "(terms) is for cluster", "Use the trust file of the mail's cluster"),
+        ("other", "but this cluster is", "Use the trust file of the mail's cluster"),
     ] {
         let shown = desk.json(1, &format!("show -o json --cluster cluster.trust {name}"));
         assert!(shown["sender_vouched_for"].is_null(), "{shown}");

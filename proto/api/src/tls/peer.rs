@@ -33,7 +33,7 @@ pub enum Error {
     Extensions(der::Error),
     /// It does not carry exactly one binding.
     #[error(
-        "the certificate carries {found} Fairpost TLS bindings (signatures by an identity key), expected 1"
+        "the peer's TLS certificate must contain exactly one signature by the peer's identity key, but contains {found}"
     )]
     Bindings {
         /// How many it carries.
@@ -43,7 +43,7 @@ pub enum Error {
     #[error("the signature that binds the TLS certificate to an identity key does not verify: {0}")]
     Binding(#[from] tls_binding::Error),
     /// It speaks for an identity that was not asked for.
-    #[error("the TLS certificate is bound to identity {found}, expected {}", one_of(.expected))]
+    #[error("the peer's TLS certificate belongs to identity key {found}, expected {}", one_of(.expected))]
     OtherIdentity {
         /// The identities that would do.
         expected: Vec<KeyId>,

@@ -129,6 +129,7 @@ const FILES: &[&str] = &[
     "digest",
     "view: ",
     "the view",
+    "the cluster configuration has",
     "epoch ",
     "member \"",
     "trust anchor",
@@ -138,12 +139,12 @@ const FILES: &[&str] = &[
     "valid token",
     "the proof",
     "misconduct: ",
-    "the disclosed lock",
+    "the encrypted mail key",
 ];
 
 /// How errors of the records of an evidence log name the place.
 const AUDITED: &[&str] = &[
-    "the record has",
+    "a record of the evidence log has",
     "the record's kind",
     "the node's name",
     "the log's",
@@ -519,14 +520,15 @@ fn what_a_judge_and_a_server_check() {
         judge(&world.proof(&world.cmp2, Verdict::Released).to_bytes(), &world.trust, Some(bytes))
     };
     let steps: &[&str] = &[
-        "trust: ",
+        "trust check failed: ",
         "NRO: ",
         "evidence: ",
         "certificate: ",
-        "token: ",
-        "opening: ",
+        "signature (token) on",
+        "mail content check failed: ",
         "proof: ",
         "the proof has",
+        "key in the proof",
     ];
     run(vec![
         Target::new("check-nro", move |bytes| evidence::check_nro(&world.genesis, bytes, now()))
@@ -535,6 +537,7 @@ fn what_a_judge_and_a_server_check() {
                 "NRO",
                 "the terms",
                 "(terms)",
+                "the mail is for cluster",
                 "the mail's deadline",
                 "the mail is dated",
                 "the sender's certificate",

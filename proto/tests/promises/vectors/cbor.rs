@@ -80,7 +80,7 @@ fn cbor_is_read_as_in_the_vectors() {
     let mut invalid = |name: &str, meaning: &str, kind: &str, hex: &str, error: &str| {
         made.invalid(name, meaning, error, fields(kind, hex));
     };
-    let long = "is not the shortest definite one";
+    let long = "does not use the shortest definite-length encoding";
     for (name, hex) in [
         ("uint-23-long", "1817"),
         ("uint-255-long", "1900ff"),

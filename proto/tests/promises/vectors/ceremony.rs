@@ -157,15 +157,10 @@ fn ceremonies_go_as_in_the_vectors() {
                     "proposal-other".into(),
                     1,
                     bytes([9; 32]),
-                    "the DKG message is for cluster proposal 0909".into(),
+                    "the DKG message is for another cluster proposal: 0909".into(),
                 ),
                 ("attempt-other".into(), 2, Item::Uint(2), "the DKG message is for attempt 2".into()),
-                (
-                    "begin-other".into(),
-                    3,
-                    bytes([9; 32]),
-                    "for an attempt with the start message 0909".into(),
-                ),
+                ("begin-other".into(), 3, bytes([9; 32]), "it refers to start message 0909".into()),
                 ("key-zero".into(), 4, bytes([0; 32]), "X25519 key".into()),
                 ("key-large".into(), 4, bytes([0xff; 32]), "X25519 key".into()),
                 short(4, "the one-time key"),
@@ -192,7 +187,7 @@ fn ceremonies_go_as_in_the_vectors() {
                     "rows-three".into(),
                     5,
                     Item::Array(vec![bytes([0; 144]); 3]),
-                    "has 3 encrypted shares (rows) for 4 participants".into(),
+                    "for each of the 4 participants, but has 3".into(),
                 ),
                 (
                     "rows-65".into(),
@@ -218,7 +213,7 @@ fn ceremonies_go_as_in_the_vectors() {
                     "complaint-3".into(),
                     5,
                     list(&[3]),
-                    "complains about DKG contribution (dealing) number 3, but there are only 3".into(),
+                    "reports DKG contribution (dealing) number 3 as invalid, but there are only 3".into(),
                 ),
             ],
         ),
@@ -226,18 +221,8 @@ fn ceremonies_go_as_in_the_vectors() {
             Kind::Opening,
             "opening-",
             vec![
-                (
-                    "dealing-other".into(),
-                    4,
-                    bytes([9; 32]),
-                    "reveals a key share from DKG contribution 0909".into(),
-                ),
-                (
-                    "reader-2".into(),
-                    5,
-                    Item::Uint(2),
-                    "reveals the DKG share of member 2, who is not among".into(),
-                ),
+                ("dealing-other".into(), 4, bytes([9; 32]), "but revealed one from contribution 0909".into()),
+                ("reader-2".into(), 5, Item::Uint(2), "may not reveal the DKG share of member 2".into()),
                 ("reader-64".into(), 5, Item::Uint(64), "the row's reader is 64, expected 0 to 63".into()),
                 ("row-empty".into(), 6, bytes([]), "a row has 32 bytes, not 0".into()),
                 ("row-large".into(), 6, bytes([0xff; 96]), "is not a canonical encoding of a row".into()),
@@ -309,7 +294,7 @@ fn ceremonies_go_as_in_the_vectors() {
     made.invalid(
         "begin-once-the-key-is-fixed",
         "The set is signed.",
-        "DKG attempt 1 has already determined the cluster's key",
+        "attempt 1 has already determined the cluster's key",
         at(fixed)(&begin),
     );
     made.invalid(

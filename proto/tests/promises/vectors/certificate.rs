@@ -114,7 +114,8 @@ fn leaf_swaps(world: &World, certificate: &Item) -> Vec<Fault> {
         fault(
             name,
             meaning,
-            "vote 0 of the quorum certificate does not include this verdict record: the Merkle proof yields the root",
+            "vote 0 of the quorum certificate does not cover this outcome of the mail: the Merkle proof yields the \
+             root",
             changed.encode(),
         )
     };
@@ -147,7 +148,7 @@ fn changed_lists(world: &World, certificate: &Item) -> Vec<Fault> {
         list("no-votes", "Nobody voted.", "the votes has length 0, expected one or more", &Vec::clear),
         fault("two-votes", "One too few.", "2 votes, but a quorum certificate requires 3", only(&[0, 3])),
         list("votes-unordered", "Votes out of order.", "vote 1 is by", &|votes| votes.swap(0, 1)),
-        list("duplicated", "One member's vote twice.", "which does not come after", &|votes| {
+        list("duplicated", "One member's vote twice.", "which follows key", &|votes| {
             votes[2] = votes[1].clone();
         }),
         list("65-votes", "More votes than a cluster has servers.", "the votes has length 65", &|votes| {
@@ -188,13 +189,15 @@ fn changed_votes(world: &World, certificate: &Item) -> Vec<Fault> {
         fault(
             "ballot",
             "Its ballot does not hold the leaf.",
-            "vote 0 of the quorum certificate does not include this verdict record: the Merkle proof yields the root",
+            "vote 0 of the quorum certificate does not cover this outcome of the mail: the Merkle proof yields the \
+             root",
             with(&ballot(Digest::of(b"other"))),
         ),
         fault(
             "log-only",
             "The leaf stands in the log, whose root was signed, but not in the ballot: an abstention.",
-            "vote 0 of the quorum certificate does not include this verdict record: the Merkle proof yields the root",
+            "vote 0 of the quorum certificate does not cover this outcome of the mail: the Merkle proof yields the \
+             root",
             with(&|vote| {
                 (vote.log_root, vote.ballot) = (vote.ballot, Digest::of(b"ballot without the leaf"))
             }),
@@ -332,7 +335,8 @@ fn changed_proofs(certificate: &Item) -> Vec<Fault> {
         fault(
             "index",
             "Another place in the ballot.",
-            "vote 0 of the quorum certificate does not include this verdict record: the Merkle proof yields the root",
+            "vote 0 of the quorum certificate does not cover this outcome of the mail: the Merkle proof yields the \
+             root",
             proof(&|proof| {
                 proof[1] = Item::Uint(0);
             }),

@@ -100,13 +100,13 @@ fn changes_are_approved_as_in_the_vectors() {
             fault(
                 "twice",
                 "One operator twice.",
-                "does not come after that of",
+                "must be sorted by signing key",
                 with(&[of(first), of(first)]),
             ),
             fault(
                 "unsorted",
                 "Both operators, in the wrong order.",
-                "does not come after that of",
+                "must be sorted by signing key",
                 with(&[of(second), of(first)]),
             ),
             fault(
@@ -166,14 +166,14 @@ fn changes_are_approved_as_in_the_vectors() {
                 bytes([9; 32]),
                 "the configuration change is for cluster 0909",
             ),
-            ("view-other", "Another view.", 2, bytes([9; 32]), "the change replaces the configuration 0909"),
+            ("view-other", "Another view.", 2, bytes([9; 32]), "is based on configuration 0909"),
             ("epoch-0", "The genesis follows nothing.", 3, Item::Uint(0), "the next epoch is 0"),
             (
                 "epoch-2",
                 "Not the next epoch.",
                 3,
                 Item::Uint(2),
-                "is not this cluster's configuration in epoch 1",
+                "this cluster has a different one in epoch 1",
             ),
             (
                 "loss-large",

@@ -76,24 +76,13 @@ fn entries_are_taken_as_in_the_vectors() {
                 Item::Uint(253_402_300_800_000),
                 "the entry's time is",
             ),
-            (
-                "batch-other",
-                "Signed for another batch.",
-                7,
-                bytes([9; 32]),
-                "but the log entry's header was signed for 0909",
-            ),
+            ("batch-other", "Signed for another batch.", 7, bytes([9; 32]), "but the header has 0909"),
         ],
     );
     opened.resign(&mut values);
     made.faults("head-", put(values), fields);
     let swapped = item.with(1, bytes(&all)).encode();
-    made.invalid(
-        "batch-swapped",
-        "Another batch.",
-        "but the log entry's header was signed for",
-        fields(&swapped),
-    );
+    made.invalid("batch-swapped", "Another batch.", "but the header has", fields(&swapped));
 
     let batch = Item::decode(&one);
     let mut batches = vec![
@@ -211,7 +200,7 @@ fn grants_count_as_in_the_vectors() {
                 "Another cluster.",
                 1,
                 bytes([9; 32]),
-                "the leader election vote is VoteGrant { cluster: ClusterId(0909",
+                "found VoteGrant { cluster: ClusterId(0909",
             ),
             ("epoch-other", "Another view.", 2, Item::Uint(1), "epoch: 1, term: 7"),
             ("epoch-large", "More than 32 bits.", 2, Item::Uint(1 << 32), "the epoch is 4294967296"),
@@ -261,14 +250,14 @@ fn suspicions_count_as_in_the_vectors() {
                 "Another cluster.",
                 1,
                 bytes([9; 32]),
-                "the complaint about the leader is for cluster 0909",
+                "vote against the leader is for cluster 0909",
             ),
             (
                 "epoch-other",
                 "Another view.",
                 2,
                 Item::Uint(1),
-                "the complaint about the leader is for epoch 1, expected 0",
+                "vote against the leader is for configuration epoch 1, expected 0",
             ),
             ("epoch-large", "More than 32 bits.", 2, Item::Uint(1 << 32), "the epoch is 4294967296"),
             ("suspect-stranger", "No member is suspected.", 4, bytes([9; 32]), "the suspect has key 0909"),
@@ -287,7 +276,7 @@ fn suspicions_count_as_in_the_vectors() {
     made.invalid("forged", "Another member signed for the author.", error, fields(forged.bytes()));
     let stranger = ed25519_dalek::SigningKey::from_bytes(&[0x55; 32]);
     let strange = Signed::sign(suspicion, key_id(&stranger.verifying_key()), &stranger);
-    let error = "whoever signed has key";
+    let error = "the signer has key";
     made.invalid("stranger", "Who signed is no member.", error, fields(strange.bytes()));
     made.keep("suspicion.json", |vector| {
         let signed = Signed::<Suspicion>::parse(&field(vector, "suspicion")).map_err(show)?;
@@ -314,7 +303,7 @@ fn bindings_are_believed_as_in_the_vectors() {
     let mut values = faults::values(
         &opened.payload,
         vec![
-            ("key-other", "Another TLS key.", 1, bytes([9; 32]), "(binding) is for TLS key 0909"),
+            ("key-other", "Another TLS key.", 1, bytes([9; 32]), "has signed TLS key 0909"),
             ("key-short", "31 bytes.", 1, bytes([9; 31]), "the TLS key's digest has length 31"),
             (
                 "created-late",

@@ -122,7 +122,7 @@ impl Envelope {
         let kid = Item::Map(vec![(Item::Uint(4), bytes([1; 32]))]);
         let payload = self.payload.encode();
         let chunked = [&[0x5f][..], &bytes(&payload).encode(), &[0xff]].concat();
-        let shortest = "is not the shortest definite one";
+        let shortest = "does not use the shortest definite-length encoding";
         let sign = Item::Tag(98, Box::new(Item::Array(parts()))).encode();
         vec![
             fault("untagged", "Without the tag.", "a tag expected at 0, found an array", good[1..].to_vec()),

@@ -36,7 +36,7 @@ fn epochs_begin_as_in_the_vectors() {
     let fields = |bytes: &[u8]| json!({ "starts": hex::encode(bytes), "view": hex::encode(view.bytes()), "from": after(60).millis().to_string() });
     made.valid("quorum", "Three members say when the second epoch begins.", fields(&words(&[0, 1, 2])));
     made.valid("all", "All four say so.", fields(&words(&[0, 1, 2, 3])));
-    made.invalid("two", "Two are too few.", "2 members have signed the start time", fields(&words(&[0, 1])));
+    made.invalid("two", "Two are too few.", "2 members have confirmed when", fields(&words(&[0, 1])));
 
     let list = |starts: &[Signed<EpochStart>]| {
         Item::Array(starts.iter().map(|start| bytes(start.bytes())).collect()).encode()
@@ -96,7 +96,7 @@ fn epochs_begin_as_in_the_vectors() {
     made.invalid(
         "stranger",
         "No member says it.",
-        "no member of the previous epoch",
+        "no member of the previous configuration",
         fields(&epoch::write_starts(&foreign)),
     );
     let forged = of(&world.members[order[2]], &stranger);

@@ -58,8 +58,8 @@ fn eras_begin_as_in_the_vectors() {
             ("epoch-other", "Another view.", 2, Item::Uint(1), "epoch: 1, number: 1"),
             ("era-first", "Nobody begins the first.", 3, Item::Uint(0), "the era is 0"),
             ("era-large", "Beyond the last.", 3, Item::Uint(1 << 14), "the era is 16384"),
-            ("era-other", "It is another member's turn.", 3, Item::Uint(2), "the turn of member 2"),
-            ("chosen-behind", "Another has come further.", 4, Item::Uint(0), "begins at entry 7"),
+            ("era-other", "It is another member's turn.", 3, Item::Uint(2), "only member 2 may"),
+            ("chosen-behind", "Another has come further.", 4, Item::Uint(0), "continues from entry 7"),
             ("chosen-none", "There is no such call.", 4, Item::Uint(3), "already reached entry 9"),
             ("calls-none", "Nobody calls.", 5, Item::Array(vec![]), "the calls has length 0"),
         ],
@@ -72,9 +72,9 @@ fn eras_begin_as_in_the_vectors() {
     let mut refused = |name, meaning, error, chosen, calls| {
         made.invalid(name, meaning, error, fields(begin(1, chosen, calls).bytes()));
     };
-    refused("two", "Two are too few.", "2 members voted to reset", 1, calls(1, &[0, 1]));
-    refused("twice", "One member twice.", "does not come after", 1, calls(1, &[0, 1, 1]));
-    refused("disorder", "Not in the view's order.", "does not come after", 0, calls(1, &[1, 0, 2]));
+    refused("two", "Two are too few.", "2 members voted for the Raft log reset", 1, calls(1, &[0, 1]));
+    refused("twice", "One member twice.", "must be sorted by member", 1, calls(1, &[0, 1, 1]));
+    refused("disorder", "Not in the view's order.", "must be sorted by member", 0, calls(1, &[1, 0, 2]));
     refused("call-other", "Calls for another era.", "number: 2", 1, calls(2, &[0, 1, 2]));
     let forged = |change: &dyn Fn(&mut ResetVote)| {
         let mut payload = call(1, 3).payload().clone();

@@ -31,7 +31,7 @@ fn escrows_open_as_in_the_vectors() {
     made.invalid(
         "foreign",
         "A part of another escrow.",
-        "key part 2 is damaged, or belongs to another",
+        "part 2 of the backup key is damaged, or belongs to another",
         fields(&whole, &[&one, &foreign]),
     );
     let changed = |place: usize| {

@@ -90,7 +90,7 @@ fn evidence_is_taken_as_in_the_vectors() {
                 "Another exchange.",
                 1,
                 bytes([1; 32]),
-                "receipt: it was signed for the mail with exchange ID 0101",
+                "the receipt was signed for the mail with exchange ID 0101",
             ),
             ("nro-short", "31 bytes.", 2, bytes([1; 31]), "the NRO's digest has length 31"),
             (
@@ -98,7 +98,7 @@ fn evidence_is_taken_as_in_the_vectors() {
                 "Another NRO.",
                 2,
                 bytes([1; 32]),
-                "receipt: it refers to the sender's signed statement (NRO) 0101",
+                "the receipt is for another mail: it refers to a sender's statement with digest 0101",
             ),
         ],
     );
@@ -221,7 +221,7 @@ fn against_the_rules(world: &World, made: &mut Made, nro: &Signed<Nro>) {
         made.invalid(name, meaning, error, command(Verdict::Expired, nro, None, at));
     };
     let foreign = world.nro(|terms| terms.cluster = ClusterId::new([9; 32]));
-    alone("nro-other-cluster", "Of another cluster.", foreign.bytes(), now(), "(terms) is for cluster 0909");
+    alone("nro-other-cluster", "Of another cluster.", foreign.bytes(), now(), "the mail is for cluster 0909");
     let brief = world.nro(|terms| terms.expires = after(299));
     alone("nro-too-brief", "Shorter than the view allows.", brief.bytes(), now(), "deadline is 299 s");
     let long = world.nro(|terms| terms.expires = after(90 * 86_400 + 1));

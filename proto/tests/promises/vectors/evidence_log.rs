@@ -42,7 +42,7 @@ fn evidence_logs() {
     made.invalid(
         "digest",
         "The end names another digest.",
-        "the end record gives the file's digest as",
+        "its final record gives the file's digest as",
         fields(&other),
     );
     let other = file_ending(&small, |end| end.log_size = 2);
@@ -78,7 +78,7 @@ fn evidence_logs() {
     spoil(
         "evidence",
         "The receipt is missing.",
-        "statements: the verdict record has the digests of NRO",
+        "statements: a mail's evidence does not match its recorded outcome",
         &|records| {
             if let Record::Kept(kept) = &mut records[2] {
                 kept.evidence = None;

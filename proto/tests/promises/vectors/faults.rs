@@ -33,7 +33,7 @@ pub(super) fn encoding(map: &Item) -> Vec<Fault> {
         change(&mut entries);
         Item::Map(entries).encode()
     };
-    let not_shortest = "is not the shortest definite one";
+    let not_shortest = "does not use the shortest definite-length encoding";
     let out_of_order = format!("key {first} expected at 1, found {second}");
     vec![
         fault("empty", "No bytes at all.", "the bytes end at 0, where 1 more are needed", vec![]),

@@ -31,7 +31,7 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
     change(
         "members-unsorted",
         "Members out of order.",
-        "member \"server-1\": this member's name does not come after",
+        "member \"server-1\": members must be sorted by name",
         &|view| {
             view.at(2).items().swap(0, 1);
         },
@@ -39,7 +39,7 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
     change(
         "members-same-name",
         "Two members of one name.",
-        "member \"server-1\": this member's name does not come after",
+        "member \"server-1\": members must be sorted by name",
         &|view| {
             *view.at(2).items()[1].at(0) = text("server-1");
         },
@@ -242,8 +242,7 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
         parameter(
             5,
             7_776_029,
-            "the retention period is 7776029 s, but must be at least the longest mail lifetime plus the grace period, \
-             7776030 s",
+            "the evidence retention period, 7776029 s, is too short: it must be at least 7776030 s",
             "retention-short",
         ),
     ]);

@@ -116,7 +116,7 @@ fn servers_are_convicted_as_in_the_vectors() {
     innocent(
         "two-members",
         "Two members may differ.",
-        "misconduct: the two messages have different signers",
+        "must be from the same member, but have different signers",
         act,
     );
     let next = Leaf { round: Round::new(2).unwrap(), ..withdrawn };
@@ -137,7 +137,7 @@ fn servers_are_convicted_as_in_the_vectors() {
     innocent(
         "foreign-proof",
         "The vote is for another leaf.",
-        "signed vote does not include this verdict record",
+        "signed vote does not cover the mail outcome",
         leaves(one(released), borrowed),
     );
     let act = roots(
@@ -195,7 +195,8 @@ fn servers_are_convicted_as_in_the_vectors() {
     innocent(
         "unknown-epoch",
         "A vote of a view that is not here.",
-        "a signed message is from epoch 1, but the file only covers epochs up to 0",
+        "a signed message is from cluster configuration number 1, but the proof contains configurations only up to \
+         number 0",
         act,
     );
     let stranger = signing_key(0x77);
@@ -287,7 +288,7 @@ fn servers_are_convicted_as_in_the_vectors() {
         ("trust-empty", "No trust.", 1, bytes([]), "the bytes end at 0"),
     ];
     made.faults("", faults::values(&item, values), fields);
-    let error = "the two signed messages are not in canonical order";
+    let error = "the two signed messages are not sorted in ascending byte order";
     made.invalid("swapped", "The statements in the wrong order.", error, fields(&swapped.encode()));
 
     made.keep("misconduct.json", |vector| {

@@ -75,11 +75,16 @@ fn postings_are_proved_as_in_the_vectors() {
     made.invalid(
         "other-mail",
         "One server was shown another mail.",
-        "a server confirmed the sender's signed statement (NRO)",
+        "a server's confirmation of another mail",
         fields(&other),
     );
     let epoch = with(&|posting| posting.epoch = 1);
-    made.invalid("other-epoch", "One server signed in another view.", "epoch", fields(&epoch));
+    made.invalid(
+        "other-epoch",
+        "One server signed in another view.",
+        "from cluster configuration number",
+        fields(&epoch),
+    );
     let cluster = with(&|posting| posting.cluster = fairpost_proto::ids::ClusterId::new([9; 32]));
     made.invalid(
         "other-cluster",
@@ -97,7 +102,7 @@ fn postings_are_proved_as_in_the_vectors() {
     );
     let mut twice = three();
     twice[1] = posting(world, 0, 7, |_| {});
-    made.invalid("twice", "One server twice.", "does not come after", fields(&proof(twice)));
+    made.invalid("twice", "One server twice.", "must be sorted by key", fields(&proof(twice)));
     let stranger = PostingProof::new(
         world.trust.clone(),
         world.nro(|fields| fields.nonce = [8; 16]).bytes().to_vec(),
@@ -106,7 +111,7 @@ fn postings_are_proved_as_in_the_vectors() {
     made.invalid(
         "other-nro",
         "The proof has another mail's NRO.",
-        "a server confirmed the sender's signed statement (NRO)",
+        "a server's confirmation of another mail",
         fields(&stranger.to_bytes()),
     );
     made.keep("posting.json", |vector| {

@@ -196,7 +196,7 @@ fn malformed(world: &World, made: &mut Made) {
             "79 bytes.",
             6,
             bytes([0x80; 79]),
-            "proof: the disclosed lock (encrypted mail key) is malformed: the encrypted mail key has the wrong \
+            "the encrypted mail key in the proof is malformed: the encrypted mail key has the wrong \
              length: a lock has 80 bytes, not 79",
         ),
         (
@@ -204,7 +204,7 @@ fn malformed(world: &World, made: &mut Made) {
             "The identity for U.",
             6,
             bytes(lock),
-            "proof: the disclosed lock (encrypted mail key) is malformed: the lock's U: the identity",
+            "the encrypted mail key in the proof is malformed: the lock's U: the identity",
         ),
     ];
     made.faults("", faults::values(&good, values), fields);
@@ -220,7 +220,7 @@ fn broken(world: &World, made: &mut Made) {
     let released = Verdict::Released;
     let foreign = foreign_trust(world);
     let error = format!(
-        "trust: the proof is from cluster {}, but the trust file is for {}",
+        "trust check failed: the proof is from cluster {}, but the trust file is for {}",
         foreign.cluster(),
         world.cluster()
     );
@@ -231,12 +231,12 @@ fn broken(world: &World, made: &mut Made) {
         &Proof { trust: foreign, ..good() },
     );
     let sister = sister_proof(world);
-    let error = format!("trust: the proof is from cluster {}", sister.trust.cluster());
+    let error = format!("trust check failed: the proof is from cluster {}", sister.trust.cluster());
     refused("other-genesis", "A cluster with the trusted one's key, and another genesis.", &error, &sister);
     refused(
         "nro-swapped",
         "Another exchange's NRO.",
-        "evidence: receipt: it was signed for the mail with exchange ID",
+        "evidence: the receipt was signed for the mail with exchange ID",
         &Proof { nro: cmp1.nro.bytes().to_vec(), ..good() },
     );
     refused(
@@ -262,7 +262,7 @@ fn broken(world: &World, made: &mut Made) {
     refused(
         "receipt-swapped",
         "Another exchange's receipt.",
-        "evidence: receipt: it was signed for the mail with exchange ID",
+        "evidence: the receipt was signed for the mail with exchange ID",
         &Proof { evidence: elsewhere, ..good() },
     );
     let other = world.proof(cmp1, released).certificate;
@@ -285,7 +285,7 @@ fn broken(world: &World, made: &mut Made) {
     refused(
         "leaf-other-nro",
         "The votes are for another NRO.",
-        "certificate: the quorum voted on the sender's statement (NRO)",
+        "certificate: the quorum voted on the sender's statement with digest",
         &Proof { certificate: voted_for(other), ..good() },
     );
     let other = Leaf { evidence: Some(cmp1.nro.digest()), ..leaf };
@@ -299,7 +299,7 @@ fn broken(world: &World, made: &mut Made) {
     refused(
         "late",
         "Released at the deadline.",
-        "Released (delivered) is dated 2026-06-08T12:00:00Z, which is not before the deadline 2026-06-08T12:00:00Z",
+        "Released (delivered) at 2026-06-08T12:00:00Z, which is not before the deadline 2026-06-08T12:00:00Z",
         &late,
     );
     let due = expires().plus(world.genesis.parameters().grace).millis();
@@ -308,7 +308,7 @@ fn broken(world: &World, made: &mut Made) {
     refused(
         "early",
         "Expired a millisecond early.",
-        "Expired is dated 2026-06-08T12:00:29.999Z, before the deadline's grace period ended at 2026-06-08T12:00:30Z",
+        "Expired at 2026-06-08T12:00:29.999Z, but the mail cannot expire before 2026-06-08T12:00:30Z",
         &early,
     );
     let few = world.certificate(*good().certificate.leaf(), &[0, 1]);
@@ -325,12 +325,12 @@ fn broken(world: &World, made: &mut Made) {
         refused(
             name,
             meaning,
-            "token: the cluster's signature on the outcome Released of mail",
+            "the cluster's threshold signature (token) on the outcome Released of mail",
             &Proof { token, ..good() },
         );
     }
-    let unseen =
-        "opening: the proof accuses the sender of fraud, which cannot be verified without the sealed mail";
+    let unseen = "mail content check failed: the proof accuses the sender of fraud, which cannot be verified \
+         without the sealed mail";
     refused(
         "fraud-unseen",
         "Fraud is claimed, and no mail is shown.",
@@ -391,29 +391,53 @@ fn opened_badly(world: &World, made: &mut Made) {
     };
     let released = |exchange| world.proof(exchange, Verdict::Released);
     let good = released(cmp2).to_bytes();
-    refused("mail-other", "Another mail.", "opening: the sealed mail has digest", &good, &cmp1.container);
+    refused(
+        "mail-other",
+        "Another mail.",
+        "mail content check failed: the sealed mail has digest",
+        &good,
+        &cmp1.container,
+    );
     let mut flipped = cmp2.container.clone();
     *flipped.last_mut().unwrap() ^= 1;
-    refused("mail-flipped", "A bit of the mail.", "opening: the sealed mail has digest", &good, &flipped);
+    refused(
+        "mail-flipped",
+        "A bit of the mail.",
+        "mail content check failed: the sealed mail has digest",
+        &good,
+        &flipped,
+    );
     let cut = &cmp2.container[..cmp2.container.len() - 1];
-    refused("mail-cut", "A byte of the mail is missing.", "opening: the sealed mail has digest", &good, cut);
-    refused("mail-empty", "No mail at all.", "opening: a sealed mail begins with", &good, &[]);
+    refused(
+        "mail-cut",
+        "A byte of the mail is missing.",
+        "mail content check failed: the sealed mail has digest",
+        &good,
+        cut,
+    );
+    refused(
+        "mail-empty",
+        "No mail at all.",
+        "mail content check failed: a sealed mail begins with",
+        &good,
+        &[],
+    );
     let other = Proof { disclosure: world.garbage2.disclosure.clone(), ..released(cmp2) }.to_bytes();
     refused(
         "lock-other",
         "CMP2 with another lock.",
-        "opening: the proof discloses the encrypted mail key (lock) Some(Digest(",
+        "mail content check failed: the proof contains the encrypted mail key Some(Digest(",
         &other,
         &cmp2.container,
     );
     refused(
         "not-released-mail-other",
         "Another mail than the one that was refused.",
-        "opening: the sealed mail has digest",
+        "mail content check failed: the sealed mail has digest",
         &world.proof(cmp2, Verdict::Refused).to_bytes(),
         &cmp1.container,
     );
-    let error = "opening: the mail's terms state the content hash";
+    let error = "mail content check failed: the mail's terms state the content hash";
     for (name, exchange) in [("garbage-cmp1", &world.garbage1), ("garbage-cmp2", &world.garbage2)] {
         refused(
             name,
@@ -423,7 +447,7 @@ fn opened_badly(world: &World, made: &mut Made) {
             &exchange.container,
         );
     }
-    let error = "opening: the lock (encrypted mail key) does not decrypt";
+    let error = "mail content check failed: the lock (encrypted mail key) does not decrypt";
     refused(
         "garbage-lock",
         "Delivery of a mail that does not open.",
@@ -432,7 +456,7 @@ fn opened_badly(world: &World, made: &mut Made) {
         &world.unopenable.container,
     );
     for (name, exchange) in [("no-fraud-cmp1", cmp1), ("no-fraud-cmp2", cmp2)] {
-        let error = "opening: the proof accuses the sender of fraud, but the mail decrypts to the content";
+        let error = "mail content check failed: the proof accuses the sender of fraud, but the mail decrypts";
         refused(
             name,
             "Fraud is claimed of an honest mail.",
@@ -442,7 +466,7 @@ fn opened_badly(world: &World, made: &mut Made) {
         );
     }
     let unproved = Proof { claim: Claim::Fraud, disclosure: None, ..released(&world.garbage2) }.to_bytes();
-    let error = "opening: the proof discloses the encrypted mail key (lock) None";
+    let error = "mail content check failed: the proof contains the encrypted mail key None";
     refused(
         "fraud-without-lock",
         "Fraud is claimed without the lock.",
@@ -454,14 +478,14 @@ fn opened_badly(world: &World, made: &mut Made) {
     refused(
         "fraud-other-mail",
         "Fraud is claimed with another mail.",
-        "opening: the sealed mail has digest",
+        "mail content check failed: the sealed mail has digest",
         &other,
         &cmp2.container,
     );
     refused(
         "fraud-mail-flipped",
         "Fraud is claimed with a mail that the accuser has spoiled.",
-        "opening: the sealed mail has digest",
+        "mail content check failed: the sealed mail has digest",
         &fraud(world, cmp2),
         &flipped,
     );
@@ -470,7 +494,7 @@ fn opened_badly(world: &World, made: &mut Made) {
     refused(
         "fraud-lock-other",
         "Fraud is claimed with a lock that the accuser has made up.",
-        "opening: the proof discloses the encrypted mail key (lock) Some(Digest(",
+        "mail content check failed: the proof contains the encrypted mail key Some(Digest(",
         &other,
         &cmp2.container,
     );
@@ -478,7 +502,8 @@ fn opened_badly(world: &World, made: &mut Made) {
     refused(
         "fraud-not-released",
         "Fraud is claimed of a mail that nobody could open.",
-        "opening: the mail's outcome is Refused, and only a Released (delivered) mail can be decrypted",
+        "mail content check failed: the mail's outcome is Refused, and only a Released (delivered) mail can be \
+         decrypted",
         &closed,
         &cmp1.container,
     );

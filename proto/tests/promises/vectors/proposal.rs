@@ -40,7 +40,7 @@ fn proposals_are_read_as_in_the_vectors() {
     });
     made.invalid("commitment", "A key before its time.", "key 5 expected", fields(&commitment.encode()));
     let unsorted = item.changed(|item| item.at(2).items().swap(0, 1));
-    let error = "member \"server-1\": this member's name does not come after";
+    let error = "member \"server-1\": members must be sorted by name";
     made.invalid("members-unsorted", "Members out of order.", error, fields(&unsorted.encode()));
     let twice = item.changed(|item| {
         let key = item.at(5).items()[0].clone();
@@ -163,10 +163,13 @@ fn approved_proposals_begin_a_ceremony_as_in_the_vectors() {
     assert_eq!(with(&[of(first), of(second)]), four.to_bytes());
     let [auditor, member] = [signing_key(0x43), world().members[0].clone()];
     let other = Proposal::new("other", world().constitution().draft()).unwrap();
-    let error = format!("the approval is for proposal {}", other.digest());
-    let out_of_place = format!("the approval of {}", key_id(&first.verifying_key()));
+    let error = format!("the approval is for another cluster proposal: {}", other.digest());
+    let out_of_place = format!("but key {}", key_id(&first.verifying_key()));
     let none = |key: &SigningKey| {
-        format!("{} is not one of the proposal's 2 operators", key_id(&key.verifying_key()))
+        format!(
+            "{} may not approve the new cluster: it belongs to none of the 2 operators",
+            key_id(&key.verifying_key())
+        )
     };
     made.faults(
         "",
@@ -174,13 +177,13 @@ fn approved_proposals_begin_a_ceremony_as_in_the_vectors() {
             fault(
                 "twice",
                 "One operator twice.",
-                &format!("{out_of_place} does not come after that of"),
+                &format!("{out_of_place} follows key"),
                 with(&[of(first), of(first)]),
             ),
             fault(
                 "unsorted",
                 "Both operators, in the wrong order.",
-                &format!("{out_of_place} does not come after that of"),
+                &format!("{out_of_place} follows key"),
                 with(&[of(second), of(first)]),
             ),
             fault("auditor", "An auditor approves.", &none(&auditor), {
@@ -203,7 +206,7 @@ fn approved_proposals_begin_a_ceremony_as_in_the_vectors() {
             fault(
                 "proposal-swapped",
                 "The approvals of another proposal.",
-                &format!("but this proposal is {}", other.digest()),
+                &format!(", not {}", other.digest()),
                 item.with(1, bytes(other.bytes())).encode(),
             ),
             fault(
@@ -279,7 +282,7 @@ fn approved_proposals_begin_a_ceremony_as_in_the_vectors() {
                 "SHA-256 of the proposal alone.",
                 1,
                 bytes(Digest::of(four.proposal().bytes()).as_bytes()),
-                "the approval is for proposal",
+                "the approval is for another cluster proposal",
             ),
         ],
     );
@@ -391,11 +394,8 @@ fn node_cards_are_believed_as_in_the_vectors() {
     made.faults("member-", members, fields);
 
     let (other, id) = (&world.members[1], |key: &SigningKey| key_id(&key.verifying_key()));
-    let error = format!(
-        "the card with the server's public key names key {}, but is signed by {}",
-        id(key),
-        id(other)
-    );
+    let error =
+        format!("must be signed by the key that it contains, {}, but is signed by {}", id(key), id(other));
     made.invalid(
         "anothers-key",
         "A server brings another's key under its own signature.",

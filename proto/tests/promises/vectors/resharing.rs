@@ -132,7 +132,7 @@ fn resharings_go_as_in_the_vectors() {
     made.invalid(
         "dealing-new",
         "A new member has no share to deal.",
-        "server-5 sent a resharing message (dealing), but is a new member",
+        "server-5 cannot contribute to the key resharing: it is a new member",
         at(place, &by_new),
     );
     let old = &world().members[3];
@@ -160,7 +160,7 @@ fn resharings_go_as_in_the_vectors() {
     made.invalid(
         "begin-once-fixed",
         "The set is signed.",
-        "resharing attempt 1 has already determined the new shares",
+        "attempt 1 has already determined the new shares",
         at(place, &again),
     );
     made.invalid(
@@ -238,10 +238,10 @@ fn new_shares_are_taken_as_in_the_vectors() {
             fault(
                 "three",
                 "One proof is missing.",
-                "3 members have shown that their new shares work, but 4",
+                "3 members have proved that their new shares can sign, but 4",
                 changed(&|proofs| drop(proofs.pop())),
             ),
-            fault("none", "No proofs.", "0 members have shown", with(&[])),
+            fault("none", "No proofs.", "0 members have proved", with(&[])),
             fault(
                 "twice",
                 "One member twice.",
@@ -260,7 +260,7 @@ fn new_shares_are_taken_as_in_the_vectors() {
                 "does not verify under the member's share key",
                 changed(&|proofs| proofs[0] = pair(0, &proofs[1])),
             ),
-            fault("stranger", "Of a fifth of four.", "has a proof from member number 4", {
+            fault("stranger", "Of a fifth of four.", "contains a proof from member number 4", {
                 changed(&|proofs| proofs[3] = pair(4, &proofs[3]))
             }),
             fault("member-64", "An index that there is not.", "a proof's member is 64, expected 0 to 63", {

@@ -93,7 +93,7 @@ fn revocations_count_as_in_the_vectors() {
     made.invalid(
         "twice",
         "One operator twice.",
-        "does not come after",
+        "must be sorted by signing key",
         fields(&with(&[approval.clone(), approval])),
     );
     made.keep("revocation.json", |vector| {

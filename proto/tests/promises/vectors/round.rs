@@ -135,7 +135,7 @@ fn statements_are_taken_as_in_the_vectors() {
                 "A certificate of another exchange.",
                 5,
                 certificate(&|leaf| leaf.exchange = ExchangeId::new([9; 32])),
-                "the quorum certificate is for exchange 0909",
+                "contains a quorum certificate for mail 0909",
             ),
             (
                 "certificate-round",

@@ -60,7 +60,7 @@ pub(super) fn terms_values(terms: &Item) -> Vec<Fault> {
             "CMP2 without it.",
             5,
             party("a@b.org", Item::Null),
-            "CMP2 needs the recipient's key",
+            "lack the recipient's key id",
         ),
         (
             "recipient-long-key",
@@ -78,7 +78,13 @@ pub(super) fn terms_values(terms: &Item) -> Vec<Fault> {
         ),
         ("content-short", "31 bytes.", 6, bytes([1; 31]), "the content's digest has length 31"),
         ("created-negative", "Before 1970.", 7, Item::Negative(0), "an unsigned integer expected"),
-        ("created-float", "A float.", 7, raw(&[0xf9, 0x3c, 0]), "is not the shortest definite one"),
+        (
+            "created-float",
+            "A float.",
+            7,
+            raw(&[0xf9, 0x3c, 0]),
+            "does not use the shortest definite-length encoding",
+        ),
         (
             "created-tagged",
             "A tagged time.",
@@ -91,7 +97,7 @@ pub(super) fn terms_values(terms: &Item) -> Vec<Fault> {
             "A number with a zero in front.",
             7,
             raw(&[0x1b, 0, 0, 0, 0, 0x6a, 0, 0, 0]),
-            "is not the shortest",
+            "does not use the shortest",
         ),
         ("expires-at-once", "No lifetime.", 8, Item::Uint(CREATED), later),
         ("expires-before", "It ends before it begins.", 8, Item::Uint(CREATED - 1), later),

@@ -32,7 +32,7 @@ fn transfers_count_as_in_the_vectors() {
                 "Another cluster.",
                 1,
                 bytes([9; 32]),
-                "the leadership transfer is Transfer { cluster: ClusterId(0909",
+                "found Transfer { cluster: ClusterId(0909",
             ),
             ("epoch-other", "Another view.", 2, Item::Uint(1), "epoch: 1, term: 7"),
             ("epoch-large", "More than 32 bits.", 2, Item::Uint(1 << 32), "the epoch is 4294967296"),

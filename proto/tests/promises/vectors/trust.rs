@@ -138,14 +138,14 @@ fn trust_files_are_believed_as_in_the_vectors() {
         "view-twice",
         "One view twice.",
         &[good.clone(), good.clone()],
-        "the configuration of epoch 1 where that of epoch 2 should be",
+        "not consecutive: found epoch 1, expected epoch 2",
     );
     let gap = pair(sealed(third.clone()));
     chain(
         "view-left-out",
         "The second view is missing.",
         &[gap],
-        "the configuration of epoch 2 where that of epoch 1 should be",
+        "not consecutive: found epoch 2, expected epoch 1",
     );
     let other_second = successor(&world.genesis, |body| body.auditors.clear());
     let elsewhere = pair(sealed(successor(&other_second, |_| {})));
@@ -162,13 +162,13 @@ fn trust_files_are_believed_as_in_the_vectors() {
         "view-other-key",
         "It brings a key of its own.",
         &[own],
-        "the cluster configuration of epoch 1 has public key PublicKey(",
+        "the configuration of epoch 1 has PublicKey(",
     );
     chain(
         "view-other-key-old-token",
         "A new key, and a token of the old one.",
         &[pair(sealed(rekeyed))],
-        "the cluster configuration of epoch 1 has public key PublicKey(",
+        "the configuration of epoch 1 has PublicKey(",
     );
     let item = Item::decode(second.bytes());
     for mut fault in faults::tagged(&item).into_iter().chain(view_values(&item)) {

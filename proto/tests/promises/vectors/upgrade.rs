@@ -44,7 +44,7 @@ fn upgrades_count_as_in_the_vectors() {
         fault(
             "long-head",
             "A longer form than needed.",
-            "is not the shortest definite one",
+            "does not use the shortest definite-length encoding",
             [&[0x98, 2][..], &bytes_of[1..]].concat(),
         ),
     ];
@@ -88,7 +88,7 @@ fn upgrades_count_as_in_the_vectors() {
     );
     let twice = Signed::sign(level, id, operator).bytes().to_vec();
     let twice = list(&[twice.clone(), twice]);
-    made.invalid("twice", "One operator twice.", "does not come after", fields(&twice));
+    made.invalid("twice", "One operator twice.", "must be sorted by signing key", fields(&twice));
     let forged = Signed::sign(level, id, member).bytes().to_vec();
     made.invalid("forged", "Signed by somebody else.", "is not by key", fields(&list(&[forged])));
     made.keep("upgrade.json", |vector| {

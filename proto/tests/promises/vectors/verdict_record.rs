@@ -46,13 +46,18 @@ fn verdict_records() {
         "statements of sender and recipient are missing",
         dropped(None),
     );
-    made.invalid("epoch", "Of another epoch.", "found epoch 1", with(&|it| it.epoch = 1));
-    made.invalid("evidence", "The receipt is missing.", "other evidence", with(&|it| it.evidence = None));
+    made.invalid("epoch", "Of another epoch.", "was recorded in epoch 1", with(&|it| it.epoch = 1));
+    made.invalid(
+        "evidence",
+        "The receipt is missing.",
+        "do not match the digests recorded",
+        with(&|it| it.evidence = None),
+    );
     let certificate = with(&|it| it.certificate.clone_from(&other.certificate));
     made.invalid(
         "certificate",
         "The quorum certificate of another leaf.",
-        "for another verdict record",
+        "votes for another record",
         certificate,
     );
     made.invalid("token", "The token of another exchange.", "token", with(&|it| it.token = other.token));
@@ -88,7 +93,7 @@ fn verdict_files() {
     changed.pop();
     made.invalid("cut", "The last byte is missing.", "truncated", fields(&changed));
     let trailing = [file(1, &[], 0), vec![0]].concat();
-    made.invalid("trailing", "A byte follows the end.", "follows the end", fields(&trailing));
+    made.invalid("trailing", "A byte follows the end.", "follows the final record", fields(&trailing));
     let [first, second] = records;
     let swapped = file(1, &[second.clone(), first.clone()], 2);
     made.invalid("order", "The records are not ascending.", "out of order", fields(&swapped));

@@ -94,7 +94,8 @@ impl SealedFiles {
         for (place, recipient) in recipients.iter().enumerate() {
             if recipients.iter().take(place).any(|other| other == recipient) {
                 return Err(Usage(format!(
-                    "{recipient} has two cards (public keys) here, or is named twice: give only the one that you mean"
+                    "{recipient} is given twice as a recipient, by address or by card (public key file): give only \
+                     the one that you mean"
                 ))
                 .into());
             }
