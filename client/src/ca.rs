@@ -14,7 +14,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use ed25519_dalek::{SigningKey, VerifyingKey, pkcs8};
-use fairpost_proto::cert_chain::{self, Key};
+use fairpost_proto::cert_chain::{self, Ed25519PublicKey};
 use fairpost_proto::exchange_terms::Address;
 use fairpost_proto::ids::{Span, Timestamp};
 use rand::RngCore as _;
@@ -172,7 +172,7 @@ pub fn issue(
         return Err(Error::Address { expected: address.clone(), found });
     }
     let bytes = request.public_key.der_bytes().try_into().map_err(|_| Error::Algorithm)?;
-    let key = Key::from_bytes(bytes).map_err(Error::WeakKey)?;
+    let key = Ed25519PublicKey::from_bytes(bytes).map_err(Error::WeakKey)?;
     issue_for_key(folder, address, key.as_dalek(), days, now)
 }
 

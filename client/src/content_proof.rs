@@ -26,7 +26,7 @@ use fairpost_proto::ids::{Digest, ExchangeId};
 use fairpost_proto::mail_sealing::Salt;
 use ring::digest::{Context, SHA256};
 
-use crate::mail::walk::{self, Leaf, VisitResult, Visitor};
+use crate::mail::walk::{self, ConsumedContent, MimeLeafPart, Visitor};
 use crate::spool::Spool;
 use crate::{delivery_certificate, mail};
 
@@ -145,14 +145,14 @@ struct Search {
 }
 
 impl Visitor for Search {
-    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<VisitResult, mail::Error> {
+    fn visit(&mut self, leaf: &MimeLeafPart, content: &mut dyn Read) -> Result<ConsumedContent, mail::Error> {
         if !leaf.head.starts_with(MAGIC) {
-            return Ok(VisitResult::Nothing);
+            return Ok(ConsumedContent::Nothing);
         }
         if self.found.is_none() || leaf.head.starts_with(&self.wanted) {
             self.found = Some(Spool::of(content)?);
         }
-        Ok(VisitResult::All)
+        Ok(ConsumedContent::All)
     }
 }
 

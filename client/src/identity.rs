@@ -266,7 +266,7 @@ impl Identity {
     /// The card, as text: what others need to write to this address.
     pub fn card(&self, now: Timestamp) -> Result<String, Error> {
         let (address, sealing_key) = (self.address.clone(), self.sealing.public());
-        let card = self.sign(public_key_card::Card { address, sealing_key, created: now })?;
+        let card = self.sign(public_key_card::PublicKeyCard { address, sealing_key, created: now })?;
         Ok(armor::encode(armor::CARD, card.bytes()))
     }
 

@@ -7,7 +7,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use fairpost_api::tls::{ChannelOptions, ConnectError, Pin, Target, channel, client_config, connect_error};
+use fairpost_api::tls::{
+    ChannelOptions, ConnectError, ExpectedPeer, Target, channel, client_config, connect_error,
+};
 use fairpost_proto::cluster_view::Member;
 use fairpost_proto::trust::Trust;
 use rand::Rng as _;
@@ -90,7 +92,7 @@ impl Server {
     /// Waits until its gRPC health service reports `SERVING`.
     async fn ready(&mut self, member: &Member) -> anyhow::Result<()> {
         let target: Target = member.address.parse()?;
-        let config = client_config(Pin::Identity(member.identity), None)?;
+        let config = client_config(ExpectedPeer::Identity(member.identity), None)?;
         let mut health = HealthClient::new(channel(&target, config, ChannelOptions::default()));
         loop {
             if let Some(status) = self.process.try_wait()? {

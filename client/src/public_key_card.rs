@@ -32,7 +32,7 @@ pub enum Error {
 
 /// A recipient's certified public keys, well-formed but not yet verified: [`Card::check`] verifies them.
 #[derive(Clone, Debug)]
-pub struct Card(Signed<proto::Card>);
+pub struct Card(Signed<proto::PublicKeyCard>);
 
 impl Card {
     /// Parses a text that contains exactly one card, at any position.

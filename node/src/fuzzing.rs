@@ -12,23 +12,23 @@ use fairpost_api::v1;
 use fairpost_hostile::{Target, run};
 use fairpost_proto::ids::{ClusterId, Digest, KeyId, Verdict};
 use fairpost_proto::log_entry::Command;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use prost::Message;
 
 use crate::config::Config;
 use crate::keys::ShareFile;
 use crate::ledger::tests::Memory as LedgerMemory;
-use crate::ledger::{Block, Exchange, State, VotedMails};
+use crate::ledger::{DecidedMailRecord, LedgerState, VerdictBlock, VotedMails};
 use crate::signing;
-use crate::signing::misbehavior::{ClearedBlame, Kind, Record};
+use crate::signing::misbehavior::{ClearedMisbehavior, Kind, Record};
 use crate::signing::store::{
-    Error as StoreError, Receipt, Store as WitnessStore, StoredRoundChange, stored_number,
+    Error as StoreError, ObservedReceipt, Store as WitnessStore, StoredRoundChange, stored_number,
 };
 use crate::signing::vote_tally::{CountedVote, Tally, VerdictBitmap};
 use crate::state_machine::{IntakeError, SnapshotReader};
 use crate::store::{
-    self, Column, DataDir, DataDirOwner, Database, DatabaseKind, Durability, Handle, MemoryBudget, WriteOps,
-    Writer,
+    self, ColumnFamilySpec, DataDir, DataDirOwner, Database, DatabaseKind, Durability, Handle, MemoryBudget,
+    WriteOps, Writer,
 };
 use crate::testing::{World, after};
 
@@ -59,15 +59,17 @@ fn records_of_the_ledger() {
     let ledger = ledger();
     let exchange = ledger.exchanges.values().next().unwrap();
     run(vec![
-        Target::one_encoding("ledger-state", |bytes| State::parse(bytes).map(|state| state.to_bytes()))
+        Target::one_encoding("ledger-state", |bytes| LedgerState::parse(bytes).map(|state| state.to_bytes()))
             .seed(ledger.state.to_bytes())
-            .seed(State::empty().to_bytes())
+            .seed(LedgerState::empty().to_bytes())
             .places(RECORDS),
-        Target::one_encoding("ledger-block", |bytes| Block::parse(bytes).map(|block| block.to_bytes()))
-            .seed(ledger.blocks[0].to_bytes())
-            .places(RECORDS),
+        Target::one_encoding("ledger-block", |bytes| {
+            VerdictBlock::parse(bytes).map(|block| block.to_bytes())
+        })
+        .seed(ledger.blocks[0].to_bytes())
+        .places(RECORDS),
         Target::one_encoding("ledger-exchange", |bytes| {
-            Exchange::parse(bytes).map(|exchange| exchange.to_bytes())
+            DecidedMailRecord::parse(bytes).map(|exchange| exchange.to_bytes())
         })
         .seed(exchange.to_bytes())
         .places(RECORDS),
@@ -118,7 +120,7 @@ struct Disk {
 }
 
 impl Disk {
-    fn new(store: DatabaseKind, columns: &[Column]) -> Self {
+    fn new(store: DatabaseKind, columns: &[ColumnFamilySpec]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let database =
             Database::open(&folder.path().join("db"), columns, &MemoryBudget::new(8 << 20)).unwrap();
@@ -133,7 +135,7 @@ impl Disk {
 
     fn put(&self, column: &'static str, key: &[u8], value: &[u8]) {
         let mut ops = WriteOps::new();
-        ops.put(Column::new(column), key, value.to_vec());
+        ops.put(ColumnFamilySpec::new(column), key, value.to_vec());
         self.runtime.block_on(self.writer.write(ops, Durability::Buffered)).unwrap();
     }
 }
@@ -186,8 +188,8 @@ fn values_in_the_ledgers_database() {
 }
 
 /// All that a witness has of a block, and of what it has signed about this leaf.
-fn read_witness(store: &WitnessStore, block: &Block, leaf: &Leaf) -> Result<(), StoreError> {
-    store.signed(&leaf.exchange, Round::FIRST)?;
+fn read_witness(store: &WitnessStore, block: &VerdictBlock, leaf: &Leaf) -> Result<(), StoreError> {
+    store.signed(&leaf.exchange, VotingRound::FIRST)?;
     store.receipt(&leaf.exchange)?;
     store.stated(&leaf.exchange, leaf.round)?;
     store.held(&leaf.exchange)?;
@@ -213,7 +215,7 @@ fn values_in_the_witnesss_database() {
     let (store, _) = disk.runtime.block_on(opening).unwrap();
 
     let certificate = world.certificate(block.leaves[0], &[0, 1, 2]);
-    let leaf = Leaf { round: Round::new(2).unwrap(), ..block.leaves[0] };
+    let leaf = Leaf { round: VotingRound::new(2).unwrap(), ..block.leaves[0] };
     let leaves = VerdictBitmap::of(block.leaves.len(), [0]);
     let vote = world.ballot(0, &block, &leaves, 1).vote;
     let acknowledgement = world.acknowledgement(0, &leaf, |_| {});
@@ -221,7 +223,7 @@ fn values_in_the_witnesss_database() {
         (statement.exchange, statement.certificate) = (leaf.exchange, Some(certificate.clone()));
     });
     let written = disk.runtime.block_on(async {
-        let receipt = Receipt { seen: after(3), signed: Some((b"nro".to_vec(), b"nrr".to_vec())) };
+        let receipt = ObservedReceipt { seen: after(3), signed: Some((b"nro".to_vec(), b"nrr".to_vec())) };
         store.put_receipt(&leaf.exchange, &receipt).await?;
         store.choose(&[(block.clone(), leaves.clone())], &[]).await?;
         let mut tally = Tally::new(block.clone());
@@ -256,7 +258,7 @@ fn values_in_the_witnesss_database() {
     ];
     let places = &["is damaged"];
     let targets = records.into_iter().map(|(name, column, key)| {
-        let written = disk.database.get(Column::new(column), key).unwrap().unwrap();
+        let written = disk.database.get(ColumnFamilySpec::new(column), key).unwrap().unwrap();
         let (disk, store, block) = (Arc::clone(&disk), store.clone(), block.clone());
         let (key, seed) = (key.to_vec(), written.clone());
         let read = move |bytes: &[u8]| {
@@ -279,7 +281,7 @@ fn values_in_the_witnesss_database() {
         subject: "exchange 07, Released".into(),
         evidence: b"share".to_vec(),
     };
-    let cleared = ClearedBlame { time: after(5), by: KeyId::new([9; 32]), records: 2 };
+    let cleared = ClearedMisbehavior { time: after(5), by: KeyId::new([9; 32]), records: 2 };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     targets.extend([
         Target::one_encoding("witness-db-blame", move |bytes| {
@@ -289,7 +291,7 @@ fn values_in_the_witnesss_database() {
         .seed(blame.to_bytes())
         .places(places),
         Target::one_encoding("witness-db-cleared", |bytes| {
-            Ok::<_, StoreError>(ClearedBlame::parse(bytes).map_err(StoreError::from)?.to_bytes())
+            Ok::<_, StoreError>(ClearedMisbehavior::parse(bytes).map_err(StoreError::from)?.to_bytes())
         })
         .seed(cleared.to_bytes())
         .places(places),

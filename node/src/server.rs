@@ -29,8 +29,8 @@ use tokio::task::JoinSet;
 use crate::config::Config;
 use crate::host::systemd_notify::SystemdNotifier;
 use crate::key_ceremony::Paths;
-use crate::key_ceremony::install_results::complete;
-use crate::recovery::{fork, log_reset, retention};
+use crate::key_ceremony::install_key_files::complete;
+use crate::recovery::{evidence_retention, fork, log_reset};
 use crate::signing::{self, verdict_signature_replication};
 use crate::telemetry::{self, Lifecycle};
 use crate::{consensus, disk_space, history_replication, state_machine, store};
@@ -97,7 +97,9 @@ async fn serve(
     showing.spawn(service.run());
 
     let made = Paths::new(&config);
-    if made.is_due(&config) && !crate::reconfiguration::epoch_files::Files::new(&config.data).is_retired() {
+    if made.is_due(&config)
+        && !crate::reconfiguration::epoch_files::EpochFilePaths::new(&config.data).is_retired()
+    {
         let listener = listeners::bind(config.listen)?;
         shown.is(Lifecycle::Ceremony);
         if !Box::pin(key_ceremony::run(&config, &made, listener, &manager, stop.as_mut())).await? {
@@ -115,7 +117,7 @@ fn describe_metrics() {
     store::metrics::describe();
     consensus::metrics::describe();
     state_machine::describe();
-    retention::describe();
+    evidence_retention::describe();
     fork::describe();
     log_reset::describe();
     history_replication::metrics::describe();

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use fairpost_api::v1::command_result::Kind;
 use fairpost_api::v1::{CommandResult, ForwardResponse};
 use fairpost_proto::cluster_view::View;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::log_entry::{Command, Entry};
 use fairpost_proto::upgrade;
@@ -33,7 +33,7 @@ use crate::consensus::state_machine_trait::{
 };
 use crate::host::clock;
 use crate::host::log_throttle::{LogThrottle, throttled};
-use crate::ledger::{self, ClaimedPosition, InvalidEntry, LedgerPosition, Outcome};
+use crate::ledger::{self, InvalidEntry, LedgerPosition, Outcome, UnverifiedSnapshotPosition};
 use crate::members::Members;
 use crate::store::{self, Ledger, Record};
 
@@ -46,7 +46,7 @@ pub struct LedgerMachine {
     strange: Arc<AtomicU64>,
     reported: Arc<LogThrottle<&'static str>>,
     ends: Option<SnapshotBoundary>,
-    agreed: Option<ClaimedPosition>,
+    agreed: Option<UnverifiedSnapshotPosition>,
     unfinished: PartialSnapshot,
     clock: fn() -> Timestamp,
 }
@@ -80,7 +80,7 @@ impl LedgerMachine {
     }
 
     /// The same, where a quorum has agreed that everybody's ledger stands there: a snapshot that ends so needs no other witnesses.
-    pub fn agreeing(self, agreed: Option<ClaimedPosition>) -> Self {
+    pub fn agreeing(self, agreed: Option<UnverifiedSnapshotPosition>) -> Self {
         Self { agreed, ..self }
     }
 
@@ -120,7 +120,7 @@ impl LedgerMachine {
     /// What the entry does; or, if it changes nothing, for how many commands.
     fn decide(&self, proposal: &[u8], index: u64) -> Result<Result<ledger::AppliedEntry, usize>, Error> {
         let entry = match Entry::parse(proposal) {
-            Ok(entry) if self.ledger.level(&self.view) == Level::FIRST && revokes(&entry) => {
+            Ok(entry) if self.ledger.level(&self.view) == FeatureLevel::FIRST && revokes(&entry) => {
                 // For the servers that know the first level alone, it is none.
                 throttled!(self.reported, "none" => warn, index, "ignoring an entry that requires a higher \
                     feature level");
@@ -204,7 +204,7 @@ impl ReplicatedStateMachine for LedgerMachine {
 }
 
 /// The ledger's records as a snapshot's: behind a byte that says what each is.
-struct Kept(store::Records);
+struct Kept(store::LedgerReadView);
 
 impl SnapshotSource for Kept {
     fn read(&self, held: &[u8], sink: &mut RecordSink<'_>) -> Result<(), Error> {
@@ -256,7 +256,7 @@ impl SnapshotStager for LedgerMachine {
     }
 }
 
-struct Taken(store::ReadyGeneration);
+struct Taken(store::CompleteReplacementLedger);
 
 impl StagedSnapshot for Taken {
     fn check(&self) -> Result<(), Error> {

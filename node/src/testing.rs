@@ -20,7 +20,7 @@ use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::threshold_signing::{self, KeyShare, Message, Token};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::upgrade::{ApprovedUpgrade, Upgrade};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
 use rand::SeedableRng as _;
@@ -28,10 +28,10 @@ use rand_chacha::ChaCha20Rng;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType};
 use tonic::codegen::Bytes;
 
-use crate::ledger::{Block, State};
+use crate::ledger::{LedgerState, VerdictBlock};
 use crate::messages::ReceivedVote;
 use crate::signing::vote_tally::{self, VerdictBitmap};
-use crate::store::{DataDir, DataDirOwner, Ledger, LedgerLocation, MemoryBudget};
+use crate::store::{DataDir, DataDirOwner, Ledger, LedgerOpenOptions, MemoryBudget};
 
 /// How long a test waits for what must come.
 pub(crate) const WAIT: Duration = Duration::from_secs(120);
@@ -208,7 +208,7 @@ impl World {
     pub(crate) fn ballot(
         &self,
         member: usize,
-        block: &Block,
+        block: &VerdictBlock,
         leaves: &VerdictBitmap,
         number: u64,
     ) -> ReceivedVote {
@@ -243,7 +243,7 @@ impl World {
     pub(crate) fn ledger(&self, folder: &Path) -> Ledger {
         let owner = DataDirOwner { node: "n1".into(), cluster: self.view.cluster() };
         let folder = Arc::new(DataDir::open(folder, &owner).unwrap());
-        Ledger::open(LedgerLocation::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}")))
+        Ledger::open(LedgerOpenOptions::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}")))
             .unwrap()
     }
 
@@ -276,7 +276,7 @@ impl World {
     pub(crate) fn leaf(&self, round: u32, verdict: Verdict, time: Timestamp) -> Leaf {
         Leaf {
             exchange: self.exchange(1),
-            round: Round::new(round).unwrap(),
+            round: VotingRound::new(round).unwrap(),
             verdict,
             time,
             nro: self.nro(1).digest(),
@@ -319,7 +319,7 @@ impl World {
     pub(crate) fn entry(
         &self,
         leader: usize,
-        state: &State,
+        state: &LedgerState,
         time: Timestamp,
         commands: &[impl Clone + Into<Command>],
     ) -> Vec<u8> {
@@ -363,7 +363,7 @@ impl World {
             cluster: self.view.cluster(),
             epoch: 0,
             exchange: self.exchange(number),
-            round: Round::new(round).unwrap(),
+            round: VotingRound::new(round).unwrap(),
             certificate: None,
             receipt: None,
             clock,

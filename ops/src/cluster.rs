@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use fairpost::client::{self, Client};
-use fairpost_api::tls::{self, ChannelOptions, Pin};
+use fairpost_api::tls::{self, ChannelOptions, ExpectedPeer};
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::audit_client::AuditClient;
 use fairpost_api::v1::cluster_client::ClusterClient;
@@ -205,7 +205,7 @@ pub async fn level(view: &View, patience: Duration) -> u16 {
 /// The service of a member that needs no key.
 fn public(member: &Member, patience: Duration) -> Option<ClusterClient<Channel>> {
     let options = ChannelOptions { connect_timeout: patience, ..ChannelOptions::default() };
-    let config = tls::client_config(Pin::Identity(member.identity), None).ok()?;
+    let config = tls::client_config(ExpectedPeer::Identity(member.identity), None).ok()?;
     Some(ClusterClient::new(tls::channel(&member.address.parse().ok()?, config, options)))
 }
 

@@ -8,10 +8,10 @@ use ed25519_dalek::pkcs8::DecodePublicKey as _;
 use ed25519_dalek::{SigningKey, VerifyingKey};
 use fairpost::certificates::CertificateBundle;
 use fairpost::saved_files;
-use fairpost_node::keys::public_file;
+use fairpost_node::keys::non_secret_file;
 use fairpost_proto::armor;
 use fairpost_proto::cert_chain::{Anchor, key_id};
-use fairpost_proto::cluster_proposal::{self, Draft, Proposal};
+use fairpost_proto::cluster_proposal::{self, Proposal, ProposedClusterConfig};
 use fairpost_proto::cluster_view::Parameters;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::proposal_approval::{self, ApprovedProposal};
@@ -87,7 +87,7 @@ pub fn new(options: &Options) -> Result<ApprovedProposal, Error> {
     let members = options.cards.iter().map(|path| read_card(path)).collect::<Result<Vec<_>, _>>()?;
     let operators = keys(&options.operators)?;
     let anchors = options.anchors.iter().map(|path| read_anchors(path)).collect::<Result<Vec<_>, _>>()?;
-    let draft = Draft {
+    let draft = ProposedClusterConfig {
         faults: options.faults.unwrap_or(fairpost_proto::quorum::Quorum::most_faults(members.len())),
         members,
         agreeing: options.agreeing.unwrap_or((operators.len() as u64 / 2 + 1).min(operators.len() as u64)),
@@ -118,7 +118,7 @@ pub fn approve(path: &Path, operator: &SigningKey) -> Result<ApprovedProposal, E
     let mut approved = read(path)?;
     approved.approve(operator)?;
     let io = |source| Error::Io { path: path.to_owned(), source };
-    public_file::write(path, text(&approved).as_bytes()).map_err(io)?;
+    non_secret_file::write(path, text(&approved).as_bytes()).map_err(io)?;
     Ok(approved)
 }
 

@@ -515,7 +515,7 @@ fn check(bytes: &[u8], proposal: Option<Digest>, from: &str) -> Result<Found, Er
 
 #[cfg(test)]
 mod tests {
-    use fairpost_proto::cluster_proposal::Draft;
+    use fairpost_proto::cluster_proposal::ProposedClusterConfig;
     use fairpost_proto::cluster_view::{self, Parameters};
 
     use super::*;
@@ -528,7 +528,7 @@ mod tests {
             address: format!("n{index}.example.net:7443"),
             identity: key(index),
         };
-        let draft = Draft {
+        let draft = ProposedClusterConfig {
             members: (1..=4).map(member).collect(),
             faults: 1,
             operators: vec![key(9)],

@@ -21,7 +21,7 @@ use fairpost_node::keys::{
 use fairpost_node::reconfiguration::joining::{self, JoinStage};
 use fairpost_proto::armor;
 use fairpost_proto::cluster_view::{Member, View};
-use fairpost_proto::key_share_escrow::KeyPart;
+use fairpost_proto::key_share_escrow::OperatorKeyShare;
 use fairpost_proto::threshold_signing::KeyShare;
 use fairpost_proto::trust::Trust;
 use tonic::Code;
@@ -297,8 +297,8 @@ pub fn write_key_part<'v>(
 /// # Errors
 ///
 /// If there is none.
-pub fn read_key_part(path: &Path) -> Result<KeyPart, Error> {
-    let part = KeyPart::parse(&unarmored(path, share_backup::PART_LABEL)?);
+pub fn read_key_part(path: &Path) -> Result<OperatorKeyShare, Error> {
+    let part = OperatorKeyShare::parse(&unarmored(path, share_backup::PART_LABEL)?);
     part.map_err(|source| Error::Copy { path: path.to_owned(), source: source.into() })
 }
 

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use fairpost_node::config::Config;
-use fairpost_node::reconfiguration::epoch_files::Files;
+use fairpost_node::reconfiguration::epoch_files::EpochFilePaths;
 use fairpost_node::reconfiguration::{directory_layout, joining};
 
 use crate::settings::Error;
@@ -38,7 +38,7 @@ pub fn all(config: &Path) -> Vec<LocalServer> {
     let later = later.into_iter().map(|(_, directory)| directory.join(directory_layout::CONFIG));
     let server = |path: PathBuf| {
         let stage = match Config::load_from_outside(&path) {
-            Ok(config) if Files::new(&config.data).is_retired() => LifecycleStage::Retired,
+            Ok(config) if EpochFilePaths::new(&config.data).is_retired() => LifecycleStage::Retired,
             Ok(config) if joining::due(&config).is_ok_and(|due| !due.is_nothing()) => LifecycleStage::Joining,
             _ => LifecycleStage::Serving,
         };

@@ -8,7 +8,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::spki::der::pem::LineEnding;
 use ed25519_dalek::pkcs8::{self, DecodePrivateKey as _, EncodePrivateKey as _, KeypairBytes};
-use fairpost_api::tls::{self, ChannelOptions, Credentials, CredentialsError, Pin, Target, TargetError};
+use fairpost_api::tls::{
+    self, ChannelOptions, Credentials, CredentialsError, ExpectedPeer, Target, TargetError,
+};
 use fairpost_node::keys::{self, read_private, write_private};
 use fairpost_proto::cluster_view::Member;
 use fairpost_proto::ids::Timestamp;
@@ -58,7 +60,7 @@ impl Operator {
             .address
             .parse()
             .map_err(|source| Error::Address { member: member.name.clone(), source })?;
-        let config = tls::client_config(Pin::Identity(member.identity), Some(&self.credentials))?;
+        let config = tls::client_config(ExpectedPeer::Identity(member.identity), Some(&self.credentials))?;
         Ok(tls::channel(&target, config, options))
     }
 }

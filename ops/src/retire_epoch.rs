@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use fairpost_node::config::Config;
-use fairpost_node::reconfiguration::epoch_files::{self, Files};
+use fairpost_node::reconfiguration::epoch_files::{self, EpochFilePaths};
 use fairpost_proto::ids::Timestamp;
 
 use crate::backup::{self, RestoreSummary};
@@ -72,7 +72,7 @@ pub fn retire(
         local_servers::all(plan.config).into_iter().filter(|server| server.stage != LifecycleStage::Joining)
     {
         let config = Config::load_from_outside(&server.path).map_err(settings::Error::from)?;
-        let (trust, files) = (settings::own_trust(&config)?, Files::new(&config.data));
+        let (trust, files) = (settings::own_trust(&config)?, EpochFilePaths::new(&config.data));
         let epoch = trust.view().epoch();
         has_later |= epoch > plan.epoch;
         if epoch == plan.epoch {
@@ -81,12 +81,12 @@ pub fn retire(
             next = Some((config, trust, files));
         }
     }
-    let ended = old.as_ref().map(Files::next).transpose()?.flatten();
+    let ended = old.as_ref().map(EpochFilePaths::next).transpose()?.flatten();
     if ended.is_none() && !has_later {
         return Err(Error::NotEnded(plan.epoch));
     }
     let old = old.filter(|old| !old.is_retired());
-    let is_handed_over = old.as_ref().is_none_or(Files::is_settled);
+    let is_handed_over = old.as_ref().is_none_or(EpochFilePaths::is_settled);
     if let Some(deadline) = ended.map(|ended| ended.last_deadline_before())
         && !(is_handed_over || plan.force || deadline <= now)
     {

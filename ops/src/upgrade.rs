@@ -10,7 +10,7 @@ use std::time::Duration;
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{GetNodeStatusRequest, RaiseLevelRequest};
 use fairpost_proto::cluster_view::View;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::upgrade::{self, ApprovedUpgrade, Upgrade};
 use serde::Serialize;
 
@@ -98,7 +98,7 @@ pub struct Member {
 
 /// What servers of before there were levels leave out.
 fn level(told: u32) -> u16 {
-    u16::try_from(told).unwrap_or(u16::MAX).max(Level::FIRST.get())
+    u16::try_from(told).unwrap_or(u16::MAX).max(FeatureLevel::FIRST.get())
 }
 
 impl Report {
@@ -137,7 +137,7 @@ impl Report {
     /// # Errors
     ///
     /// If there is none, or somebody else did not answer.
-    pub fn next(&self, without: &[String]) -> Result<Level, Error> {
+    pub fn next(&self, without: &[String]) -> Result<FeatureLevel, Error> {
         let known = |name: &String| self.members.iter().any(|member| member.name == *name);
         if let Some(name) = without.iter().find(|name| !known(name)) {
             return Err(Error::NoMember { name: name.clone() });
@@ -149,8 +149,9 @@ impl Report {
             return Err(Error::Silent { members: silent });
         }
         let level = self.level.unwrap_or_default();
-        let next = self.known.map(|known| known.min(Level::NEWEST.get())).filter(|known| *known > level);
-        next.and_then(Level::new).ok_or(Error::Nothing { level })
+        let next =
+            self.known.map(|known| known.min(FeatureLevel::NEWEST.get())).filter(|known| *known > level);
+        next.and_then(FeatureLevel::new).ok_or(Error::Nothing { level })
     }
 
     /// For people.
@@ -179,7 +180,7 @@ impl Report {
 }
 
 /// The approval of whoever has this key.
-pub fn approve(view: &View, level: Level, key: &SigningKey) -> ApprovedUpgrade {
+pub fn approve(view: &View, level: FeatureLevel, key: &SigningKey) -> ApprovedUpgrade {
     ApprovedUpgrade::new(Upgrade::new(view, level), key)
 }
 
@@ -190,7 +191,7 @@ pub fn approve(view: &View, level: Level, key: &SigningKey) -> ApprovedUpgrade {
 /// If too few approve it, or no member does it.
 pub async fn finish(
     cluster: &Cluster,
-    level: Level,
+    level: FeatureLevel,
     key: &SigningKey,
     others: Vec<(String, Vec<u8>)>,
 ) -> Result<u16, Error> {
@@ -234,16 +235,16 @@ mod tests {
     #[test]
     fn a_level_that_all_know_can_be_raised() {
         let (old, new) = (Some((1, 1)), Some((4, 1)));
-        assert_eq!(report([new; 4]).next(&[]).unwrap(), Level::NEWEST);
+        assert_eq!(report([new; 4]).next(&[]).unwrap(), FeatureLevel::NEWEST);
         assert!(report([new; 4]).table().contains("All servers support feature level 4"));
         assert!(matches!(report([new, new, old, new]).next(&[]), Err(Error::Nothing { level: 1 })));
         assert!(matches!(report([Some((2, 2)); 4]).next(&[]), Err(Error::Nothing { level: 2 })));
 
         let away = report([new, new, None, new]);
         assert!(matches!(away.next(&[]), Err(Error::Silent { members }) if members == ["n3"]));
-        assert_eq!(away.next(&["n3".into()]).unwrap(), Level::NEWEST);
+        assert_eq!(away.next(&["n3".into()]).unwrap(), FeatureLevel::NEWEST);
         assert!(matches!(away.next(&["n9".into()]), Err(Error::NoMember { .. })));
         // A newer program may know levels that this one does not.
-        assert_eq!(report([Some((7, 1)); 4]).next(&[]).unwrap(), Level::NEWEST);
+        assert_eq!(report([Some((7, 1)); 4]).next(&[]).unwrap(), FeatureLevel::NEWEST);
     }
 }

@@ -28,7 +28,7 @@
 //!   the last, or is the last. Else a signer could add certificates of its own making, over which judges differ;
 //! - and that anchor is valid at that time itself.
 //!
-//! Those are the rules of the newest [`Level`]. The first one's are narrower, and are in the module
+//! Those are the rules of the newest [`FeatureLevel`]. The first one's are narrower, and are in the module
 //! `legacy_validation`.
 //!
 //! Revocation is not checked here: that is for the servers' log ([`crate::revocation`]).
@@ -45,8 +45,8 @@
 //! - No bit of a certificate that verified can be changed ([`Chain::verify`]; test `no_changed_bit_convinces`).
 //! - What verifies at the first level verifies at the newest ([`Chain::verify_at`]; tests
 //!   `later_levels_take_all_of_the_first`, `no_signed_certificate_loses_by_a_later_level`).
-//! - A key in a [`Chain`] is Ed25519 in its canonical encoding, so that [`key_id`] names it ([`Key::from_bytes`];
-//!   vectors `chain/chains.json`).
+//! - A key in a [`Chain`] is Ed25519 in its canonical encoding, so that [`key_id`] names it
+//!   ([`Ed25519PublicKey::from_bytes`]; vectors `chain/chains.json`).
 //! - Attributes of names that are in another order than DER's cost no more than others (test
 //!   `attributes_in_reverse_are_read_as_fast_as_in_order`).
 //! - A forger's CAs that have the anchor's name cost hardly more than the forged certificate alone ([`Chain::verify`];
@@ -75,13 +75,17 @@ pub use anchor::Anchor;
 pub use crl::CrlError;
 pub use error::Error;
 use hashlink::LruCache;
-pub use key::{Key, key_id};
+pub use key::{Ed25519PublicKey, key_id};
 
-use crate::feature_level::Level;
+use crate::feature_level::FeatureLevel;
 use crate::ids::{Digest, Timestamp};
 use crate::verify_cache::{self, VerifiedCertificatePath, VerifyCache};
 use certificate::{Certificate, Role};
 use fields::Fields;
+
+// The released names, which programs may use.
+#[doc(hidden)]
+pub use self::Ed25519PublicKey as Key;
 
 /// The certificates of a signer, well-formed. Whether to trust them is for [`Chain::verify`] to say.
 #[derive(Clone)]
@@ -90,7 +94,7 @@ pub struct Chain(Arc<Parsed>);
 struct Parsed {
     certificates: Vec<Vec<u8>>,
     digest: Digest,
-    key: Key,
+    key: Ed25519PublicKey,
     parsed: Vec<Certificate>,
     /// What the first level reads of the certificates, or why it refuses them, once somebody has asked.
     first: OnceLock<Result<Vec<legacy_validation::Certificate>, Error>>,
@@ -141,7 +145,7 @@ impl Chain {
         }
         let leaf = certificates.first().ok_or(Error::Empty)?;
         let malformed = |problem: der::Error| Error::Der { place: 0, problem: problem.to_string() };
-        let key = Key::from_spki(Fields::read(leaf).map_err(malformed)?.spki)?;
+        let key = Ed25519PublicKey::from_spki(Fields::read(leaf).map_err(malformed)?.spki)?;
         let digest = digest(&certificates);
         Ok(Self(Arc::new(Parsed { certificates, digest, key, parsed, first: OnceLock::new() })))
     }
@@ -152,7 +156,7 @@ impl Chain {
     }
 
     /// The signer's key.
-    pub fn leaf_key(&self) -> &Key {
+    pub fn leaf_key(&self) -> &Ed25519PublicKey {
         &self.0.key
     }
 
@@ -168,13 +172,13 @@ impl Chain {
 
     /// That one of `anchors` vouches, at `at`, for the signer's key being that of `address`: by the newest rules.
     pub fn verify(&self, anchors: &[Anchor], address: &str, at: Timestamp) -> Result<(), Error> {
-        self.verify_at(Level::NEWEST, anchors, address, at)
+        self.verify_at(FeatureLevel::NEWEST, anchors, address, at)
     }
 
     /// As [`Chain::verify`], by the rules of a cluster's level.
     pub fn verify_at(
         &self,
-        level: Level,
+        level: FeatureLevel,
         anchors: &[Anchor],
         address: &str,
         at: Timestamp,
@@ -191,13 +195,13 @@ impl Chain {
         address: &str,
         at: Timestamp,
     ) -> Result<(), Error> {
-        self.verify_once_at(Level::NEWEST, anchors, memo, address, at)
+        self.verify_once_at(FeatureLevel::NEWEST, anchors, memo, address, at)
     }
 
     /// As [`Chain::verify_once`], by the rules of a cluster's level.
     pub(crate) fn verify_once_at(
         &self,
-        level: Level,
+        level: FeatureLevel,
         anchors: &[Anchor],
         memo: &VerifyCache,
         address: &str,
@@ -216,11 +220,11 @@ impl Chain {
     }
 
     /// That a cluster of this level can read the certificates at all.
-    pub(crate) fn check_form(&self, level: Level) -> Result<(), Error> {
-        if level == Level::FIRST { self.first().map(drop) } else { Ok(()) }
+    pub(crate) fn check_form(&self, level: FeatureLevel) -> Result<(), Error> {
+        if level == FeatureLevel::FIRST { self.first().map(drop) } else { Ok(()) }
     }
 
-    fn check(&self, level: Level, address: &str, at: Timestamp) -> Result<(), Error> {
+    fn check(&self, level: FeatureLevel, address: &str, at: Timestamp) -> Result<(), Error> {
         self.check_form(level)?;
         for (place, certificate) in self.0.parsed.iter().enumerate() {
             if place == 0 {
@@ -235,12 +239,12 @@ impl Chain {
     /// The first anchor to which all certificates lead, each in its place.
     fn find_path(
         &self,
-        level: Level,
+        level: FeatureLevel,
         anchors: &[Anchor],
         at: Timestamp,
     ) -> Result<VerifiedCertificatePath, Error> {
         let certificates = &self.0.certificates;
-        if level == Level::FIRST {
+        if level == FeatureLevel::FIRST {
             legacy_validation::find_path(certificates, self.first()?, anchors, at)
         } else {
             path::find(certificates, &self.0.parsed, anchors, at)

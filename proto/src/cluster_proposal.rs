@@ -18,7 +18,11 @@ use crate::cert_chain::{Anchor, key_id};
 use crate::cluster_view::{self, ClusterConfig, Member, Parameters, View};
 use crate::ids::{Digest, KeyId};
 use crate::quorum::Quorum;
-use crate::threshold_signing::Commitment;
+use crate::threshold_signing::PolynomialCommitment;
+
+// The released names, which programs may use.
+#[doc(hidden)]
+pub use self::ProposedClusterConfig as Draft;
 
 const TAG: &str = "fairpost/proposal/v1";
 
@@ -35,7 +39,7 @@ impl From<cbor::Error> for Error {
 
 /// A constitution without a key: [`ClusterConfig`] says what each value means.
 #[derive(Clone, Debug)]
-pub struct Draft {
+pub struct ProposedClusterConfig {
     /// The members; [`Proposal`] keeps them sorted by name.
     pub members: Vec<Member>,
     /// How many of them may be compromised.
@@ -52,9 +56,9 @@ pub struct Draft {
     pub parameters: Parameters,
 }
 
-impl Draft {
+impl ProposedClusterConfig {
     /// The constitution with this key.
-    pub fn with(self, commitment: Commitment) -> ClusterConfig {
+    pub fn with(self, commitment: PolynomialCommitment) -> ClusterConfig {
         let Self { members, faults, operators, agreeing, anchors, auditors, parameters } = self;
         ClusterConfig { members, faults, commitment, operators, agreeing, anchors, auditors, parameters }
     }
@@ -68,12 +72,12 @@ pub struct Proposal {
     name: String,
     quorum: Quorum,
     key_ids: Vec<KeyId>,
-    body: Draft,
+    body: ProposedClusterConfig,
 }
 
 impl Proposal {
     /// The proposal of a cluster called `name`.
-    pub fn new(name: &str, mut body: Draft) -> Result<Self, Error> {
+    pub fn new(name: &str, mut body: ProposedClusterConfig) -> Result<Self, Error> {
         body.members.sort_by(|a, b| a.name.cmp(&b.name));
         let mut writer = Writer::new();
         writer.map(9).uint(0).text(TAG).uint(1).text(name);
@@ -124,7 +128,7 @@ impl Proposal {
     }
 
     /// All that it says.
-    pub const fn draft(&self) -> &Draft {
+    pub const fn draft(&self) -> &ProposedClusterConfig {
         &self.body
     }
 
@@ -150,7 +154,7 @@ impl Proposal {
     }
 
     /// The genesis that this proposal becomes with this key.
-    pub fn genesis(&self, commitment: Commitment) -> Result<View, cluster_view::Error> {
+    pub fn genesis(&self, commitment: PolynomialCommitment) -> Result<View, cluster_view::Error> {
         View::genesis(&self.name, self.body.clone().with(commitment))
     }
 }

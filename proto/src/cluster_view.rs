@@ -20,12 +20,16 @@ use ed25519_dalek::VerifyingKey;
 
 use crate::cbor::{self, Map, Reader, Writer};
 use crate::cert_chain::{self, Anchor};
-use crate::cluster_proposal::Draft;
-use crate::feature_level::Level;
+use crate::cluster_proposal::ProposedClusterConfig;
+use crate::feature_level::FeatureLevel;
 use crate::ids::{ClusterId, Digest, KeyId, Span};
 use crate::quorum::{self, Quorum};
-use crate::threshold_signing::{self, Commitment, PublicKey, SharePublicKey};
+use crate::threshold_signing::{self, PolynomialCommitment, PublicKey, SharePublicKey};
 use crate::verify_cache::VerifyCache;
+
+// The released names, which programs may use.
+#[doc(hidden)]
+pub use self::PreviousConfigLink as PreviousView;
 
 const GENESIS: &str = "fairpost/genesis/v1";
 const VIEW: &str = "fairpost/view/v1";
@@ -82,7 +86,7 @@ pub enum Error {
         /// Its name.
         subject: String,
         /// The required level.
-        needed: Level,
+        needed: FeatureLevel,
         /// The view's.
         found: u16,
     },
@@ -181,7 +185,7 @@ pub struct ClusterConfig {
     /// How many of them may be compromised.
     pub faults: usize,
     /// Commitment to the polynomial that shares the key.
-    pub commitment: Commitment,
+    pub commitment: PolynomialCommitment,
     /// Keys of the operators.
     pub operators: Vec<VerifyingKey>,
     /// How many operators must agree on a change.
@@ -196,8 +200,8 @@ pub struct ClusterConfig {
 
 impl ClusterConfig {
     /// All of it but the commitment.
-    pub fn draft(&self) -> Draft {
-        Draft {
+    pub fn draft(&self) -> ProposedClusterConfig {
+        ProposedClusterConfig {
             members: self.members.clone(),
             faults: self.faults,
             operators: self.operators.clone(),
@@ -211,7 +215,7 @@ impl ClusterConfig {
 
 /// Where a later view comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PreviousView {
+pub struct PreviousConfigLink {
     /// SHA-256 of the view before (or of the genesis).
     pub view: Digest,
     /// Final size of that view's evidence log.
@@ -226,7 +230,7 @@ pub struct View {
     bytes: Vec<u8>,
     cluster: ClusterId,
     epoch: u32,
-    previous: Option<PreviousView>,
+    previous: Option<PreviousConfigLink>,
     quorum: Quorum,
     key_ids: Vec<KeyId>,
     public_key: PublicKey,
@@ -297,14 +301,14 @@ impl View {
         let log_root = Digest::new(reader.bytes32("the final root")?);
         map.finish(&reader)?;
         reader.finish()?;
-        Self::check(bytes, cluster, epoch, Some(PreviousView { view, log_size, log_root }), body)
+        Self::check(bytes, cluster, epoch, Some(PreviousConfigLink { view, log_size, log_root }), body)
     }
 
     fn check(
         bytes: &[u8],
         cluster: ClusterId,
         epoch: u32,
-        previous: Option<PreviousView>,
+        previous: Option<PreviousConfigLink>,
         body: ClusterConfig,
     ) -> Result<Self, Error> {
         let (quorum, key_ids) = check_draft(
@@ -350,7 +354,7 @@ impl View {
     }
 
     /// Where it comes from; none for the genesis.
-    pub const fn previous(&self) -> Option<PreviousView> {
+    pub const fn previous(&self) -> Option<PreviousConfigLink> {
         self.previous
     }
 
@@ -411,8 +415,8 @@ impl View {
 
     /// By which rules its cluster judges, until it is raised to a higher level. A server does not run a view whose
     /// level it does not know.
-    pub fn level(&self) -> Level {
-        Level::new(self.body.parameters.feature_level).unwrap_or(Level::FIRST)
+    pub fn level(&self) -> FeatureLevel {
+        FeatureLevel::new(self.body.parameters.feature_level).unwrap_or(FeatureLevel::FIRST)
     }
 
     /// All that it has in common with other views.
@@ -516,7 +520,11 @@ fn write_constitution(writer: &mut Writer, body: &ClusterConfig) {
 }
 
 /// Writes a constitution; in a proposal the commitment is not there yet.
-pub(crate) fn write_draft(writer: &mut Writer, body: &Draft, commitment: Option<&Commitment>) {
+pub(crate) fn write_draft(
+    writer: &mut Writer,
+    body: &ProposedClusterConfig,
+    commitment: Option<&PolynomialCommitment>,
+) {
     writer.uint(2).array(body.members.len());
     for member in &body.members {
         write_member(writer, member);
@@ -556,12 +564,12 @@ fn read_constitution(map: &mut Map, reader: &mut Reader<'_>) -> Result<ClusterCo
     for _ in 0..points {
         commitment.extend(reader.fixed::<POINT_BYTES>("a point of the commitment", "48 bytes")?);
     }
-    let commitment = Commitment::parse(&commitment, points as usize)?;
+    let commitment = PolynomialCommitment::parse(&commitment, points as usize)?;
     Ok(read_rules(map, reader, members, faults)?.with(commitment))
 }
 
 /// Reads what [`write_draft`] writes without a commitment.
-pub(crate) fn read_draft(map: &mut Map, reader: &mut Reader<'_>) -> Result<Draft, Error> {
+pub(crate) fn read_draft(map: &mut Map, reader: &mut Reader<'_>) -> Result<ProposedClusterConfig, Error> {
     let (members, faults) = read_members(map, reader)?;
     read_rules(map, reader, members, faults)
 }
@@ -579,7 +587,7 @@ fn read_rules(
     reader: &mut Reader<'_>,
     members: Vec<Member>,
     faults: usize,
-) -> Result<Draft, Error> {
+) -> Result<ProposedClusterConfig, Error> {
     map.key(reader, 5)?;
     let operators = read_keys(reader, "operator")?;
     map.key(reader, 6)?;
@@ -595,7 +603,7 @@ fn read_rules(
     let auditors = read_keys(reader, "auditor")?;
     map.key(reader, 9)?;
     let parameters = read_parameters(reader)?;
-    Ok(Draft { members, faults, operators, agreeing, anchors, auditors, parameters })
+    Ok(ProposedClusterConfig { members, faults, operators, agreeing, anchors, auditors, parameters })
 }
 
 /// Writes a member.
@@ -620,7 +628,7 @@ pub(crate) fn read_member(reader: &mut Reader<'_>) -> Result<Member, Error> {
 fn read_key(reader: &mut Reader<'_>, what: impl Fn() -> String) -> Result<VerifyingKey, Error> {
     let bytes = reader.bytes32("an Ed25519 key")?;
     // One encoding each: by a second one, a member would be there twice.
-    match cert_chain::Key::from_bytes(&bytes) {
+    match cert_chain::Ed25519PublicKey::from_bytes(&bytes) {
         Ok(key) => Ok(*key.as_dalek()),
         Err(_) => Err(Error::Key { what: what() }),
     }

@@ -38,12 +38,12 @@ use ed25519_dalek::SigningKey;
 
 use crate::cbor::{self, Map, Reader, Writer};
 use crate::cert_chain::key_id;
-use crate::cluster_proposal::{self, Draft, Proposal};
+use crate::cluster_proposal::{self, Proposal, ProposedClusterConfig};
 use crate::cluster_view::{self, View};
 use crate::cose::{self, Payload, Signed};
-use crate::feature_level::Level;
+use crate::feature_level::FeatureLevel;
 use crate::ids::{ClusterId, Digest, KeyId, Timestamp};
-use crate::threshold_signing::{Commitment, PublicKey};
+use crate::threshold_signing::{PolynomialCommitment, PublicKey};
 use crate::trust::Trust;
 use crate::{exchange_terms, merkle, upgrade, vote};
 
@@ -134,14 +134,14 @@ pub enum Error {
     )]
     Level {
         /// The cluster's level.
-        least: Level,
+        least: FeatureLevel,
         /// The one in the change.
         found: u16,
     },
     /// This program does not know the level.
     #[error(
         "the configuration change is for feature level {found}, but this program supports only up to {}: upgrade it",
-        Level::NEWEST
+        FeatureLevel::NEWEST
     )]
     Unknown {
         /// The level.
@@ -218,7 +218,7 @@ impl Change {
     /// # Errors
     ///
     /// Those of [`Change::check`].
-    pub fn new(trust: &Trust, next: Draft, until: Timestamp) -> Result<Self, Error> {
+    pub fn new(trust: &Trust, next: ProposedClusterConfig, until: Timestamp) -> Result<Self, Error> {
         Self::make(trust, next, until, None)
     }
 
@@ -228,11 +228,21 @@ impl Change {
     /// # Errors
     ///
     /// Those of [`Change::check`].
-    pub fn after_loss(trust: &Trust, next: Draft, until: Timestamp, loss: Timestamp) -> Result<Self, Error> {
+    pub fn after_loss(
+        trust: &Trust,
+        next: ProposedClusterConfig,
+        until: Timestamp,
+        loss: Timestamp,
+    ) -> Result<Self, Error> {
         Self::make(trust, next, until, Some(loss))
     }
 
-    fn make(trust: &Trust, next: Draft, until: Timestamp, loss: Option<Timestamp>) -> Result<Self, Error> {
+    fn make(
+        trust: &Trust,
+        next: ProposedClusterConfig,
+        until: Timestamp,
+        loss: Option<Timestamp>,
+    ) -> Result<Self, Error> {
         let (view, next) = (trust.view(), Proposal::new(&name_of(trust), next)?);
         let mut writer = Writer::new();
         writer.map(7).uint(0).text(TAG).uint(1).bytes(view.cluster().as_bytes());
@@ -354,7 +364,7 @@ impl Change {
     /// # Errors
     ///
     /// If it has expired, was superseded by another change, or is for a level that can't follow.
-    pub fn check_now(&self, trust: &Trust, level: Level, at: Timestamp) -> Result<(), Error> {
+    pub fn check_now(&self, trust: &Trust, level: FeatureLevel, at: Timestamp) -> Result<(), Error> {
         let (expected, found) = (trust.view().epoch().saturating_add(1), self.epoch);
         if expected != found {
             return Err(Error::Epoch { expected, found });
@@ -366,7 +376,7 @@ impl Change {
         if found < level.get() {
             return Err(Error::Level { least: level, found });
         }
-        Level::new(found).map(drop).ok_or(Error::Unknown { found })
+        FeatureLevel::new(found).map(drop).ok_or(Error::Unknown { found })
     }
 
     /// For each new member its index in the view before, if it was there with this identity key.
@@ -383,7 +393,7 @@ impl Change {
     pub fn view(
         &self,
         trust: &Trust,
-        commitment: Commitment,
+        commitment: PolynomialCommitment,
         log_size: u64,
         log_root: Digest,
     ) -> Result<View, Error> {
@@ -400,7 +410,7 @@ impl Change {
     /// # Errors
     ///
     /// Those of [`Change::view`].
-    pub fn view_after_loss(&self, trust: &Trust, commitment: Commitment) -> Result<View, Error> {
+    pub fn view_after_loss(&self, trust: &Trust, commitment: PolynomialCommitment) -> Result<View, Error> {
         self.view(trust, commitment, 0, merkle::empty_root())
     }
 

@@ -29,7 +29,7 @@ use crate::cert_chain::{self, Chain};
 use crate::cluster_view::View;
 use crate::cose::{self, Payload, Signed};
 use crate::exchange_terms::{self, Address, ExchangeTerms};
-use crate::feature_level::Level;
+use crate::feature_level::FeatureLevel;
 use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 
 // The released names, which programs may use.
@@ -301,12 +301,12 @@ pub fn check(
     evidence: Option<&[u8]>,
     at: Timestamp,
 ) -> Result<VerifiedEvidence, Error> {
-    check_at(Level::NEWEST, view, verdict, nro, evidence, at)
+    check_at(FeatureLevel::NEWEST, view, verdict, nro, evidence, at)
 }
 
 /// As [`check`], by the rules of a cluster's level.
 pub fn check_at(
-    level: Level,
+    level: FeatureLevel,
     view: &View,
     verdict: Verdict,
     nro: &[u8],
@@ -328,12 +328,12 @@ pub fn check_evidence(
     evidence: Option<&[u8]>,
     at: Timestamp,
 ) -> Result<Option<Digest>, Error> {
-    check_evidence_at(Level::NEWEST, view, verdict, nro, evidence, at)
+    check_evidence_at(FeatureLevel::NEWEST, view, verdict, nro, evidence, at)
 }
 
 /// As [`check_evidence`], by the rules of a cluster's level.
 pub fn check_evidence_at(
-    level: Level,
+    level: FeatureLevel,
     view: &View,
     verdict: Verdict,
     nro: &Signed<Nro>,
@@ -360,11 +360,16 @@ pub fn check_evidence_at(
 /// The sender's chain must be valid at the deadline, so that an expiry can be proved years later, and at `at` if that
 /// is before it.
 pub fn check_nro(view: &View, bytes: &[u8], at: Timestamp) -> Result<Signed<Nro>, Error> {
-    check_nro_at(Level::NEWEST, view, bytes, at)
+    check_nro_at(FeatureLevel::NEWEST, view, bytes, at)
 }
 
 /// As [`check_nro`], by the rules of a cluster's level.
-pub fn check_nro_at(level: Level, view: &View, bytes: &[u8], at: Timestamp) -> Result<Signed<Nro>, Error> {
+pub fn check_nro_at(
+    level: FeatureLevel,
+    view: &View,
+    bytes: &[u8],
+    at: Timestamp,
+) -> Result<Signed<Nro>, Error> {
     let what = Kind::Nro;
     let nro: Signed<Nro> = parse(level, what, bytes)?;
     let terms = &nro.payload().terms;
@@ -404,7 +409,7 @@ pub fn check_nro_at(level: Level, view: &View, bytes: &[u8], at: Timestamp) -> R
 }
 
 fn check_answer<P: Payload<Signer = Chain> + AsRef<MailReference>>(
-    level: Level,
+    level: FeatureLevel,
     view: &View,
     what: Kind,
     nro: &Signed<Nro>,
@@ -437,7 +442,11 @@ fn check_answer<P: Payload<Signer = Chain> + AsRef<MailReference>>(
 }
 
 /// Parses what a person signed, whose certificates a cluster of this level can read.
-fn parse<P: Payload<Signer = Chain>>(level: Level, what: Kind, bytes: &[u8]) -> Result<Signed<P>, Error> {
+fn parse<P: Payload<Signer = Chain>>(
+    level: FeatureLevel,
+    what: Kind,
+    bytes: &[u8],
+) -> Result<Signed<P>, Error> {
     let signed = Signed::<P>::parse(bytes).and_then(|signed| {
         signed.signer().check_form(level)?;
         Ok(signed)

@@ -10,11 +10,15 @@
 
 use core::fmt;
 
+// The released names, which programs may use.
+#[doc(hidden)]
+pub use self::FeatureLevel as Level;
+
 /// A set of rules, by its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Level(u16);
+pub struct FeatureLevel(u16);
 
-impl Level {
+impl FeatureLevel {
     /// The rules that every cluster begins with.
     pub const FIRST: Self = Self(1);
     /// Certificates of ordinary CAs, revocations and eras.
@@ -37,7 +41,7 @@ impl Level {
     }
 }
 
-impl fmt::Display for Level {
+impl fmt::Display for FeatureLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
@@ -49,7 +53,7 @@ mod tests {
 
     #[test]
     fn only_known_levels_can_be_made() {
-        let known = |number| Level::new(number).map(Level::get);
+        let known = |number| FeatureLevel::new(number).map(FeatureLevel::get);
         assert_eq!([0, 1, 2, 3, 4, 5].map(known), [None, Some(1), Some(2), Some(3), Some(4), None]);
     }
 }

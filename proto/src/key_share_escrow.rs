@@ -3,9 +3,9 @@
 //! # Specification
 //!
 //! A fresh key is [dealt](threshold_signing::deal) to the view's operators, with the same threshold as is needed to
-//! agree on a change. Each one's [`KeyPart`] is sealed to that operator's identity key, taken as an X25519 key (RFC
-//! 7748 §4.1). The secret is sealed to the X25519 key `SHA-256(tag ‖ dealt key)`. Both is HPKE as in CMP2, with the
-//! `info` `tag ‖ the view's digest ‖ the member's index, 2 bytes ‖ the commitment`.
+//! agree on a change. Each one's [`OperatorKeyShare`] is sealed to that operator's identity key, taken as an X25519 key
+//! (RFC 7748 §4.1). The secret is sealed to the X25519 key `SHA-256(tag ‖ dealt key)`. Both is HPKE as in CMP2, with
+//! the `info` `tag ‖ the view's digest ‖ the member's index, 2 bytes ‖ the commitment`.
 //!
 //! # Guarantees
 //!
@@ -24,7 +24,11 @@ use crate::cluster_view::View;
 use crate::ids::{Digest, KeyId};
 use crate::mail_sealing::{self, SealingKey, SealingPublicKey};
 use crate::quorum::Quorum;
-use crate::threshold_signing::{self, Commitment, KeyShare, PublicKey};
+use crate::threshold_signing::{self, KeyShare, PolynomialCommitment, PublicKey};
+
+// The released names, which programs may use.
+#[doc(hidden)]
+pub use self::OperatorKeyShare as KeyPart;
 
 const TAG: &str = "fairpost/escrow/v1";
 const PART_TAG: &str = "fairpost/key-part/v1";
@@ -78,14 +82,14 @@ pub enum Error {
 #[derive(Clone, Debug)]
 pub struct Escrow {
     member: u16,
-    commitment: Commitment,
+    commitment: PolynomialCommitment,
     /// In the order of the view's operators.
     parts: Vec<[u8; SEALED_PART]>,
     secret: Vec<u8>,
 }
 
 /// What one operator adds to the opening of an escrow. It is a secret.
-pub struct KeyPart {
+pub struct OperatorKeyShare {
     operator: u16,
     share: KeyShare,
 }
@@ -128,7 +132,7 @@ impl Escrow {
     /// # Errors
     ///
     /// If that is no operator of the view, or the escrow is not of this view.
-    pub fn part(&self, view: &View, key: &SigningKey) -> Result<KeyPart, Error> {
+    pub fn part(&self, view: &View, key: &SigningKey) -> Result<OperatorKeyShare, Error> {
         let own = key.verifying_key();
         let place = (0..).zip(&view.constitution().operators).find(|(_, operator)| **operator == own);
         let (operator, _): (u16, _) = place.ok_or_else(|| Error::NoOperator(key_id(&own)))?;
@@ -137,7 +141,7 @@ impl Escrow {
             self.parts.get(usize::from(operator)).and_then(|part| key.open_for(&self.info(view), part));
         let opened = Zeroizing::new(opened.ok_or(Error::Damaged)?);
         let share = KeyShare::from_bytes(opened.as_slice().try_into().map_err(|_| Error::Damaged)?)?;
-        Ok(KeyPart { operator, share })
+        Ok(OperatorKeyShare { operator, share })
     }
 
     /// The secret.
@@ -145,8 +149,9 @@ impl Escrow {
     /// # Errors
     ///
     /// If the parts are too few, or one is wrong: they are counted from 1.
-    pub fn open(&self, view: &View, parts: &[KeyPart]) -> Result<Zeroizing<Vec<u8>>, Error> {
-        let is_wrong = |part: &KeyPart| part.share.public_share() != self.commitment.share_key(part.operator);
+    pub fn open(&self, view: &View, parts: &[OperatorKeyShare]) -> Result<Zeroizing<Vec<u8>>, Error> {
+        let is_wrong =
+            |part: &OperatorKeyShare| part.share.public_share() != self.commitment.share_key(part.operator);
         if let Some(place) = parts.iter().position(is_wrong) {
             return Err(Error::WrongPart(place + 1));
         }
@@ -193,8 +198,10 @@ impl Escrow {
         map.key(&mut reader, 3)?;
         let count = reader.array_from_one("the parts", OPERATORS)?;
         let parts: Vec<_> = (0..count).map(|_| reader.fixed("a part", "80")).collect::<Result<_, _>>()?;
-        let commitment =
-            Commitment::parse(commitment, (commitment.len() / PublicKey::SIZE).clamp(1, parts.len()))?;
+        let commitment = PolynomialCommitment::parse(
+            commitment,
+            (commitment.len() / PublicKey::SIZE).clamp(1, parts.len()),
+        )?;
         map.key(&mut reader, 4)?;
         let secret = reader.bytes()?.to_vec();
         map.finish(&reader)?;
@@ -203,7 +210,7 @@ impl Escrow {
     }
 }
 
-impl KeyPart {
+impl OperatorKeyShare {
     /// Its one encoding.
     pub fn to_bytes(&self) -> Zeroizing<Vec<u8>> {
         let mut writer = Writer::new();

@@ -4,9 +4,9 @@
 //!
 //! An **era** is one life of the log in which Raft orders requests. A Byzantine leader can leave honest members with
 //! logs in which they can't continue together. Then each of them signs a [`ResetVote`] for the next era, with
-//! [positions](LedgerPoint) in its ledger. One member, another in each era, signs a [`EraStart`] with the calls of a
-//! quorum, and names one that has come furthest. All truncate their ledgers to where they diverge from that one, and
-//! continue from there together.
+//! [positions](LedgerPoint) in its ledger. One member, another in each era, signs a [`LogResetAnnouncement`] with the
+//! calls of a quorum, and names one that has come furthest. All truncate their ledgers to where they diverge from that
+//! one, and continue from there together.
 //!
 //! Where they begin decides no exchange: what a verdict rests on are quorum certificates, which members keep whatever
 //! happens to the log.
@@ -26,14 +26,17 @@ use crate::vote;
 
 // The released names, which programs may use.
 #[doc(hidden)]
-pub use self::{EraStart as Start, ResetStartingPoint as EraOrigin, ResetVote as Call};
+pub use self::{
+    LogResetAnnouncement as Start, LogResetAnnouncement as EraStart, ResetStartingPoint as EraOrigin,
+    ResetVote as Call,
+};
 
 /// The last era that there can be.
 pub const LAST: u32 = (1 << 14) - 1;
 /// The most landmarks in a call: enough for any ledger if each is twice as far back as the one before.
 pub const LANDMARKS: usize = 65;
 
-/// Why a [`ResetVote`] or a [`EraStart`] is rejected.
+/// Why a [`ResetVote`] or a [`LogResetAnnouncement`] is rejected.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -164,7 +167,7 @@ impl ResetVote {
 
 /// The start of an era, signed by the member whose turn it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EraStart {
+pub struct LogResetAnnouncement {
     /// The era that begins.
     pub era: EraId,
     /// The place of the call whose landmarks count.
@@ -213,7 +216,7 @@ impl Payload for ResetVote {
     }
 }
 
-impl Payload for EraStart {
+impl Payload for LogResetAnnouncement {
     const TYP: &'static str = "application/vnd.fairpost.era-start+cose";
     const TAG: &'static str = "fairpost/era-start/v1";
     const KEYS: usize = 6;
@@ -239,7 +242,7 @@ impl Payload for EraStart {
     }
 }
 
-/// Where an era begins, according to a verified [`EraStart`].
+/// Where an era begins, according to a verified [`LogResetAnnouncement`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResetStartingPoint {
     /// The era.
@@ -286,8 +289,8 @@ fn signed<P: Payload<Signer = KeyId>>(
 /// # Errors
 ///
 /// If it is invalid.
-pub fn check(view: &View, start: &Signed<EraStart>) -> Result<ResetStartingPoint, Error> {
-    let EraStart { era: id, chosen, calls } = start.payload();
+pub fn check(view: &View, start: &Signed<LogResetAnnouncement>) -> Result<ResetStartingPoint, Error> {
+    let LogResetAnnouncement { era: id, chosen, calls } = start.payload();
     let era = id.number;
     let (found, expected) = (signed(view, start, *id, era)?, starter(view, era));
     if found != expected {

@@ -23,17 +23,21 @@
 //! - The length of a path is checked against the sizes before anything is hashed: at most [`MAX_PATH`] hashes, and one
 //!   more between trees (tests `a_path_of_another_length_is_refused`, `sizes_beyond_the_limit_are_refused`).
 //! - The edge of a growing tree, the nodes it stores, and the list of its leaves all give the same roots and proofs
-//!   ([`Frontier`], [`inclusion_from`], [`inclusion`]; test `all_builders_agree`).
+//!   ([`MerkleFrontier`], [`inclusion_from`], [`inclusion`]; test `all_builders_agree`).
 
 mod frontier;
 mod proof;
 #[cfg(test)]
 mod tests;
 
-pub use frontier::Frontier;
+pub use frontier::MerkleFrontier;
 pub use proof::{ConsistencyProof, InclusionProof};
 
 use crate::ids::Digest;
+
+// The released names, which programs may use.
+#[doc(hidden)]
+pub use self::{MerkleFrontier as Frontier, MerkleNodeSource as Nodes};
 
 /// How many leaves a tree may have: 2^63.
 pub const MAX_SIZE: u64 = 1 << 63;
@@ -148,13 +152,13 @@ pub fn root(leaves: &[Digest]) -> Digest {
 }
 
 /// Where the complete nodes of a log are found.
-pub trait Nodes {
+pub trait MerkleNodeSource {
     /// The hash of the node at `level` and `index`, if the log has the 2^`level` leaves under it.
     fn node(&self, level: u8, index: u64) -> Option<Digest>;
 }
 
 /// A list of leaf hashes is a source of nodes too; each is computed when it is asked for.
-impl Nodes for [Digest] {
+impl MerkleNodeSource for [Digest] {
     fn node(&self, level: u8, index: u64) -> Option<Digest> {
         let width = 1u64.checked_shl(level.into())?;
         let start = index.checked_mul(width)?;
@@ -164,7 +168,7 @@ impl Nodes for [Digest] {
 }
 
 /// The root that a log had at `size` leaves.
-pub fn root_from(nodes: &(impl Nodes + ?Sized), size: u64) -> Result<Digest, Error> {
+pub fn root_from(nodes: &(impl MerkleNodeSource + ?Sized), size: u64) -> Result<Digest, Error> {
     check_size(size)?;
     if size == 0 { Ok(empty_root()) } else { range_root(nodes, 0, size) }
 }
@@ -175,7 +179,11 @@ pub fn inclusion(leaves: &[Digest], index: u64) -> Result<InclusionProof, Error>
 }
 
 /// The proof that the leaf at `index` is in the tree that a log had at `size` leaves (RFC 9162 §2.1.3.1).
-pub fn inclusion_from(nodes: &(impl Nodes + ?Sized), size: u64, index: u64) -> Result<InclusionProof, Error> {
+pub fn inclusion_from(
+    nodes: &(impl MerkleNodeSource + ?Sized),
+    size: u64,
+    index: u64,
+) -> Result<InclusionProof, Error> {
     check_size(size)?;
     if index >= size {
         return Err(Error::IndexBeyondSize { index, size });
@@ -203,7 +211,7 @@ pub fn consistency(leaves: &[Digest], old: u64) -> Result<ConsistencyProof, Erro
 
 /// The proof that a log's tree at `old` leaves grew into its tree at `new` leaves (RFC 9162 §2.1.4.1).
 pub fn consistency_from(
-    nodes: &(impl Nodes + ?Sized),
+    nodes: &(impl MerkleNodeSource + ?Sized),
     old: u64,
     new: u64,
 ) -> Result<ConsistencyProof, Error> {
@@ -229,7 +237,7 @@ pub fn consistency_from(
 }
 
 /// The root over the leaves from `start` up to `end`: a subtree of some tree that begins at 0, and not empty.
-fn range_root(nodes: &(impl Nodes + ?Sized), start: u64, end: u64) -> Result<Digest, Error> {
+fn range_root(nodes: &(impl MerkleNodeSource + ?Sized), start: u64, end: u64) -> Result<Digest, Error> {
     let width = end - start;
     if width.is_power_of_two() {
         let level = width.trailing_zeros() as u8;

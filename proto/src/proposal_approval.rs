@@ -212,7 +212,7 @@ mod tests {
     use ed25519_dalek::SigningKey;
 
     use super::*;
-    use crate::cluster_proposal::Draft;
+    use crate::cluster_proposal::ProposedClusterConfig;
     use crate::cluster_view::{Member, Parameters};
 
     fn key(seed: u8) -> SigningKey {
@@ -226,7 +226,7 @@ mod tests {
             address: "server-1.example.net:7443".into(),
             identity: key(9).verifying_key(),
         };
-        let draft = Draft {
+        let draft = ProposedClusterConfig {
             members: vec![member],
             faults: 0,
             operators: (1..=operators).map(|seed| key(seed).verifying_key()).collect(),

@@ -12,6 +12,10 @@ use crate::exchange_terms::{self, Address};
 use crate::ids::Timestamp;
 use crate::mail_sealing::SealingPublicKey;
 
+// The released names, which programs may use.
+#[doc(hidden)]
+pub use self::PublicKeyCard as Card;
+
 /// Why a card is not trusted.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -30,7 +34,7 @@ pub enum Error {
 
 /// What a person's identity key says of itself.
 #[derive(Clone, Debug)]
-pub struct Card {
+pub struct PublicKeyCard {
     /// Where its owner receives mail.
     pub address: Address,
     /// The key that CMP2 seals to.
@@ -39,7 +43,7 @@ pub struct Card {
     pub created: Timestamp,
 }
 
-impl Payload for Card {
+impl Payload for PublicKeyCard {
     const TYP: &'static str = "application/vnd.fairpost.card+cose";
     const TAG: &'static str = "fairpost/card/v1";
     const KEYS: usize = 4;
@@ -64,8 +68,8 @@ impl Payload for Card {
 
 /// Parses a card and checks that it is its owner's: an anchor certifies the certificate at `at`, and the certificate's
 /// key signed it.
-pub fn check(bytes: &[u8], anchors: &[Anchor], at: Timestamp) -> Result<Signed<Card>, Error> {
-    let card = Signed::<Card>::parse(bytes)?;
+pub fn check(bytes: &[u8], anchors: &[Anchor], at: Timestamp) -> Result<Signed<PublicKeyCard>, Error> {
+    let card = Signed::<PublicKeyCard>::parse(bytes)?;
     let address = &card.payload().address;
     card.signer()
         .verify(anchors, address.as_str(), at)

@@ -13,6 +13,10 @@ use crate::cose::{self, Payload, Signed};
 use crate::exchange_terms;
 use crate::ids::{KeyId, Timestamp};
 
+// The released names, which programs may use.
+#[doc(hidden)]
+pub use self::TlsKeyBinding as Binding;
+
 /// The certificate extension that carries the binding: a random GUID under the arc that Microsoft gives to such
 /// (1.2.840.113556.1.8000.2554), in seven small parts, because common X.509 libraries refuse arcs of 64 bits.
 pub const OID: &[u64] =
@@ -38,14 +42,14 @@ pub enum Error {
 
 /// What the identity key signs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Binding {
+pub struct TlsKeyBinding {
     /// SHA-256 of the TLS key's SubjectPublicKeyInfo.
     pub tls_key: KeyId,
     /// When it was made.
     pub created: Timestamp,
 }
 
-impl Payload for Binding {
+impl Payload for TlsKeyBinding {
     const TYP: &'static str = "application/vnd.fairpost.tls-binding+cose";
     const TAG: &'static str = "fairpost/tls-binding/v1";
     const KEYS: usize = 3;
@@ -64,7 +68,7 @@ impl Payload for Binding {
 }
 
 /// Checks that `binding` is signed by `identity`, and is for the TLS key `tls_key`.
-pub fn check(binding: &Signed<Binding>, identity: &VerifyingKey, tls_key: KeyId) -> Result<(), Error> {
+pub fn check(binding: &Signed<TlsKeyBinding>, identity: &VerifyingKey, tls_key: KeyId) -> Result<(), Error> {
     let found = binding.payload().tls_key;
     if found != tls_key {
         return Err(Error::Key { expected: tls_key, found });

@@ -1,4 +1,4 @@
-//! Upgrades: the operators' signed approval to raise the cluster's feature [`Level`].
+//! Upgrades: the operators' signed approval to raise the cluster's feature [`FeatureLevel`].
 //!
 //! # Specification
 //!
@@ -19,7 +19,7 @@ use crate::cbor::{self, Map, Reader, Writer};
 use crate::cert_chain::key_id;
 use crate::cluster_view::View;
 use crate::cose::{self, Payload, Signed};
-use crate::feature_level::Level;
+use crate::feature_level::FeatureLevel;
 use crate::ids::{ClusterId, KeyId};
 use crate::vote;
 
@@ -73,7 +73,7 @@ pub enum Error {
     /// This program does not know the level.
     #[error(
         "the upgrade is to feature level {found}, but this program supports only up to {}: install a newer version",
-        Level::NEWEST
+        FeatureLevel::NEWEST
     )]
     Unknown {
         /// The level.
@@ -94,7 +94,7 @@ pub struct Upgrade {
 
 impl Upgrade {
     /// The upgrade of this view's cluster to this level.
-    pub const fn new(view: &View, level: Level) -> Self {
+    pub const fn new(view: &View, level: FeatureLevel) -> Self {
         Self { cluster: view.cluster(), epoch: view.epoch(), level: level.get() }
     }
 }
@@ -208,7 +208,7 @@ impl ApprovedUpgrade {
     /// # Errors
     ///
     /// If there are not, or this program does not support the level.
-    pub fn agreed(&self, view: &View) -> Result<Level, Error> {
+    pub fn agreed(&self, view: &View) -> Result<FeatureLevel, Error> {
         let expected = Upgrade { cluster: view.cluster(), epoch: view.epoch(), ..self.upgrade };
         if expected != self.upgrade {
             return Err(Error::Other { expected, found: self.upgrade });
@@ -224,7 +224,7 @@ impl ApprovedUpgrade {
             return Err(Error::TooFew { expected: needed, found });
         }
         let found = self.upgrade.level;
-        Level::new(found).ok_or(Error::Unknown { found })
+        FeatureLevel::new(found).ok_or(Error::Unknown { found })
     }
 }
 

@@ -12,13 +12,17 @@ use crate::cbor::{self, Reader, Writer};
 use crate::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use crate::{exchange_terms, merkle};
 
+// The released names, which programs may use.
+#[doc(hidden)]
+pub use self::VotingRound as Round;
+
 const KIND_VERDICT: u64 = 1;
 
 /// A round of voting on one exchange, from 1. Only a contested exchange sees a second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Round(NonZeroU32);
+pub struct VotingRound(NonZeroU32);
 
-impl Round {
+impl VotingRound {
     /// The first round, in which members vote for the leader's entry as it is.
     pub const FIRST: Self = Self(NonZeroU32::MIN);
 
@@ -41,7 +45,7 @@ impl Round {
     }
 }
 
-impl fmt::Display for Round {
+impl fmt::Display for VotingRound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
@@ -53,7 +57,7 @@ pub struct Leaf {
     /// Which exchange.
     pub exchange: ExchangeId,
     /// In which round.
-    pub round: Round,
+    pub round: VotingRound,
     /// The verdict.
     pub verdict: Verdict,
     /// When: the entry's time in round 1; in a later round what the statements that opened it give.
@@ -119,9 +123,9 @@ impl Leaf {
     }
 }
 
-pub(crate) fn read_round(reader: &mut Reader<'_>) -> Result<Round, cbor::Error> {
+pub(crate) fn read_round(reader: &mut Reader<'_>) -> Result<VotingRound, cbor::Error> {
     let number = reader.uint()?;
-    u32::try_from(number).ok().and_then(Round::new).ok_or(cbor::Error::Value {
+    u32::try_from(number).ok().and_then(VotingRound::new).ok_or(cbor::Error::Value {
         what: "the round",
         expected: "1 to 4294967295",
         found: number.to_string(),

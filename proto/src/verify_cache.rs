@@ -20,7 +20,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use hashlink::LruCache;
 
-use crate::feature_level::Level;
+use crate::feature_level::FeatureLevel;
 use crate::ids::Digest;
 
 /// How many signatures are cached: those of several thousand exchanges, about 1 MiB.
@@ -32,7 +32,7 @@ const PATHS: usize = 16_384;
 #[derive(Debug)]
 pub(crate) struct VerifyCache {
     signatures: Mutex<LruCache<Digest, ()>>,
-    paths: Mutex<LruCache<(Level, Digest), VerifiedCertificatePath>>,
+    paths: Mutex<LruCache<(FeatureLevel, Digest), VerifiedCertificatePath>>,
 }
 
 /// A path of certificates whose signatures hold.
@@ -62,12 +62,12 @@ impl VerifyCache {
     }
 
     /// The path that is known for the certificates with this digest, by the rules of this level.
-    pub(crate) fn path(&self, level: Level, certificates: Digest) -> Option<VerifiedCertificatePath> {
+    pub(crate) fn path(&self, level: FeatureLevel, certificates: Digest) -> Option<VerifiedCertificatePath> {
         locked(&self.paths).get(&(level, certificates)).copied()
     }
 
     /// The certificates with this digest have this path, by the rules of this level.
-    pub(crate) fn leads(&self, level: Level, certificates: Digest, path: VerifiedCertificatePath) {
+    pub(crate) fn leads(&self, level: FeatureLevel, certificates: Digest, path: VerifiedCertificatePath) {
         locked(&self.paths).insert((level, certificates), path);
     }
 }

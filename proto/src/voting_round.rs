@@ -22,7 +22,7 @@ use crate::cose::{self, Payload};
 use crate::exchange_terms;
 use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Timestamp};
 use crate::quorum::Quorum;
-use crate::verdict_leaf::{self, Round};
+use crate::verdict_leaf::{self, VotingRound};
 use crate::vote::{self, QuorumCertificate};
 
 // The released names, which programs may use.
@@ -42,7 +42,7 @@ pub struct RoundChangeStatement {
     /// The exchange.
     pub exchange: ExchangeId,
     /// The round that it may open: 2 or later.
-    pub round: Round,
+    pub round: VotingRound,
     /// The certificate of the highest round that the author has for the exchange, or else one that it has inherited
     /// from an earlier epoch.
     pub certificate: Option<QuorumCertificate>,
@@ -122,7 +122,7 @@ pub struct CertificateAcknowledgement {
     /// The exchange.
     pub exchange: ExchangeId,
     /// The certificate's round: 2 or later.
-    pub round: Round,
+    pub round: VotingRound,
     /// The hash of the certificate's leaf: [`crate::verdict_leaf::Leaf::hash`].
     pub leaf: Digest,
     /// Counts what this member signs in this epoch.
@@ -154,7 +154,7 @@ impl Payload for CertificateAcknowledgement {
 fn read_place(
     map: &mut Map,
     reader: &mut Reader<'_>,
-) -> Result<(ClusterId, u32, ExchangeId, Round), cbor::Error> {
+) -> Result<(ClusterId, u32, ExchangeId, VotingRound), cbor::Error> {
     map.key(reader, 1)?;
     let cluster = ClusterId::new(reader.bytes32("the cluster id")?);
     map.key(reader, 2)?;
@@ -163,14 +163,20 @@ fn read_place(
     let exchange = ExchangeId::new(reader.bytes32("the exchange id")?);
     map.key(reader, 4)?;
     let round = verdict_leaf::read_round(reader)?;
-    if round == Round::FIRST {
+    if round == VotingRound::FIRST {
         let (what, expected) = ("the round", "2 to 4294967295");
         return Err(cbor::Error::Value { what, expected, found: round.to_string() });
     }
     Ok((cluster, epoch, exchange, round))
 }
 
-fn write_place(writer: &mut Writer, cluster: ClusterId, epoch: u32, exchange: ExchangeId, round: Round) {
+fn write_place(
+    writer: &mut Writer,
+    cluster: ClusterId,
+    epoch: u32,
+    exchange: ExchangeId,
+    round: VotingRound,
+) {
     writer.uint(1).bytes(cluster.as_bytes()).uint(2).uint(u64::from(epoch));
     writer.uint(3).bytes(exchange.as_bytes()).uint(4).uint(u64::from(round.get()));
 }

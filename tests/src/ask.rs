@@ -4,7 +4,7 @@ use anyhow::Context as _;
 use ed25519_dalek::SigningKey;
 use fairpost::identity::Identity;
 use fairpost_api::GROUP;
-use fairpost_api::tls::{ChannelOptions, Credentials, Pin, Target, channel, client_config};
+use fairpost_api::tls::{ChannelOptions, Credentials, ExpectedPeer, Target, channel, client_config};
 use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_api::v1::{Outcome, PartyRequest, ProofParts, ShareParts, State};
 use fairpost_proto::cose::Signed;
@@ -22,7 +22,8 @@ use crate::{Cluster, DEADLINE, within};
 pub fn member_channel(cluster: &Cluster, member: &SigningKey, to: usize) -> anyhow::Result<Channel> {
     let credentials = Credentials::generate(member, &[], fairpost::now())?;
     let asked = cluster.trust.view().members().get(to).context("no such member")?;
-    let (target, pin): (Target, Pin) = (asked.address.parse()?, Pin::Identity(asked.identity));
+    let (target, pin): (Target, ExpectedPeer) =
+        (asked.address.parse()?, ExpectedPeer::Identity(asked.identity));
     // A snapshot that is refused because others do not vouch for it takes half a minute on a busy machine.
     let options = ChannelOptions { request_timeout: Some(DEADLINE), ..ChannelOptions::default() };
     Ok(channel(&target, client_config(pin, Some(&credentials))?, options))

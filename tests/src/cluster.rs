@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use fairpost::client::{Client, Options};
-use fairpost_api::tls::{ChannelOptions, Pin, Target, channel, client_config};
+use fairpost_api::tls::{ChannelOptions, ExpectedPeer, Target, channel, client_config};
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::{GetNodeStatusRequest, NodeStatus};
 use fairpost_node::config::{Config, Limits};
@@ -400,7 +400,7 @@ impl Cluster {
     pub fn channel(&self, index: usize) -> anyhow::Result<Channel> {
         let member = self.trust.view().members().get(index).context("no such member")?;
         let target: Target = member.address.parse()?;
-        let config = client_config(Pin::Identity(member.identity), None)?;
+        let config = client_config(ExpectedPeer::Identity(member.identity), None)?;
         Ok(channel(&target, config, ChannelOptions::default()))
     }
 

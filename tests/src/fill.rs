@@ -19,11 +19,13 @@ use fairpost_node::config::Config;
 use fairpost_node::consensus::LogStore;
 use fairpost_node::host::clock;
 use fairpost_node::keys::ShareFile;
-use fairpost_node::ledger::{self, AppliedEntry, Block, DecidedMails, Exchange, ExchangeStatus, State};
+use fairpost_node::ledger::{
+    self, AppliedEntry, DecidedMailRecord, DecidedMailStatus, DecidedMails, LedgerState, VerdictBlock,
+};
 use fairpost_node::signing::store::Store as WitnessStore;
 use fairpost_node::signing::vote_tally::{self, CountedVote, Tally, VerdictBitmap};
 use fairpost_node::store::{
-    self, DataDir, Database, DatabaseKind, Ledger, LedgerLocation, MemoryBudget, Writer,
+    self, DataDir, Database, DatabaseKind, Ledger, LedgerOpenOptions, MemoryBudget, Writer,
 };
 use fairpost_ops::operator;
 use fairpost_proto::cluster_view::View;
@@ -34,7 +36,7 @@ use fairpost_proto::ids::{Digest, ExchangeId, Protocol, Span, Verdict};
 use fairpost_proto::log_entry::{self, ClientCommand, Command, Entry, EntryHeader};
 use fairpost_proto::threshold_signing::{self, KeyShare, Message, Token};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
 use rand::RngCore as _;
 use rand::rngs::OsRng;
@@ -113,7 +115,7 @@ async fn fill_all(cluster: &Path, filling: Filling, with_tokens: bool) -> anyhow
         begin_log(&member.config, &folder).await?;
         witnesses.push(Witness::open(member, &trust, folder).await?);
     }
-    let mut state = State::empty();
+    let mut state = LedgerState::empty();
     while (state.log.size() as usize) < filling.exchanges {
         let missing = filling.exchanges - state.log.size() as usize;
         let count = missing.min(TOGETHER * filling.block);
@@ -161,7 +163,7 @@ fn owner(config: &Config, trust: &Trust) -> store::DataDirOwner {
 pub fn open_ledger(config: &Config, trust: &Trust) -> anyhow::Result<(Ledger, Arc<DataDir>)> {
     let folder = Arc::new(DataDir::open(&config.data, &owner(config, trust))?);
     let report = |error: &store::Error| eprintln!("{error}");
-    Ok((Ledger::open(LedgerLocation::new(Arc::clone(&folder), MemoryBudget::default(), report))?, folder))
+    Ok((Ledger::open(LedgerOpenOptions::new(Arc::clone(&folder), MemoryBudget::default(), report))?, folder))
 }
 
 fn people(ca: &Path, filling: Filling) -> anyhow::Result<Vec<Identity>> {
@@ -227,7 +229,7 @@ fn command(trust: &Trust, people: &[Identity]) -> anyhow::Result<ClientCommand> 
 fn apply(
     view: &View,
     leader: &SigningKey,
-    state: &State,
+    state: &LedgerState,
     commands: &[ClientCommand],
 ) -> anyhow::Result<AppliedEntry> {
     let batch: Vec<Command> = commands.iter().cloned().map(Command::Party).collect();
@@ -243,13 +245,13 @@ fn apply(
         batch: Digest::of(&batch),
     };
     let head = Signed::sign(head, fairpost_proto::cert_chain::key_id(&leader.verifying_key()), leader);
-    let mut next = State { sequence: state.sequence + 1, head: head.digest(), time, ..state.clone() };
+    let mut next = LedgerState { sequence: state.sequence + 1, head: head.digest(), time, ..state.clone() };
     let (mut exchanges, mut nodes) = (Vec::new(), Vec::new());
     for (command, place) in commands.iter().zip(0..) {
         let nro = Signed::<Nro>::parse(&command.nro)?;
         let leaf = Leaf {
             exchange: nro.payload().terms.exchange(),
-            round: Round::FIRST,
+            round: VotingRound::FIRST,
             verdict: command.verdict,
             time,
             nro: nro.digest(),
@@ -257,7 +259,14 @@ fn apply(
         };
         nodes.extend(next.log.push(leaf.hash()));
         let (nro, evidence) = (command.nro.clone(), command.evidence.clone());
-        exchanges.push(Exchange { leaf, sequence: next.sequence, place, nro, evidence, dropped: None });
+        exchanges.push(DecidedMailRecord {
+            leaf,
+            sequence: next.sequence,
+            place,
+            nro,
+            evidence,
+            dropped: None,
+        });
     }
     let block = next.close(next.sequence, exchanges.iter().map(|exchange| exchange.leaf).collect());
     if state.sequence.is_multiple_of(CHECKED as u64) {
@@ -276,7 +285,7 @@ struct Nothing;
 impl DecidedMails for Nothing {
     type Error = Infallible;
 
-    fn standing(&self, _: &ExchangeId) -> Result<Option<ExchangeStatus>, Infallible> {
+    fn standing(&self, _: &ExchangeId) -> Result<Option<DecidedMailStatus>, Infallible> {
         Ok(None)
     }
 }
@@ -286,7 +295,7 @@ fn log_id(index: u64) -> Vec<u8> {
     [0, 0, index].iter().flat_map(|number: &u64| number.to_be_bytes()).collect()
 }
 
-fn position(state: &State) -> Vec<u8> {
+fn position(state: &LedgerState) -> Vec<u8> {
     log_id(state.sequence)
 }
 
@@ -338,13 +347,13 @@ impl Witness {
     }
 
     /// Votes for all leaves of these blocks, and keeps the votes of a quorum.
-    async fn vote(&self, view: &View, members: &[Member], blocks: &[Block]) -> anyhow::Result<()> {
-        let all = |block: &Block| {
+    async fn vote(&self, view: &View, members: &[Member], blocks: &[VerdictBlock]) -> anyhow::Result<()> {
+        let all = |block: &VerdictBlock| {
             let mut leaves = VerdictBitmap::none(block.leaves.len());
             (0..block.leaves.len()).for_each(|place| leaves.insert(place));
             leaves
         };
-        let choices: Vec<(Block, VerdictBitmap)> =
+        let choices: Vec<(VerdictBlock, VerdictBitmap)> =
             blocks.iter().map(|block| (block.clone(), all(block))).collect();
         self.store.choose(&choices, &[]).await?;
         let voters = members.get(..view.quorum().q()).context("fewer members than a quorum")?;

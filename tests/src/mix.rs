@@ -22,7 +22,7 @@ use fairpost_node::consensus::log_reset_numbering;
 use fairpost_node::consensus::message::Vote as RaftVote;
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
 use fairpost_proto::log_entry::Command;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
 use futures::future::join_all;
 use rand::seq::SliceRandom as _;
@@ -386,7 +386,7 @@ async fn votes(stage: &Stage, contested: &[SealedMail], random: &mut ChaCha8Rng)
     for sealed in contested {
         let leaf = Leaf {
             exchange: sealed.exchange(),
-            round: Round::new(random.gen_range(1..4)).unwrap_or(Round::FIRST),
+            round: VotingRound::new(random.gen_range(1..4)).unwrap_or(VotingRound::FIRST),
             verdict: Verdict::ALL.choose(random).copied().unwrap_or(Verdict::Released),
             time: fairpost::now(),
             nro: sealed.nro().digest(),

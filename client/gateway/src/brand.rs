@@ -12,7 +12,7 @@ use jiff::tz::TimeZone;
 use url::Url;
 
 use crate::config::{Config, Profile};
-use crate::i18n::Texts;
+use crate::i18n::LocalizedTexts;
 use crate::model::{display_line, domain};
 
 /// Every invitation carries the logo, and must still fit Postfix's limit with the largest mail.
@@ -147,7 +147,7 @@ impl Brand {
     }
 
     /// The legal links, with their labels.
-    pub(crate) fn links(&self, texts: &Texts) -> Vec<(String, &str)> {
+    pub(crate) fn links(&self, texts: &LocalizedTexts) -> Vec<(String, &str)> {
         let links = [("label-privacy", &self.privacy_url), ("label-legal", &self.legal_url)];
         links.into_iter().filter_map(|(id, url)| Some((texts.get(id), url.as_deref()?))).collect()
     }
@@ -155,7 +155,7 @@ impl Brand {
     /// The provider and the customer, as the certificate takes them.
     pub(crate) fn for_certificate(
         &self,
-        texts: &Texts,
+        texts: &LocalizedTexts,
     ) -> (delivery_certificate::Brand, Option<delivery_certificate::Brand>) {
         let brand = |Organization { name, logo }: &Organization| {
             let brand = delivery_certificate::Brand::new(name).with_color(self.color);

@@ -11,7 +11,7 @@ use crate::brand::{Brand, Brands};
 use crate::clusters::Clusters;
 use crate::config::Config;
 use crate::customers::Customers;
-use crate::i18n::{Catalog, Texts};
+use crate::i18n::{Catalog, LocalizedTexts};
 use crate::oidc::OpenIdProvider;
 use crate::pdf_seal::PdfSealer;
 use crate::recipient_keys::RecipientKeyLookup;
@@ -98,7 +98,11 @@ impl Gateway {
     }
 
     /// The brand of a customer's mails, or without one the provider's, and a language in that brand's time zone.
-    pub(crate) fn presentation(&self, customer: Option<&Address>, language: &str) -> (Arc<Brand>, Texts) {
+    pub(crate) fn presentation(
+        &self,
+        customer: Option<&Address>,
+        language: &str,
+    ) -> (Arc<Brand>, LocalizedTexts) {
         let brand = self.brands.of(customer);
         (Arc::clone(brand), self.texts.get(language).in_zone(&brand.zone))
     }

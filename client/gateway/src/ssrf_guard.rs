@@ -2,7 +2,7 @@
 //! and could otherwise make it reach the provider's internal network.
 //!
 //! The check is part of the DNS resolution for the connection itself, which prevents DNS rebinding
-//! ([`PublicAddresses`]).
+//! ([`PublicOnlyResolver`]).
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -13,9 +13,9 @@ use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 pub(crate) const NOT_PUBLIC: &str = "The host has no public IP address. The gateway calls only public addresses; your provider can allow others.";
 
 /// Resolves names to public addresses alone.
-pub(crate) struct PublicAddresses;
+pub(crate) struct PublicOnlyResolver;
 
-impl Resolve for PublicAddresses {
+impl Resolve for PublicOnlyResolver {
     fn resolve(&self, name: Name) -> Resolving {
         Box::pin(async move {
             let found = tokio::net::lookup_host((name.as_str(), 0)).await?;

@@ -12,11 +12,11 @@ use tokio::time::{sleep, timeout};
 
 use crate::error::{Error, Result, saved_text};
 use crate::evidence::{self, Pdf};
+use crate::fork_safe_runtime::{self, ProcessLocal, inline, lock};
 use crate::identity::Identity;
 use crate::job::Job;
 use crate::mail::{Mail, SealArguments};
-use crate::process::{self, PerProcess, inline, lock};
-use crate::stream::{Source, Spool};
+use crate::stream::{InputSource, Spool};
 
 /// Keeps a watch from spinning on an error that comes at once.
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ pub(crate) struct Client {
 
 struct State {
     trust: Arc<Trust>,
-    connection: PerProcess<fairpost::Client>,
+    connection: ProcessLocal<fairpost::Client>,
 }
 
 impl Client {
@@ -48,10 +48,10 @@ impl Client {
         if let Some(client) = state.connection.get() {
             return Ok(client.clone());
         }
-        let runtime = process::runtime(py)?;
+        let runtime = fork_safe_runtime::runtime(py)?;
         let _entered = runtime.enter();
         let client = fairpost::Client::new(state.trust.as_ref().clone(), self.options)?;
-        state.connection = PerProcess::new(Some(client.clone()));
+        state.connection = ProcessLocal::new(Some(client.clone()));
         Ok(client)
     }
 
@@ -85,12 +85,12 @@ fn seconds(timeout: f64) -> Result<Duration> {
 #[pymethods]
 impl Client {
     #[new]
-    fn new(py: Python<'_>, trust: Source, timeout: f64) -> Result<Self> {
+    fn new(py: Python<'_>, trust: InputSource, timeout: f64) -> Result<Self> {
         let (usual, deadline) = (Options::default(), seconds(timeout)?);
         // As with the command's --timeout, more time in all is more time for each server.
         let attempt = (deadline / 6).clamp(usual.attempt, usual.deadline);
         let trust = inline(py, || Ok(trust::parse(&saved_text(trust.open()?, "TRUST")?)?))?;
-        let state = State { trust: Arc::new(trust), connection: PerProcess::new(None) };
+        let state = State { trust: Arc::new(trust), connection: ProcessLocal::new(None) };
         Ok(Self { options: Options { attempt, deadline, ..usual }, state: Mutex::new(state) })
     }
 
@@ -100,7 +100,7 @@ impl Client {
 
     fn close(&self) {
         let trust = self.trust();
-        *lock(&self.state) = State { trust, connection: PerProcess::new(None) };
+        *lock(&self.state) = State { trust, connection: ProcessLocal::new(None) };
     }
 
     fn refresh(&self, py: Python<'_>) -> Result<Job> {
@@ -114,7 +114,7 @@ impl Client {
     }
 
     /// `check`: whether the sender must be certified now. The cluster's calls check that themselves.
-    fn read_header(&self, mail: Source, check: bool) -> Job {
+    fn read_header(&self, mail: InputSource, check: bool) -> Job {
         let trust = self.trust();
         Job::blocking(move |cancel| {
             let mail = SealedMail::read_header(mail.open_until(cancel)?)?;
@@ -125,7 +125,7 @@ impl Client {
         })
     }
 
-    fn open(&self, py: Python<'_>, recipient: &Identity, mail: Source) -> Result<Job> {
+    fn open(&self, py: Python<'_>, recipient: &Identity, mail: InputSource) -> Result<Job> {
         let (client, recipient) = (self.connect(py)?, Arc::clone(&recipient.0));
         // The SDK decrypts on the calling thread, which must not be one that other calls depend on.
         Ok(Job::blocking(move |cancel| {
@@ -199,8 +199,8 @@ impl Client {
 
     fn verify(
         &self,
-        proof: Source,
-        mail: Option<Source>,
+        proof: InputSource,
+        mail: Option<InputSource>,
         output: Option<PathBuf>,
         wants_content: bool,
     ) -> Job {

@@ -23,7 +23,7 @@ pub(crate) type Result<T> = std::result::Result<T, Error>;
 
 pub(crate) enum Error {
     /// A subclass of `fairpost.Error`.
-    Fairpost(Box<Details>),
+    Fairpost(Box<ExceptionDetails>),
     Os(io::Error, Option<PathBuf>),
     Value(String),
     Timeout(String),
@@ -32,7 +32,7 @@ pub(crate) enum Error {
 }
 
 #[derive(Default)]
-pub(crate) struct Details {
+pub(crate) struct ExceptionDetails {
     class: &'static str,
     message: String,
     reason: String,
@@ -43,8 +43,13 @@ pub(crate) struct Details {
 
 impl Error {
     fn new(class: &'static str, reason: &str, message: impl Display) -> Self {
-        Details { class, reason: reason.to_owned(), message: message.to_string(), ..Details::default() }
-            .into()
+        ExceptionDetails {
+            class,
+            reason: reason.to_owned(),
+            message: message.to_string(),
+            ..ExceptionDetails::default()
+        }
+        .into()
     }
 
     pub(crate) fn invalid(reason: &str, message: impl Display) -> Self {
@@ -65,8 +70,8 @@ impl Error {
     }
 }
 
-impl From<Details> for Error {
-    fn from(details: Details) -> Self {
+impl From<ExceptionDetails> for Error {
+    fn from(details: ExceptionDetails) -> Self {
         Self::Fairpost(Box::new(details))
     }
 }
@@ -91,7 +96,7 @@ impl From<Error> for PyErr {
     }
 }
 
-fn exception(py: Python<'_>, details: Details) -> PyResult<PyErr> {
+fn exception(py: Python<'_>, details: ExceptionDetails) -> PyResult<PyErr> {
     let keywords = PyDict::new(py);
     keywords.set_item("reason", details.reason)?;
     keywords.set_item("retry_after", details.retry_after)?;
@@ -168,7 +173,7 @@ impl From<client::Error> for Error {
             }
             _ => PAUSE,
         };
-        Details {
+        ExceptionDetails {
             class,
             reason: reason.to_owned(),
             message: error.to_string(),

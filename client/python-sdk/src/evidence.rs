@@ -15,9 +15,9 @@ use fairpost_proto::proof::{self, Claim};
 use pyo3::prelude::*;
 
 use crate::error::{Error, Result};
-use crate::job::Cancel;
-use crate::mail::Terms;
-use crate::stream::{self, Cancellable, Source};
+use crate::job::CancellationSignal;
+use crate::mail::MailMetadata;
+use crate::stream::{self, CancellableReader, InputSource};
 
 /// A proof, and what a certificate embeds with it.
 #[derive(Default)]
@@ -30,7 +30,7 @@ struct Evidence {
 
 impl Evidence {
     /// Reads a proof, a certificate, or a saved mail with either.
-    fn read(source: Source, cancel: &Cancel) -> Result<Self> {
+    fn read(source: InputSource, cancel: &CancellationSignal) -> Result<Self> {
         let (mut input, mut head) = (source.open_until(cancel)?, Vec::new());
         input.by_ref().take(proof::MAX_BYTES as u64 + 1).read_to_end(&mut head)?;
         let untagged = head.strip_prefix(delivery_certificate::SELF_DESCRIBED).unwrap_or(&head);
@@ -41,7 +41,7 @@ impl Evidence {
         let mut attached = BTreeSet::new();
         // Its other errors mean that this is no mail, and it may still be a PDF.
         if let Err(saved_files::Error::Io(error)) =
-            saved_files::pieces(Cancellable(&mut file, cancel), |piece| {
+            saved_files::pieces(CancellableReader(&mut file, cancel), |piece| {
                 attached.extend((Kind::of(&piece.bytes) == Some(Kind::Proof)).then(|| piece.bytes.clone()));
             })
         {
@@ -54,7 +54,8 @@ impl Evidence {
             return Ok(Self { proof, ..Self::default() });
         }
         file.rewind()?;
-        let Some((contents, pdf)) = delivery_certificate::read_with_pdf(Cancellable(file, cancel))? else {
+        let Some((contents, pdf)) = delivery_certificate::read_with_pdf(CancellableReader(file, cancel))?
+        else {
             let found = Kind::of(&head).map(|kind| format!(", and this is {kind}")).unwrap_or_default();
             return Err(Error::invalid(
                 "PROOF",
@@ -71,7 +72,7 @@ impl Evidence {
     }
 }
 
-fn sealed_part(mail: Source, cancel: &Cancel) -> Result<Spool> {
+fn sealed_part(mail: InputSource, cancel: &CancellationSignal) -> Result<Spool> {
     let mut part = Spool::new()?;
     mail::find(mail.open_until(cancel)?, &mut part)?;
     part.rewind()?;
@@ -80,7 +81,7 @@ fn sealed_part(mail: Source, cancel: &Cancel) -> Result<Spool> {
 
 #[derive(IntoPyObject)]
 pub(crate) struct Report {
-    terms: Terms,
+    terms: MailMetadata,
     verdict: Option<String>,
     decided: Option<u64>,
     posted: Option<u64>,
@@ -89,11 +90,11 @@ pub(crate) struct Report {
 
 pub(crate) fn verify(
     trust: &Trust,
-    proof: Source,
-    mail: Option<Source>,
+    proof: InputSource,
+    mail: Option<InputSource>,
     output: Option<PathBuf>,
     wants_content: bool,
-    cancel: &Cancel,
+    cancel: &CancellationSignal,
 ) -> Result<(Report, Option<stream::Spool>)> {
     let file = output.as_deref().map(Destination::find).transpose()?;
     let evidence = Evidence::read(proof, cancel)?;
@@ -101,7 +102,7 @@ pub(crate) fn verify(
         Some(mail) => Some(sealed_part(mail, cancel)?),
         None => evidence.sealed.as_deref().map(Spool::of).transpose()?,
     };
-    let part = part.map(|part| Cancellable(BufReader::new(part), cancel));
+    let part = part.map(|part| CancellableReader(BufReader::new(part), cancel));
     let mut content = wants_content.then(Spool::new).transpose()?;
 
     let (terms, decision, mut posted) = if PostingProof::is(&evidence.proof) {
@@ -148,7 +149,7 @@ pub(crate) fn verify(
         return Err(Error::invalid("NOT_SHOWN", message));
     }
     let report = Report {
-        terms: Terms::of(&terms),
+        terms: MailMetadata::of(&terms),
         verdict: decision.as_ref().map(|report| report.verdict.to_string()),
         decided: decision.map(|report| report.time.millis()),
         posted: posted.map(fairpost::Timestamp::millis),
@@ -160,9 +161,9 @@ pub(crate) fn verify(
 #[derive(FromPyObject)]
 #[pyo3(from_item_all)]
 pub(crate) struct Pdf {
-    proof: Source,
-    mail: Option<Source>,
-    posting: Option<Source>,
+    proof: InputSource,
+    mail: Option<InputSource>,
+    posting: Option<InputSource>,
     language: String,
     time_zone: String,
     subject: Option<String>,
@@ -170,7 +171,7 @@ pub(crate) struct Pdf {
 }
 
 impl Pdf {
-    pub(crate) fn write(self, trust: &Trust, cancel: &Cancel) -> Result<Vec<u8>> {
+    pub(crate) fn write(self, trust: &Trust, cancel: &CancellationSignal) -> Result<Vec<u8>> {
         let language = Language::from_code(&self.language).ok_or_else(|| {
             let codes: Vec<_> = Language::ALL.iter().map(|language| language.code()).collect();
             Error::Value(format!("language must be one of {}, not {:?}", codes.join(", "), self.language))

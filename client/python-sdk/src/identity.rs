@@ -9,8 +9,8 @@ use fairpost::{Card, address, armor, ca};
 use pyo3::prelude::*;
 
 use crate::error::{Result, saved_text};
-use crate::process::inline;
-use crate::stream::Source;
+use crate::fork_safe_runtime::inline;
+use crate::stream::InputSource;
 
 /// How long a certificate from a development CA is valid.
 const DAYS: u32 = 365;
@@ -25,7 +25,7 @@ impl Identity {
         inline(py, || {
             let mut identity = fairpost::Identity::generate(address::read(address)?);
             if let Some(directory) = ca {
-                let issuer = Source::Path(directory.join(ca::CERTIFICATE));
+                let issuer = InputSource::Path(directory.join(ca::CERTIFICATE));
                 let (mut bundle, key, now) = (bundle([issuer])?, identity.verifying_key(), fairpost::now());
                 let issued = ca::issue_for_key(&directory, identity.address(), &key, DAYS, now)?;
                 bundle.extend(CertificateBundle::read(issued.as_bytes())?);
@@ -58,7 +58,7 @@ impl Identity {
     }
 
     /// Returns a copy, since running jobs share this one.
-    fn certified(&self, py: Python<'_>, certificates: Vec<Source>) -> Result<Self> {
+    fn certified(&self, py: Python<'_>, certificates: Vec<InputSource>) -> Result<Self> {
         inline(py, || {
             let mut copy = fairpost::Identity::from_secret_text(&self.0.to_secret_text()?)?;
             copy.certify(&bundle(certificates)?, None, fairpost::now())?;
@@ -79,7 +79,7 @@ impl Identity {
     }
 }
 
-fn bundle(sources: impl IntoIterator<Item = Source>) -> Result<CertificateBundle> {
+fn bundle(sources: impl IntoIterator<Item = InputSource>) -> Result<CertificateBundle> {
     let mut bundle = CertificateBundle::default();
     for source in sources {
         let mut bytes = Vec::new();
@@ -91,7 +91,7 @@ fn bundle(sources: impl IntoIterator<Item = Source>) -> Result<CertificateBundle
 
 /// Returns the card's address and its text.
 #[pyfunction]
-pub(crate) fn read_card(py: Python<'_>, source: Source) -> Result<(String, String)> {
+pub(crate) fn read_card(py: Python<'_>, source: InputSource) -> Result<(String, String)> {
     inline(py, || {
         let text = saved_text(source.open()?, "CARD")?;
         let address = Card::parse(&text)?.address().to_string();

@@ -12,20 +12,21 @@ use pyo3::prelude::*;
 use tokio::sync::watch;
 
 use crate::error::{Error, Result};
-use crate::process::{self, PerProcess, WorkInProgressGuard, lock};
+use crate::fork_safe_runtime::{self, ProcessLocal, WorkInProgressGuard, lock};
 
 /// A result that is converted once Python asks for it.
 type Output = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
-type Work = Box<dyn FnOnce(Cancel) -> Pin<Box<dyn Future<Output = Result<Output>> + Send>> + Send>;
+type Work =
+    Box<dyn FnOnce(CancellationSignal) -> Pin<Box<dyn Future<Output = Result<Output>> + Send>> + Send>;
 
 /// Tells running work that its job was cancelled.
 #[derive(Clone)]
-pub(crate) struct Cancel {
+pub(crate) struct CancellationSignal {
     job: watch::Receiver<()>,
     _busy: WorkInProgressGuard,
 }
 
-impl Cancel {
+impl CancellationSignal {
     pub(crate) fn check(&self) -> io::Result<()> {
         self.job.has_changed().map(drop).map_err(|_| io::Error::other("cancelled"))
     }
@@ -45,7 +46,7 @@ impl Cancel {
 pub(crate) struct Job {
     work: Mutex<Option<Work>>,
     /// Dropping the sender cancels the work.
-    running: Mutex<PerProcess<watch::Sender<()>>>,
+    running: Mutex<ProcessLocal<watch::Sender<()>>>,
     result: Arc<Mutex<Option<Result<Output>>>>,
 }
 
@@ -60,7 +61,7 @@ impl Job {
     }
 
     /// A job that computes or reads files, on a thread of its own.
-    pub(crate) fn blocking<T>(work: impl FnOnce(&Cancel) -> Result<T> + Send + 'static) -> Self
+    pub(crate) fn blocking<T>(work: impl FnOnce(&CancellationSignal) -> Result<T> + Send + 'static) -> Self
     where
         T: for<'py> IntoPyObject<'py> + Send + 'static,
     {
@@ -75,7 +76,7 @@ impl Job {
     fn new(work: Work) -> Self {
         Self {
             work: Mutex::new(Some(work)),
-            running: Mutex::new(PerProcess::new(None)),
+            running: Mutex::new(ProcessLocal::new(None)),
             result: Arc::default(),
         }
     }
@@ -89,11 +90,11 @@ fn output<T: for<'py> IntoPyObject<'py> + Send + 'static>(value: T) -> Output {
 impl Job {
     /// `notifier` reports `key` when the job has ended.
     fn start(&self, py: Python<'_>, notifier: &Notifier, key: u64) -> Result<()> {
-        let (runtime, (sender, job)) = (process::runtime(py)?, watch::channel(()));
-        let cancel = Cancel { job, _busy: process::busy(py)? };
+        let (runtime, (sender, job)) = (fork_safe_runtime::runtime(py)?, watch::channel(()));
+        let cancel = CancellationSignal { job, _busy: fork_safe_runtime::busy(py)? };
         let work =
             lock(&self.work).take().ok_or_else(|| Error::Internal("the job was started twice".into()))?;
-        *lock(&self.running) = PerProcess::new(Some(sender));
+        *lock(&self.running) = ProcessLocal::new(Some(sender));
         let (result, queue) = (Arc::clone(&self.result), Arc::clone(&notifier.0));
         // In two tasks, so that a panic is reported too, and the process is no longer busy when Python wakes up.
         let task = runtime.spawn(cancel.clone().during(work(cancel)));
@@ -108,7 +109,7 @@ impl Job {
     }
 
     fn cancel(&self) {
-        *lock(&self.running) = PerProcess::new(None);
+        *lock(&self.running) = ProcessLocal::new(None);
     }
 
     fn result(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {

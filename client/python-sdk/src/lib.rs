@@ -9,10 +9,10 @@
 mod client;
 mod error;
 mod evidence;
+mod fork_safe_runtime;
 mod identity;
 mod job;
 mod mail;
-mod process;
 mod stream;
 
 use pyo3::prelude::*;

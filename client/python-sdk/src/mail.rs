@@ -12,12 +12,12 @@ use fairpost::{Card, Identity, Protocol, SealedMail, Span, Trust, address, seal}
 use pyo3::prelude::*;
 
 use crate::error::Result;
-use crate::job::Cancel;
-use crate::stream::{self, Cancellable, Source};
+use crate::job::CancellationSignal;
+use crate::stream::{self, CancellableReader, InputSource};
 
 /// Times are milliseconds since the epoch.
 #[derive(IntoPyObject)]
-pub(crate) struct Terms {
+pub(crate) struct MailMetadata {
     exchange: String,
     sender: String,
     recipient: String,
@@ -26,7 +26,7 @@ pub(crate) struct Terms {
     expires: u64,
 }
 
-impl Terms {
+impl MailMetadata {
     pub(crate) fn of(terms: &fairpost_proto::exchange_terms::ExchangeTerms) -> Self {
         Self {
             exchange: terms.exchange().to_string(),
@@ -41,7 +41,7 @@ impl Terms {
 
 #[derive(IntoPyObject)]
 pub(crate) struct Mail {
-    terms: Terms,
+    terms: MailMetadata,
     header: Vec<u8>,
     warnings: Vec<String>,
 }
@@ -49,14 +49,14 @@ pub(crate) struct Mail {
 impl Mail {
     pub(crate) fn of(mail: &SealedMail, warnings: &[Warning]) -> Self {
         let warnings = warnings.iter().map(ToString::to_string).collect();
-        Self { terms: Terms::of(mail.terms()), header: mail.header(), warnings }
+        Self { terms: MailMetadata::of(mail.terms()), header: mail.header(), warnings }
     }
 }
 
 #[derive(FromPyObject)]
 #[pyo3(from_item_all)]
 pub(crate) struct SealArguments {
-    content: Source,
+    content: InputSource,
     /// None: seal to `address`.
     card: Option<String>,
     address: String,
@@ -72,14 +72,14 @@ impl SealArguments {
         self,
         sender: &Identity,
         trust: &Trust,
-        cancel: &Cancel,
+        cancel: &CancellationSignal,
     ) -> Result<(Mail, Option<stream::Spool>)> {
         let recipient = address::read(&self.address)?;
         let file = self.output.as_deref().map(Destination::find).transpose()?;
         let mut content = self.content.open_until(cancel)?;
         if content.stream_position().is_err() {
             // A pipe can't be read twice.
-            content = Source::Spool(Spool::of(content)?).open_until(cancel)?;
+            content = InputSource::Spool(Spool::of(content)?).open_until(cancel)?;
         }
         let draft = Draft::read(content)?;
         let mut draft = if self.as_is { draft.as_is()? } else { draft };
@@ -108,7 +108,12 @@ impl SealArguments {
 }
 
 /// Writes the e-mail around the sealed part.
-fn pack(header: &SealedMail, mut part: Spool, wording: Option<CoverText>, cancel: &Cancel) -> Result<Spool> {
+fn pack(
+    header: &SealedMail,
+    mut part: Spool,
+    wording: Option<CoverText>,
+    cancel: &CancellationSignal,
+) -> Result<Spool> {
     let (terms, exchange) = (header.terms(), header.exchange());
     let domain = terms.sender.address.as_str().rsplit_once('@').map(|(_, domain)| domain);
     // A Message-ID has at most 250 characters.
@@ -124,7 +129,7 @@ fn pack(header: &SealedMail, mut part: Spool, wording: Option<CoverText>, cancel
     };
     part.rewind()?;
     let mut packed = Spool::new()?;
-    let (part, out) = (Cancellable(BufReader::new(part), cancel), BufWriter::new(&mut packed));
+    let (part, out) = (CancellableReader(BufReader::new(part), cancel), BufWriter::new(&mut packed));
     match wording {
         Some(wording) => wording.pack(&cover, part, out),
         None => mail::pack(&cover, part, out),

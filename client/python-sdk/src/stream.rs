@@ -12,8 +12,8 @@ use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::PyBytes;
 
 use crate::error::{Error, Result};
-use crate::job::Cancel;
-use crate::process::lock;
+use crate::fork_safe_runtime::lock;
+use crate::job::CancellationSignal;
 
 /// An unlinked temporary file.
 #[pyclass(module = "fairpost._native", frozen)]
@@ -70,13 +70,13 @@ impl Spool {
 }
 
 /// Bytes to be read.
-pub(crate) enum Source {
+pub(crate) enum InputSource {
     Bytes(PyBackedBytes),
     Path(PathBuf),
     Spool(spool::Spool),
 }
 
-impl FromPyObject<'_, '_> for Source {
+impl FromPyObject<'_, '_> for InputSource {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'_, '_, PyAny>) -> PyResult<Self> {
@@ -94,7 +94,7 @@ impl FromPyObject<'_, '_> for Source {
 pub(crate) trait ReadSeek: Read + Seek {}
 impl<T: Read + Seek> ReadSeek for T {}
 
-impl Source {
+impl InputSource {
     /// Seeking fails if it is a pipe.
     pub(crate) fn open(self) -> Result<Box<dyn ReadSeek>> {
         Ok(match self {
@@ -107,8 +107,11 @@ impl Source {
         })
     }
 
-    pub(crate) fn open_until(self, cancel: &Cancel) -> Result<Cancellable<'_, Box<dyn ReadSeek>>> {
-        Ok(Cancellable(self.open()?, cancel))
+    pub(crate) fn open_until(
+        self,
+        cancel: &CancellationSignal,
+    ) -> Result<CancellableReader<'_, Box<dyn ReadSeek>>> {
+        Ok(CancellableReader(self.open()?, cancel))
     }
 }
 
@@ -124,16 +127,16 @@ fn open(path: &Path) -> Result<File> {
 }
 
 /// A reader that fails once its job is cancelled.
-pub(crate) struct Cancellable<'c, R>(pub(crate) R, pub(crate) &'c Cancel);
+pub(crate) struct CancellableReader<'c, R>(pub(crate) R, pub(crate) &'c CancellationSignal);
 
-impl<R: Read> Read for Cancellable<'_, R> {
+impl<R: Read> Read for CancellableReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.1.check()?;
         self.0.read(buffer)
     }
 }
 
-impl<R: Seek> Seek for Cancellable<'_, R> {
+impl<R: Seek> Seek for CancellableReader<'_, R> {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         self.0.seek(to)
     }
@@ -143,10 +146,10 @@ impl<R: Seek> Seek for Cancellable<'_, R> {
 pub(crate) fn deliver(
     mut result: spool::Spool,
     file: Option<Destination>,
-    cancel: &Cancel,
+    cancel: &CancellationSignal,
 ) -> Result<Option<Spool>> {
     result.rewind()?;
     let Some(file) = file else { return Ok(Some(Spool::of(result))) };
-    file.write(|file| io::copy(&mut Cancellable(result, cancel), file).map(drop))?;
+    file.write(|file| io::copy(&mut CancellableReader(result, cancel), file).map(drop))?;
     Ok(None)
 }

@@ -14,7 +14,7 @@
 //! [`MAX_NAMESAKES`]).
 
 use fairpost_proto::cert_chain::{self, Anchor, Chain};
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Timestamp;
 
 use super::asn1::Certificate;
@@ -26,7 +26,7 @@ const MAX_NAMESAKES: usize = 16;
 
 /// For whom, when and for which cluster a path must hold.
 #[derive(Clone, Copy)]
-pub(crate) struct Purpose<'p> {
+pub(crate) struct ValidationContext<'p> {
     pub(crate) address: &'p str,
     pub(crate) at: Timestamp,
     /// The CAs of the cluster that is to trust it; none where no cluster is asked for.
@@ -35,7 +35,7 @@ pub(crate) struct Purpose<'p> {
 
 /// Certificates from a person's upwards.
 #[derive(Debug)]
-pub(crate) struct Path {
+pub(crate) struct CertificatePath {
     pub(crate) chain: Chain,
     /// The issuer of the last one, if its certificate is not at hand: then nobody has checked the last signature.
     pub(crate) unproven: Option<String>,
@@ -53,7 +53,11 @@ pub(crate) enum Failure {
 }
 
 /// The best path from `person` upwards through `others`.
-pub(crate) fn find(person: &[u8], others: &[&[u8]], purpose: Purpose<'_>) -> Result<Path, Failure> {
+pub(crate) fn find(
+    person: &[u8],
+    others: &[&[u8]],
+    purpose: ValidationContext<'_>,
+) -> Result<CertificatePath, Failure> {
     let empty = || Failure::Certificate(cert_chain::Error::Empty);
     let person = Certificate::parse(person).ok_or_else(empty)?;
     let authorities = others.iter().filter_map(|der| Certificate::parse(der)).collect();
@@ -74,18 +78,18 @@ pub(crate) fn find(person: &[u8], others: &[&[u8]], purpose: Purpose<'_>) -> Res
 
 struct Search<'s> {
     authorities: Vec<Certificate<'s>>,
-    purpose: Purpose<'s>,
+    purpose: ValidationContext<'s>,
     unvisited: Vec<Vec<Certificate<'s>>>,
     /// The best path that holds as far as it goes.
-    longest: Option<Path>,
+    longest: Option<CertificatePath>,
     /// The longest one that the cluster trusts.
-    believed: Option<Path>,
+    believed: Option<CertificatePath>,
     failure: Option<Failure>,
 }
 
 impl<'s> Search<'s> {
     fn visit(&mut self, certificates: &[Certificate<'s>]) {
-        let Purpose { address, at, anchors } = self.purpose;
+        let ValidationContext { address, at, anchors } = self.purpose;
         let chain = certificates.iter().map(|certificate| certificate.der.to_vec()).collect();
         let (chain, issuer) = match Chain::parse(chain).and_then(|chain| {
             let issuer = issuer(&chain, address, at)?;
@@ -97,7 +101,7 @@ impl<'s> Search<'s> {
         if anchors.is_some_and(|anchors| chain.verify(anchors, address, at).is_ok()) {
             let length = self.believed.as_ref().map_or(0, |path| path.chain.certificates().len());
             if certificates.len() > length {
-                self.believed = Some(Path { chain: chain.clone(), unproven: None });
+                self.believed = Some(CertificatePath { chain: chain.clone(), unproven: None });
             }
         }
         let Some(last) = certificates.last() else { return };
@@ -122,7 +126,9 @@ impl<'s> Search<'s> {
             Some(problem) if !is_proven && (certificates.len() == 1 || is_damage(&problem)) => {
                 self.fail(Failure::Link { issuer, problem });
             }
-            _ if is_whole => self.keep(Path { chain, unproven: Some(issuer).filter(|_| !is_proven) }),
+            _ if is_whole => {
+                self.keep(CertificatePath { chain, unproven: Some(issuer).filter(|_| !is_proven) })
+            }
             _ => {}
         }
     }
@@ -131,7 +137,7 @@ impl<'s> Search<'s> {
         self.failure.get_or_insert(failure);
     }
 
-    fn keep(&mut self, path: Path) {
+    fn keep(&mut self, path: CertificatePath) {
         let is_better = self.longest.as_ref().is_none_or(|longest| {
             longest.unproven.is_some()
                 && (path.unproven.is_none()
@@ -142,8 +148,8 @@ impl<'s> Search<'s> {
         }
     }
 
-    fn finish(self) -> Option<Result<Path, Failure>> {
-        let Purpose { address, at, anchors } = self.purpose;
+    fn finish(self) -> Option<Result<CertificatePath, Failure>> {
+        let ValidationContext { address, at, anchors } = self.purpose;
         let path = match (self.believed, self.longest) {
             (Some(path), _) => return Some(Ok(path)),
             (None, Some(path)) => path,
@@ -188,7 +194,7 @@ fn damaged_below(chain: &Chain, anchors: &[Anchor]) -> Option<String> {
 
 /// That each certificate is for this purpose, and signed by the one behind it, by the rules of a cluster's level.
 pub(crate) fn check_links(
-    level: Level,
+    level: FeatureLevel,
     chain: &Chain,
     address: &str,
     at: Timestamp,

@@ -6,7 +6,7 @@ use fairpost_proto::quorum::Quorum;
 use tonic::Code;
 
 use super::error::{Error, Failure, FailureKind, Rejection};
-use super::reason::Reason;
+use super::rejection_reason::Reason;
 
 /// What a server said.
 #[derive(Clone, Debug)]

@@ -24,7 +24,7 @@ use super::answer_quorum::{AgreedResponse, ResponseTally, UnprovenResponse};
 use super::collect_shares::ShareCollector;
 use super::error::{Error, FailureKind, Rejection};
 use super::nodes::Node;
-use super::reason::Reason;
+use super::rejection_reason::Reason;
 use super::response::CheckedResponse;
 use super::schedule::Schedule;
 use super::signature_shares::FromShares;

@@ -12,7 +12,7 @@ use fairpost_proto::mail_sealing::{self, MalformedContent};
 use fairpost_proto::proof::Proof;
 use tonic::Code;
 
-use super::reason::Reason;
+use super::rejection_reason::Reason;
 use crate::identity::{self, Identity};
 
 /// Why a call failed.

@@ -55,7 +55,7 @@ mod membership_refresh;
 mod nodes;
 mod proof_of_posting;
 mod publish_verdict_signature;
-mod reason;
+mod rejection_reason;
 mod response;
 mod revocation;
 mod schedule;
@@ -81,7 +81,7 @@ use fairpost_proto::verify::Report;
 pub use call::retry_delay;
 pub use error::{Error, Failure, FailureKind, Fraud, Party, Rejection};
 pub(crate) use membership_refresh::FRESH;
-pub use reason::Reason;
+pub use rejection_reason::Reason;
 pub use revocation::Revoked;
 pub use watch::{Event, Watch};
 

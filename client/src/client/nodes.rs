@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use fairpost_api::tls::{self, ChannelOptions, Pin, Target};
+use fairpost_api::tls::{self, ChannelOptions, ExpectedPeer, Target};
 use fairpost_proto::cluster_view::{Member, View};
 use fairpost_proto::request::Method;
 use rand::Rng as _;
@@ -62,7 +62,7 @@ impl Node {
         let node = || member.name.clone();
         let target: Target =
             member.address.parse().map_err(|source| Error::Address { node: node(), source })?;
-        let config = tls::client_config(Pin::Identity(member.identity), None)
+        let config = tls::client_config(ExpectedPeer::Identity(member.identity), None)
             .map_err(|problem| Error::Tls { node: node(), problem: problem.to_string() })?;
         let channel = || tls::channel(&target, config.clone(), patience);
         Ok(Self { name: node(), channel: channel(), watches: channel() })

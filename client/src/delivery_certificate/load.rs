@@ -25,9 +25,9 @@ const MAX_STREAM: usize = 4 << 20;
 const MAX_STREAMS: usize = 64 << 20;
 
 /// The processor time that is left for the PDFs of one input.
-pub(crate) struct Budget(Duration);
+pub(crate) struct CpuTimeBudget(Duration);
 
-impl Budget {
+impl CpuTimeBudget {
     pub(crate) const fn new() -> Self {
         Self(Duration::from_millis(800))
     }
@@ -36,7 +36,7 @@ impl Budget {
     pub(crate) fn run<T: Send + 'static>(
         &mut self,
         bytes: usize,
-        work: impl FnOnce(Loader) -> Result<T, ReadError> + Send + 'static,
+        work: impl FnOnce(PdfLoader) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, ReadError> {
         let allowed = self.0 + Duration::from_micros(bytes as u64 / 100);
         let (sender, receiver) = mpsc::channel();
@@ -45,7 +45,7 @@ impl Budget {
         let own_task = Arc::clone(&task);
         thread::Builder::new().stack_size(8 << 20).spawn(move || {
             own_task.get_or_init(|| fs::canonicalize("/proc/thread-self").ok());
-            let result = work(Loader { allowed });
+            let result = work(PdfLoader { allowed });
             drop(sender.send((result, processor_time(ClockId::ThreadCPUTime))));
         })?;
         loop {
@@ -86,12 +86,12 @@ fn processor_time(clock: ClockId) -> Duration {
     Duration::try_from(clock_gettime(clock)).unwrap_or_default()
 }
 
-/// Loads documents on the thread of [`Budget::run`].
-pub(crate) struct Loader {
+/// Loads documents on the thread of [`CpuTimeBudget::run`].
+pub(crate) struct PdfLoader {
     allowed: Duration,
 }
 
-impl Loader {
+impl PdfLoader {
     /// Reads the document's objects. `rebuild` searches for them, whatever the document says of where they are.
     pub(crate) fn load(&self, bytes: &[u8], rebuild: bool) -> Result<Document, ReadError> {
         let options = LoadOptions {

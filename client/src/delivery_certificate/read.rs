@@ -10,9 +10,9 @@ use fairpost_proto::proof;
 use lopdf::{Dictionary, Document, Object, ObjectId, Stream};
 
 use super::SELF_DESCRIBED;
-use super::load::{Budget, MAX_BYTES, MAX_OBJECTS, is_too_large};
+use super::load::{CpuTimeBudget, MAX_BYTES, MAX_OBJECTS, is_too_large};
 use crate::content_proof;
-use crate::mail::walk::{self, Leaf, VisitResult, Visitor};
+use crate::mail::walk::{self, ConsumedContent, MimeLeafPart, Visitor};
 use crate::mail::{self, MAGIC};
 use crate::saved_files::Kind;
 
@@ -104,7 +104,7 @@ pub fn read_with_pdf(mut input: impl Read) -> Result<Option<(Contents, Vec<u8>)>
     let mut head = Vec::new();
     input.by_ref().take(1024).read_to_end(&mut head)?;
     let input = head.as_slice().chain(input);
-    let mut search = Search { found: BTreeMap::new(), problem: None, budget: Budget::new() };
+    let mut search = Search { found: BTreeMap::new(), problem: None, budget: CpuTimeBudget::new() };
     if is_pdf(&head) {
         return take_out(input, &mut search.budget).map(Some);
     }
@@ -128,16 +128,16 @@ struct Search {
     found: BTreeMap<Contents, Vec<u8>>,
     /// Why there is none in a PDF.
     problem: Option<ReadError>,
-    budget: Budget,
+    budget: CpuTimeBudget,
 }
 
 impl Visitor for Search {
-    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<VisitResult, mail::Error> {
+    fn visit(&mut self, leaf: &MimeLeafPart, content: &mut dyn Read) -> Result<ConsumedContent, mail::Error> {
         if !is_pdf(&leaf.head) {
-            return Ok(VisitResult::Nothing);
+            return Ok(ConsumedContent::Nothing);
         }
         if matches!(self.problem, Some(ReadError::TooSlow)) {
-            return Ok(VisitResult::All);
+            return Ok(ConsumedContent::All);
         }
         match take_out(content, &mut self.budget) {
             Ok((contents, pdf)) => drop(self.found.insert(contents, pdf)),
@@ -146,12 +146,12 @@ impl Visitor for Search {
             // A mail may have other documents beside the certificate.
             Err(problem) => drop(self.problem.get_or_insert(problem)),
         }
-        Ok(VisitResult::All)
+        Ok(ConsumedContent::All)
     }
 }
 
 /// What is embedded in a PDF, and the PDF.
-fn take_out(input: impl Read, budget: &mut Budget) -> Result<(Contents, Vec<u8>), ReadError> {
+fn take_out(input: impl Read, budget: &mut CpuTimeBudget) -> Result<(Contents, Vec<u8>), ReadError> {
     let mut bytes = Vec::new();
     input.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > MAX_BYTES {

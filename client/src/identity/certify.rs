@@ -9,7 +9,7 @@ use fairpost_proto::ids::{KeyId, Timestamp};
 use fairpost_proto::trust::Trust;
 
 use super::{Identity, trust_advice};
-use crate::certificates::path::{self, Failure, Path, Purpose};
+use crate::certificates::path::{self, CertificatePath, Failure, ValidationContext};
 use crate::certificates::{self, CertificateBundle};
 
 /// Why a certificate is rejected. The identity is unchanged.
@@ -132,7 +132,7 @@ impl Identity {
         bundle: &CertificateBundle,
         anchors: Option<&[Anchor]>,
         now: Timestamp,
-    ) -> Result<(Address, Path), CertifyError> {
+    ) -> Result<(Address, CertificatePath), CertifyError> {
         let held = self.chain.as_ref().map(Chain::certificates).unwrap_or_default();
         let all: Vec<&[u8]> = bundle.certificates().iter().chain(held).map(Vec::as_slice).collect();
         let mut own = self.own_certificates(bundle)?;
@@ -179,7 +179,7 @@ impl Identity {
         all: &[&[u8]],
         anchors: Option<&[Anchor]>,
         now: Timestamp,
-    ) -> Option<Result<(Address, Path), CertifyError>> {
+    ) -> Option<Result<(Address, CertificatePath), CertifyError>> {
         let held = self.chain.as_ref()?.certificates();
         let is_person = |der: &Vec<u8>| {
             matches!(
@@ -191,7 +191,7 @@ impl Identity {
             return None;
         }
         let (own, purpose) =
-            (held.first()?, Purpose { address: self.address.as_str(), at: now, anchors: None });
+            (held.first()?, ValidationContext { address: self.address.as_str(), at: now, anchors: None });
         let known: Vec<&[u8]> = held.iter().map(Vec::as_slice).collect();
         let (before, after) = (path::find(own, &known, purpose).ok()?, path::find(own, all, purpose).ok()?);
         let is_more = before.chain.certificates() != after.chain.certificates()
@@ -205,9 +205,9 @@ impl Identity {
         all: &[&[u8]],
         anchors: Option<&[Anchor]>,
         now: Timestamp,
-    ) -> Result<(Address, Path), CertifyError> {
+    ) -> Result<(Address, CertificatePath), CertifyError> {
         let address = self.spelling(own, now)?;
-        let found = path::find(own, all, Purpose { address: address.as_str(), at: now, anchors });
+        let found = path::find(own, all, ValidationContext { address: address.as_str(), at: now, anchors });
         let path = found.map_err(|failure| match failure {
             Failure::Certificate(source) => CertifyError::Unsuitable { address: address.clone(), source },
             Failure::Link { problem: source, .. } if source.is_forbidden() => {

@@ -1,7 +1,7 @@
 //! Whether an identity is valid at a given time, and trusted by a cluster.
 
 use fairpost_proto::cert_chain::{self, Chain};
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::trust::Trust;
 
@@ -67,8 +67,8 @@ impl Identity {
             Some(cluster) => chain.verify_at(level, cluster.view().anchors(), address, now),
             None => path::check_links(level, chain, address, now),
         };
-        let judged = judge(Level::NEWEST);
-        let refused_at_level_1 = match (&judged, judge(Level::FIRST)) {
+        let judged = judge(FeatureLevel::NEWEST);
+        let refused_at_level_1 = match (&judged, judge(FeatureLevel::FIRST)) {
             (Ok(()), Err(problem)) => Some(problem.to_string()),
             // Without the issuer's certificate nobody has tried the last signature.
             (Ok(()), Ok(())) if chain.certificates().last().is_some_and(|last| is_signed_with_rsa(last)) => {

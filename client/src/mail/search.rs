@@ -7,7 +7,7 @@ use fairpost_proto::ids::Digest;
 use fairpost_proto::mail_sealing;
 
 use super::normalize::peek;
-use super::walk::{Leaf, VisitResult, Visitor, walk};
+use super::walk::{ConsumedContent, MimeLeafPart, Visitor, walk};
 use super::{Error, MAGIC, MEDIA_TYPE};
 use crate::saved_files::Kind;
 use crate::spool::Spool;
@@ -91,7 +91,7 @@ struct Search {
 
 impl Visitor for Search {
     /// Content is kept when it has a mark.
-    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<VisitResult, Error> {
+    fn visit(&mut self, leaf: &MimeLeafPart, content: &mut dyn Read) -> Result<ConsumedContent, Error> {
         let has_magic = leaf.head.starts_with(MAGIC);
         let mark = if leaf.media_type.as_deref() == Some(MEDIA_TYPE) {
             MatchedBy::MediaType
@@ -103,7 +103,7 @@ impl Visitor for Search {
             self.closed = self
                 .closed
                 .or_else(|| Kind::closed_in(leaf.media_type.as_deref(), leaf.name.as_deref(), &leaf.head));
-            return Ok(VisitResult::Nothing);
+            return Ok(ConsumedContent::Nothing);
         };
         self.spool.seek(SeekFrom::Start(self.spooled))?;
         let size = io::copy(content, &mut self.spool)?;
@@ -125,13 +125,13 @@ impl Visitor for Search {
             if !last.different.insert(self.digest(&claim)?) {
                 // It was there before: the next one takes its place in the spool.
                 self.claims.insert((mark, has_magic), last);
-                return Ok(VisitResult::All);
+                return Ok(ConsumedContent::All);
             }
             claim.different = last.different;
         }
         self.claims.insert((mark, has_magic), claim);
         self.spooled += size;
-        Ok(VisitResult::All)
+        Ok(ConsumedContent::All)
     }
 }
 

@@ -21,7 +21,7 @@ const BUFFER: usize = 8192;
 
 /// Content that a walk comes to: neither a multipart nor a mail.
 #[derive(Debug, Default)]
-pub(crate) struct Leaf {
+pub(crate) struct MimeLeafPart {
     /// The media type that its header gives, in lower case; none if it has no header.
     pub(crate) media_type: Option<String>,
     /// Its file name, without control characters.
@@ -35,7 +35,7 @@ pub(crate) struct Leaf {
 }
 
 /// What a visitor has taken of a leaf.
-pub(crate) enum VisitResult {
+pub(crate) enum ConsumedContent {
     /// What it wanted: nobody needs to look into it.
     All,
     /// Nothing: it has read nothing of it.
@@ -47,14 +47,14 @@ pub(crate) enum VisitResult {
 /// Looks for something.
 pub(crate) trait Visitor {
     /// Looks at a leaf, and may read `content`, which begins with its head.
-    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<VisitResult, Error>;
+    fn visit(&mut self, leaf: &MimeLeafPart, content: &mut dyn Read) -> Result<ConsumedContent, Error>;
 }
 
 /// Shows `visitor` all leaves of `input`: a mail, an mbox file, or any text. Gives the media types that were seen.
-pub(crate) fn walk(input: impl Read, visitor: &mut dyn Visitor) -> Result<MediaTypes, Error> {
+pub(crate) fn walk(input: impl Read, visitor: &mut dyn Visitor) -> Result<SeenMediaTypes, Error> {
     let mut input = BufReader::with_capacity(64 << 10, plain(input)?);
     let is_mbox = io::BufRead::fill_buf(&mut input)?.starts_with(b"From ");
-    let mut walk = Walk { visitor, seen: MediaTypes::default() };
+    let mut walk = Walk { visitor, seen: SeenMediaTypes::default() };
     let mut lines = Lines::new(&mut input, is_mbox);
     while walk.message(&mut lines, Depth::default())? == PartEnd::Mail {}
     Ok(walk.seen)
@@ -68,7 +68,7 @@ pub(crate) fn is_mail(text: &[u8]) -> io::Result<bool> {
 
 struct Walk<'v> {
     visitor: &'v mut dyn Visitor,
-    seen: MediaTypes,
+    seen: SeenMediaTypes,
 }
 
 impl Walk<'_> {
@@ -113,7 +113,12 @@ impl Walk<'_> {
             Kind::Leaf => {
                 let Part { encoding, media_type, name, has_extension, .. } = part;
                 let mut body = Body::new(lines, encoding);
-                let leaf = Leaf { media_type: Some(media_type), name, has_extension, ..Leaf::default() };
+                let leaf = MimeLeafPart {
+                    media_type: Some(media_type),
+                    name,
+                    has_extension,
+                    ..MimeLeafPart::default()
+                };
                 self.leaf(leaf, &mut body, depth)?;
                 Ok(body.finish()?)
             }
@@ -148,21 +153,26 @@ impl Walk<'_> {
     }
 
     /// Content: shown to the visitor, and looked into unless that is what it wanted.
-    fn leaf(&mut self, mut leaf: Leaf, mut content: &mut dyn Read, depth: Depth) -> Result<(), Error> {
+    fn leaf(
+        &mut self,
+        mut leaf: MimeLeafPart,
+        mut content: &mut dyn Read,
+        depth: Depth,
+    ) -> Result<(), Error> {
         leaf.forwarded = depth.forwarded;
         leaf.head = peek(&mut content)?;
         let head = leaf.head.clone();
         let taken = self.visitor.visit(&leaf, &mut head.as_slice().chain(&mut content))?;
         match taken {
-            VisitResult::All => Ok(()),
-            VisitResult::Nothing => self.within(&leaf, &mut head.as_slice().chain(content), depth),
-            VisitResult::Copy(bytes) => self.within(&leaf, &mut bytes.as_slice(), depth),
+            ConsumedContent::All => Ok(()),
+            ConsumedContent::Nothing => self.within(&leaf, &mut head.as_slice().chain(content), depth),
+            ConsumedContent::Copy(bytes) => self.within(&leaf, &mut bytes.as_slice(), depth),
         }
     }
 
     /// What lies in a leaf: attachments that Outlook has packed, what a gateway has signed, a mail that became a text,
     /// and, in any text, what begins there in base64.
-    fn within(&mut self, leaf: &Leaf, content: &mut dyn Read, depth: Depth) -> Result<(), Error> {
+    fn within(&mut self, leaf: &MimeLeafPart, content: &mut dyn Read, depth: Depth) -> Result<(), Error> {
         let has_no_text = ["image/", "audio/", "video/", "font/"]
             .iter()
             .any(|kind| leaf.media_type.as_ref().is_some_and(|found| found.starts_with(kind)));
@@ -171,7 +181,7 @@ impl Walk<'_> {
         }
         let inner = Depth { within: depth.within + 1, ..depth };
         if tnef::is(&leaf.head) {
-            return tnef::unpack(content, |content| self.leaf(Leaf::default(), content, inner));
+            return tnef::unpack(content, |content| self.leaf(MimeLeafPart::default(), content, inner));
         }
         if signed::is(&leaf.head) {
             return self.encoded_message(&mut signed::Content::new(content), inner);
@@ -199,7 +209,7 @@ impl Walk<'_> {
             if lines.starts() && begins_run(lines.piece().0) {
                 lines.again();
                 let mut run = Body::run(lines);
-                self.leaf(Leaf::default(), &mut run, inner)?;
+                self.leaf(MimeLeafPart::default(), &mut run, inner)?;
                 io::copy(&mut run, &mut io::sink())?;
                 // Where the base64 ends, the text goes on. At the end of the input, that comes again.
                 let stop = run.finish()?;
@@ -239,12 +249,12 @@ impl Depth {
 
 /// The media types of a mail, the first few.
 #[derive(Default)]
-pub(crate) struct MediaTypes {
+pub(crate) struct SeenMediaTypes {
     types: Vec<String>,
     more: bool,
 }
 
-impl MediaTypes {
+impl SeenMediaTypes {
     fn add(&mut self, media_type: &str) {
         if self.types.iter().any(|seen| seen == media_type) {
             return;
@@ -257,7 +267,7 @@ impl MediaTypes {
     }
 }
 
-impl std::fmt::Display for MediaTypes {
+impl std::fmt::Display for SeenMediaTypes {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&if self.types.is_empty() { "an empty file".to_owned() } else { self.types.join(", ") })?;
         f.write_str(if self.more { " and others" } else { "" })

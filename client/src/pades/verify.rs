@@ -10,7 +10,7 @@ use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, ExtendedKeyUsageValidator, Ke
 use super::cms::{self, VerifiedSignature, VerifyError};
 use super::{Error, der, timestamp, x509};
 use crate::delivery_certificate::ReadError;
-use crate::delivery_certificate::load::Budget;
+use crate::delivery_certificate::load::CpuTimeBudget;
 
 /// How far a time stamp may be from the signing time that the seal states, in seconds.
 const MAX_DELAY: u64 = 3600;
@@ -116,7 +116,7 @@ pub fn verify(pdf: &[u8], trusted: &TrustedCas) -> Report {
     // Mail programs and editors add line ends around a file.
     let pdf = pdf.trim_ascii_start();
     let copy = pdf.to_vec();
-    let found = Budget::new().run(pdf.len(), move |loader| {
+    let found = CpuTimeBudget::new().run(pdf.len(), move |loader| {
         Ok(Field::find(&loader.load(&copy, false).or_else(|_| loader.load(&copy, true))?))
     });
     let result = match found {

@@ -20,7 +20,7 @@ use fairpost_proto::ids::Digest;
 use mail_parser::decoders::html::html_to_text;
 
 use crate::mail;
-use crate::mail::walk::{self, Leaf, VisitResult, Visitor};
+use crate::mail::walk::{self, ConsumedContent, MimeLeafPart, Visitor};
 
 pub use kind::Kind;
 
@@ -156,14 +156,14 @@ struct Pieces<T> {
 }
 
 impl<T: FnMut(&DecodedPart)> Visitor for Pieces<T> {
-    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<VisitResult, mail::Error> {
+    fn visit(&mut self, leaf: &MimeLeafPart, content: &mut dyn Read) -> Result<ConsumedContent, mail::Error> {
         let mut bytes = Vec::new();
         content.take(MAX_PIECE as u64 + 1).read_to_end(&mut bytes)?;
         if bytes.len() > MAX_PIECE {
-            return Ok(VisitResult::All);
+            return Ok(ConsumedContent::All);
         }
         let piece = DecodedPart { media_type: leaf.media_type.clone(), name: leaf.name.clone(), bytes };
         (self.take)(&piece);
-        Ok(VisitResult::Copy(piece.bytes))
+        Ok(ConsumedContent::Copy(piece.bytes))
     }
 }

@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use std::fmt;
 use std::time::Duration;
 
-use fairpost_api::tls::{self, ChannelOptions, Pin, Target};
+use fairpost_api::tls::{self, ChannelOptions, ExpectedPeer, Target};
 use fairpost_api::v1::GetNodeRequest;
 use fairpost_api::v1::cluster_client::ClusterClient;
 use fairpost_proto::cluster_view::{Member, View};
@@ -116,7 +116,7 @@ impl fmt::Display for ClockSkew {
 /// How many milliseconds this machine's clock is ahead of a server's; none if the server does not tell.
 async fn ahead_of(node: &Member, limit: Duration) -> Option<i64> {
     let target: Target = node.address.parse().ok()?;
-    let config = tls::client_config(Pin::Identity(node.identity), None).ok()?;
+    let config = tls::client_config(ExpectedPeer::Identity(node.identity), None).ok()?;
     let patience =
         ChannelOptions { connect_timeout: limit, request_timeout: Some(limit), ..ChannelOptions::default() };
     let mut cluster = ClusterClient::new(tls::channel(&target, config, patience));

@@ -30,7 +30,7 @@ const SERVICES: [(&str, &[&str]); 6] = [
 ];
 
 /// What members hear of each other, and of tokens that are handed in.
-const MEMBERS: [&str; 5] = ["epoch_engines.rs", "peer.rs", "peers.rs", "raft.rs", "verdict_signatures.rs"];
+const MEMBERS: [&str; 5] = ["epoch_routing.rs", "peer.rs", "peers.rs", "raft.rs", "verdict_signatures.rs"];
 
 /// The reasons that the Rust sources at this path put into an ErrorInfo.
 fn given(path: &Path) -> BTreeSet<String> {

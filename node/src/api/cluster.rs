@@ -15,7 +15,7 @@ pub struct ClusterService {
     pub name: String,
     /// The newest that this node knows.
     pub trust: watch::Receiver<Arc<Trust>>,
-    pub engines: super::epoch_engines::Engines,
+    pub engines: super::epoch_routing::EnginesByEpoch,
 }
 
 #[tonic::async_trait]

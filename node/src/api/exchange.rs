@@ -1,8 +1,8 @@
-//! The service for senders and recipients, within one epoch. [`router`] finds the epoch.
+//! The service for senders and recipients, within one epoch. [`epoch_router`] finds the epoch.
 
 pub mod early_load_shedding;
+pub mod epoch_router;
 mod forward;
-pub mod router;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use ed25519_dalek::SigningKey;
-use fairpost_api::tls::Source;
+use fairpost_api::tls::ClientNetwork;
 use fairpost_api::v1::exchange_server::Exchange as Service;
 use fairpost_api::v1::{Outcome, PartyRequest, PostingParts, ProofParts, ShareParts, State};
 use fairpost_proto::cert_chain::key_id;
@@ -28,15 +28,15 @@ use tonic::{Request, Response, Status};
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
-use super::admission::layer::ArrivalPermit;
-use super::admission::window::Permit;
+use super::admission::concurrency_window::AdmissionPermit;
+use super::admission::layer::InFlightRequestPermit;
 use super::admission::{Admission, Client, ClientId, WorkPermit};
 use super::coordinator::{RequestCoordinator, VerifiedRequest};
 use super::error::{self, Answer};
 use super::watch::Watchers;
 use crate::host::clock;
 use crate::host::trace_spans::{TARGET, step};
-use crate::ledger::{Exchange, ExchangeStatus};
+use crate::ledger::{DecidedMailRecord, DecidedMailStatus};
 use crate::signing;
 use crate::store::VerifiedVerdictSignature;
 
@@ -56,7 +56,7 @@ struct Taken {
     admitted: VerifiedRequest,
     /// What to have ordered, if anything was asked for and nothing stands yet.
     demand: Option<ClientCommand>,
-    source: Source,
+    source: ClientNetwork,
     _turn: WorkPermit,
 }
 
@@ -88,7 +88,7 @@ impl ExchangeService {
         method: Method,
         verdict: Option<Verdict>,
         request: Request<PartyRequest>,
-        permit: &mut Option<Permit>,
+        permit: &mut Option<AdmissionPermit>,
     ) -> Result<Taken, Status> {
         if self.contact.drain.is_drained() {
             return Err(error::unavailable(
@@ -132,7 +132,7 @@ impl ExchangeService {
         &self,
         method: Method,
         request: &Request<PartyRequest>,
-    ) -> Result<Option<Permit>, Status> {
+    ) -> Result<Option<AdmissionPermit>, Status> {
         let source = Client::of(request).source;
         if let Some(permit) = self.admission.window.try_enter(source) {
             return Ok(Some(permit));
@@ -151,7 +151,7 @@ impl ExchangeService {
     }
 
     /// The rejection that [`Self::enter_early`] would return at once for a new exchange, if any.
-    fn shed_at_once(&self, source: Source, method: Method, request: &PartyRequest) -> Option<Status> {
+    fn shed_at_once(&self, source: ClientNetwork, method: Method, request: &PartyRequest) -> Option<Status> {
         let exchange = self.queued_unverified(method, request)?;
         if self.contact.stands(&exchange).ok()? {
             return None;
@@ -161,11 +161,11 @@ impl ExchangeService {
 
     async fn enter(
         &self,
-        source: Source,
+        source: ClientNetwork,
         method: Method,
         exchange: &ExchangeId,
         is_urgent: bool,
-    ) -> Result<Permit, Status> {
+    ) -> Result<AdmissionPermit, Status> {
         // Once the exchange is ordered, another contact is most likely making its token. So seniority begins again.
         let what = (method, exchange, self.contact.stands(exchange)?);
         self.admission.window.enter(source, what, is_urgent).await
@@ -186,7 +186,7 @@ impl ExchangeService {
         &self,
         taken: &Taken,
         method: Method,
-    ) -> Result<(Exchange, VerifiedVerdictSignature), Status> {
+    ) -> Result<(DecidedMailRecord, VerifiedVerdictSignature), Status> {
         let exchange = &taken.admitted.exchange;
         let is_stored = self.has_token(exchange)?;
         let _permit =
@@ -232,8 +232,8 @@ impl ExchangeService {
         &self,
         admitted: &VerifiedRequest,
         demand: &ClientCommand,
-        permit: Permit,
-    ) -> Result<(Exchange, VerifiedVerdictSignature), Status> {
+        permit: AdmissionPermit,
+    ) -> Result<(DecidedMailRecord, VerifiedVerdictSignature), Status> {
         self.contact.decide(admitted, demand).await.inspect(|_| permit.complete())
     }
 
@@ -241,7 +241,7 @@ impl ExchangeService {
     async fn received_bundle(
         &self,
         exchange: &ExchangeId,
-    ) -> Result<Option<(Exchange, QuorumCertificate, VerifiedVerdictSignature)>, Status> {
+    ) -> Result<Option<(DecidedMailRecord, QuorumCertificate, VerifiedVerdictSignature)>, Status> {
         self.contact.collector.received_bundle(exchange).await.map_err(error::internal)
     }
 
@@ -250,7 +250,7 @@ impl ExchangeService {
         &self,
         taken: &Taken,
         method: Method,
-    ) -> Result<Option<(Exchange, VerifiedVerdictSignature)>, Status> {
+    ) -> Result<Option<(DecidedMailRecord, VerifiedVerdictSignature)>, Status> {
         let admitted = &taken.admitted;
         if let Some((exchange, _, token)) = self.received_bundle(&admitted.exchange).await? {
             return Ok(Some((exchange, token)));
@@ -273,7 +273,7 @@ impl ExchangeService {
         }
     }
 
-    fn with_evidence(&self, stands: &ExchangeStatus) -> Result<Exchange, Status> {
+    fn with_evidence(&self, stands: &DecidedMailStatus) -> Result<DecidedMailRecord, Status> {
         self.contact.ledger.with_evidence(stands).map_err(error::internal)
     }
 
@@ -348,7 +348,7 @@ impl Service for ExchangeService {
     async fn watch(&self, request: Request<PartyRequest>) -> Answer<Self::WatchStream> {
         let limit = request_timeout(&request, self.limit);
         within(limit, async {
-            let arrival = request.extensions().get::<ArrivalPermit>().cloned();
+            let arrival = request.extensions().get::<InFlightRequestPermit>().cloned();
             // Who waits does no work: its turn is free.
             let Taken { admitted, source, .. } = self.admit_query(Method::Status, request).await?;
             Ok(Response::new(self.watchers.watch(admitted, source, arrival.as_ref())?))
@@ -371,7 +371,7 @@ impl Service for ExchangeService {
             if let Some(dropped) = exchange.dropped {
                 return Err(dropped_by_policy(dropped));
             }
-            let held = |exchange: &Exchange| self.contact.witness.certificate(exchange);
+            let held = |exchange: &DecidedMailRecord| self.contact.witness.certificate(exchange);
             let mut certificate = held(&exchange).map_err(error::internal)?;
             if certificate.is_none() {
                 // A token that was handed over comes without it: it is asked for, as long as somebody waits. What to do next must be
@@ -419,7 +419,11 @@ fn claimed_terms(request: &PartyRequest) -> Option<ExchangeTerms> {
     cose::unverified_payload::<Nro>(&request.nro).ok().map(|nro| nro.terms)
 }
 
-fn proof(exchange: Exchange, certificate: &QuorumCertificate, token: VerifiedVerdictSignature) -> ProofParts {
+fn proof(
+    exchange: DecidedMailRecord,
+    certificate: &QuorumCertificate,
+    token: VerifiedVerdictSignature,
+) -> ProofParts {
     ProofParts {
         state: state(exchange.leaf.verdict).into(),
         nro: exchange.nro,
@@ -455,7 +459,7 @@ const fn state(verdict: Verdict) -> State {
     }
 }
 
-pub(super) fn outcome(decided: Option<(Exchange, VerifiedVerdictSignature)>) -> Outcome {
+pub(super) fn outcome(decided: Option<(DecidedMailRecord, VerifiedVerdictSignature)>) -> Outcome {
     let server_time_millis = clock::now().millis();
     match decided {
         None => Outcome { state: State::Undecided.into(), server_time_millis, ..Outcome::default() },

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fairpost_api::v1::command_result::Kind;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::upgrade::ApprovedUpgrade;
 use tokio::time::timeout;
@@ -17,7 +17,7 @@ use super::error;
 const RETRY: Duration = Duration::from_millis(200);
 
 /// Has the upgrade ordered until the ledger has it, for as long as the caller waits; gives the cluster's level then.
-pub(super) async fn raise(contact: &RequestCoordinator, approved: Vec<u8>) -> Result<Level, Status> {
+pub(super) async fn raise(contact: &RequestCoordinator, approved: Vec<u8>) -> Result<FeatureLevel, Status> {
     let (view, ledger) = (&contact.view, &contact.ledger);
     let agreed = ApprovedUpgrade::parse(&approved).and_then(|approved| approved.agreed(view));
     let wanted = agreed.map_err(|fault| error::bad_field("upgrade", "invalid", fault.to_string()))?;

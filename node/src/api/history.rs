@@ -45,7 +45,10 @@ impl HistoryService {
     }
 
     /// Personal data goes to the newest view's members and operators only.
-    fn enter<T>(&self, request: &Request<T>) -> Result<(KeyId, fairpost_api::tls::Slot<KeyId>), Status> {
+    fn enter<T>(
+        &self,
+        request: &Request<T>,
+    ) -> Result<(KeyId, fairpost_api::tls::ConcurrencyPermit<KeyId>), Status> {
         let caller = Authenticator::new(self.history.trust().view()).caller(request)?;
         let place = self.exports.take(caller);
         Ok((caller, place.ok_or_else(|| error::overloaded("too many concurrent exports", RETRY))?))

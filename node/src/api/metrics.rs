@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fairpost_api::tls::Connections;
+use fairpost_api::tls::ConnectionCounts;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use tokio::time::sleep_until;
 
@@ -52,7 +52,7 @@ const REASONS: [&str; 32] = [
 /// Describes them to the exporter, and has those begin whose labels are known.
 pub fn describe() {
     super::call_metrics::describe();
-    super::admission::window::describe();
+    super::admission::concurrency_window::describe();
     crate::coordinator::metrics::describe();
     for reason in REASONS {
         counter!("fairpost_rejections_total", "reason" => reason).absolute(0);
@@ -71,7 +71,7 @@ pub fn describe() {
 
 /// Tells, for ever, how full this node is.
 pub async fn sample(
-    connections: Connections,
+    connections: ConnectionCounts,
     arrivals: ArrivalLimiter,
     admission: std::sync::Arc<Admission>,
 ) {

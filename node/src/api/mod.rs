@@ -13,7 +13,7 @@
 //! | `Admin` | operators; members for reading; this server's own identity for its key share and TLS key | [`admin`] |
 //! | `Ceremony` | operators and members of the proposal | [`service`](crate::key_ceremony::service) |
 //!
-//! [`epoch_engines`] routes a call to its epoch. [`admission`] decides whether a request is served, queued or shed.
+//! [`epoch_routing`] routes a call to its epoch. [`admission`] decides whether a request is served, queued or shed.
 //! [`coordinator`] coordinates a party's request across the cluster, and [`watch`] streams its verdict.
 //! [`members`](crate::members) is the client side of calls to other members.
 
@@ -21,13 +21,13 @@ pub mod admin;
 pub mod admission;
 mod alarms;
 pub mod audit;
-mod body_inspection;
 pub mod call_metrics;
 pub mod cluster;
-pub mod epoch_engines;
+pub mod epoch_routing;
 pub mod exchange;
 mod feature_level;
 pub mod history;
+mod http_body_inspection;
 pub mod metrics;
 mod misbehavior;
 pub mod peer;
@@ -38,5 +38,5 @@ pub mod revocation_status;
 pub mod verdict_signatures;
 pub mod watch;
 
-pub use crate::coordinator::{self, leader_probes};
+pub use crate::coordinator::{self, leader_progress_probes};
 pub use crate::members::{auth, error};

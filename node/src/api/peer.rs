@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_api::tls::{ConcurrencyLimit, Slot};
+use fairpost_api::tls::{ConcurrencyLimit, ConcurrencyPermit};
 use fairpost_api::v1::peer_server::Peer;
 use fairpost_api::v1::{
     CastVotesRequest, CastVotesResponse, CompareEntriesRequest, CompareEntriesResponse, ForwardRequest,
@@ -16,7 +16,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
 use fairpost_proto::log_entry::{self, Command, EntryHeader, NewRoundJustification};
 use fairpost_proto::threshold_signing::SignatureShare;
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 use futures::stream::{BoxStream, FuturesUnordered, StreamExt as _};
 use tokio::sync::watch;
@@ -28,10 +28,10 @@ use super::auth::Authenticator;
 use super::coordinator::RequestCoordinator;
 use super::error::{self, Answer};
 use super::exchange::limit;
-use crate::consensus::{LogComparison, MAX_SUSPICIONS, Position, sequencer};
+use crate::consensus::{LogComparison, MAX_SUSPICIONS, PeerLogPosition, sequencer};
 use crate::host::shutdown::halted;
 use crate::host::trace_spans::{self, TARGET, step};
-use crate::ledger::{ExchangeStatus, Owner, voting_round};
+use crate::ledger::{DecidedMailStatus, DecidingEpoch, voting_round};
 use crate::members::wire::{
     self, HEADS, OLD, acknowledgement, ballot_vote, bounded, received, received_bundle,
 };
@@ -95,7 +95,7 @@ impl PeerService {
     async fn compare(
         &self,
         member: u16,
-        position: Position,
+        position: PeerLogPosition,
         lacking: Option<u64>,
         stood: Option<(u64, Digest)>,
     ) -> Result<LogComparison, Status> {
@@ -115,7 +115,7 @@ impl PeerService {
         compared.await?.map_err(error::internal)
     }
 
-    fn caller<T>(&self, request: &Request<T>) -> Result<(u16, Slot<u16>), Status> {
+    fn caller<T>(&self, request: &Request<T>) -> Result<(u16, ConcurrencyPermit<u16>), Status> {
         let member = self.gate.member(request)?;
         let place = self.calls.take(member);
         let place =
@@ -140,7 +140,7 @@ impl Peer for PeerService {
             .map_err(|fault| error::bad_field("commands", "malformed", fault.to_string()))?;
         // Whoever was away while this epoch ended may not know that yet, and is not to vote for what the next one decides.
         let tenure = self.contact.ledger.tenure();
-        let of_next = |command: &Command| matches!(command, Command::Party(demand) if tenure.owner_of(&demand.nro) == Owner::Next);
+        let of_next = |command: &Command| matches!(command, Command::Party(demand) if tenure.owner_of(&demand.nro) == DecidingEpoch::Next);
         if tenure.ends().is_some() && commands.iter().any(of_next) {
             return Err(error::unavailable(
                 "a reconfiguration has moved this mail to the cluster's new members, so the old ones cannot decide \
@@ -233,7 +233,7 @@ impl Peer for PeerService {
         let exchange = wire::exchange(&exchange)?;
         let malformed =
             || error::bad_field("round", "malformed", "the round number must be at least 1".into());
-        let round = Round::new(round).ok_or_else(malformed)?;
+        let round = VotingRound::new(round).ok_or_else(malformed)?;
         let statement =
             self.contact.collector.statement(&exchange, round).await.map_err(|fault| match fault {
                 signing::Error::Refused(refusal) => Status::failed_precondition(refusal.to_string()),
@@ -382,7 +382,7 @@ enum Ready {
     /// Its token, whatever this node has promised.
     Decided(Verdict, VerifiedVerdictSignature),
     /// A share: it is certified.
-    Certified(ExchangeStatus),
+    Certified(DecidedMailStatus),
     /// Perhaps a share, on a certificate that was handed over, or on the own one.
     Handed,
     /// Nothing, in all the time that there was.

@@ -20,10 +20,10 @@ use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
 use super::auth::Authenticator;
-use super::epoch_engines::{ActiveEngine, Engines, PendingEpoch};
+use super::epoch_routing::{ActiveEngine, EnginesByEpoch, PendingEpoch};
 use super::error::{self, Answer};
 use crate::history_replication;
-use crate::host::background;
+use crate::host::background_work;
 use crate::host::clock;
 use crate::keys::Passphrase;
 use crate::reconfiguration::change_driver::ChangeDriver;
@@ -31,7 +31,7 @@ use crate::reconfiguration::epoch_files::ConfirmedConfig;
 use crate::reconfiguration::handover::EpochHandover;
 use crate::reconfiguration::joining::{self, JoiningServer};
 use crate::reconfiguration::next_epoch::SharedEpochState;
-use crate::reconfiguration::sign_next_config::Caller;
+use crate::reconfiguration::sign_next_config::EndEpochRequester;
 use crate::reconfiguration::{fetch_previous_epoch_votes, sign_next_config};
 
 const NOT_YET: &str = "this server's epoch (cluster configuration) has not begun yet";
@@ -39,7 +39,7 @@ const NOT_YET: &str = "this server's epoch (cluster configuration) has not begun
 pub struct EpochService {
     /// Admits whom any engine here admits.
     pub gate: Authenticator,
-    pub engines: Engines,
+    pub engines: EnginesByEpoch,
     pub succession: Arc<SharedEpochState>,
     pub history: history_replication::Handle,
 }
@@ -166,7 +166,7 @@ impl Epochs for EpochService {
     async fn reshare(&self, request: Request<ReshareRequest>) -> Answer<ReshareResponse> {
         let (joining, transcript) = (self.joining(&request)?, request.into_inner().transcript);
         // Verifying the transcript must not delay the requests of parties.
-        let said = background::spawn_for(0, move || joining.reshare(&transcript));
+        let said = background_work::spawn_for(0, move || joining.reshare(&transcript));
         let said = said.await.map_err(error::internal)?.map_err(|error| malformed("transcript", &error))?;
         Ok(Response::new(ReshareResponse { messages: said.messages, lost: said.lost.unwrap_or_default() }))
     }
@@ -184,7 +184,10 @@ impl Epochs for EpochService {
             }),
             Err(_) => self.engines.of(&request),
         }?;
-        let caller = engine.gate.operator(&request)?.map_or(Caller::Operator, |_| Caller::Member);
+        let caller = engine
+            .gate
+            .operator(&request)?
+            .map_or(EndEpochRequester::Operator, |_| EndEpochRequester::Member);
         let (member, request) = (&engine.member, request.into_inner());
         let ends = Arc::clone(member);
         let given = off(move || {

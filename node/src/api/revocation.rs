@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fairpost_api::v1::command_result::Kind;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::revocation::ApprovedRevocation;
 use tokio::time::timeout;
@@ -22,7 +22,7 @@ pub(super) async fn revoke(contact: &RequestCoordinator, approved: Vec<u8>) -> R
     let (view, ledger) = (&contact.view, &contact.ledger);
     let agreed = ApprovedRevocation::parse(&approved).and_then(|approved| approved.agreed(view));
     let revoked = agreed.map_err(|fault| error::bad_field("revocation", "invalid", fault.to_string()))?;
-    if ledger.level(view) == Level::FIRST {
+    if ledger.level(view) == FeatureLevel::FIRST {
         let message = "the cluster is at feature level 1, which does not support revocation: raise it with \
             `fairpostctl upgrade \
              finish`";

@@ -5,12 +5,12 @@ use fairpost_api::v1::{GetRevokedRequest, GetRevokedResponse, RevokedCertificate
 use fairpost_proto::ids::{Digest, Timestamp};
 use tonic::{Request, Response};
 
-use super::epoch_engines::{Engines, not_begun};
+use super::epoch_routing::{EnginesByEpoch, not_begun};
 use super::error::{self, Answer};
 use crate::ledger::DecidedMails as _;
 
 pub struct RevocationsService {
-    pub engines: Engines,
+    pub engines: EnginesByEpoch,
 }
 
 #[tonic::async_trait]

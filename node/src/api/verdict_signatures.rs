@@ -25,7 +25,7 @@ const CALLS: usize = 32;
 /// When a member that has too many should call again.
 const RETRY: Duration = Duration::from_secs(1);
 
-pub struct TokensService {
+pub struct VerdictSignatureService {
     pub gate: Authenticator,
     /// Whose turn it is to have a token checked.
     pub admission: Arc<Admission>,
@@ -34,7 +34,7 @@ pub struct TokensService {
     pub calls: Arc<ConcurrencyLimit<u16>>,
 }
 
-impl TokensService {
+impl VerdictSignatureService {
     /// A place for each call, within the bound for each member.
     pub fn places() -> Arc<ConcurrencyLimit<u16>> {
         ConcurrencyLimit::new(CALLS, usize::MAX)
@@ -60,7 +60,7 @@ impl TokensService {
 }
 
 #[tonic::async_trait]
-impl Tokens for TokensService {
+impl Tokens for VerdictSignatureService {
     async fn hand_in(&self, request: Request<HandInTokensRequest>) -> Answer<HandInTokensResponse> {
         let is_known = request.extensions().get::<ConnectInfo>().is_some_and(|info| info.peer.is_some());
         if !is_known {

@@ -15,7 +15,8 @@
 //! # Guarantees
 //!
 //! - Each watch takes a permit from [`Watchers`], which has a limit per party and a total limit; beyond them the call
-//!   is rejected. More connections, addresses or invented recipients do not give a party more permits ([`ClientKey`]).
+//!   is rejected. More connections, addresses or invented recipients do not give a party more permits
+//!   ([`ClientQuotaKey`]).
 //! - A sender's recipients without a certificate count as one party, and each gets only a small part of its permits
 //!   (test `one_recipient_without_a_certificate_leaves_places_for_the_others`).
 //! - The permit is released when the whole response has been sent, not when the verdict is known (test
@@ -31,7 +32,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_api::tls::{ConcurrencyLimit, Connection, Slot, Source};
+use fairpost_api::tls::{ClientNetwork, ConcurrencyLimit, ConcurrencyPermit, Connection};
 use fairpost_api::v1::Outcome;
 use fairpost_proto::ids::{KeyId, Timestamp, Verdict};
 use futures::future::BoxFuture;
@@ -42,16 +43,16 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep, sle
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use super::admission::layer::ArrivalPermit;
-use super::admission::window::Window;
-use super::admission::{Admission, ClientKey};
+use super::admission::concurrency_window::ConcurrencyWindow;
+use super::admission::layer::InFlightRequestPermit;
+use super::admission::{Admission, ClientQuotaKey};
 use super::coordinator::{RequestCoordinator, VerifiedRequest};
 use super::error;
 use super::exchange::outcome;
 use crate::config::Limits;
 use crate::host::clock;
 use crate::host::shutdown::halted;
-use crate::ledger::{Exchange, HandoverStage, Owner};
+use crate::ledger::{DecidedMailRecord, DecidingEpoch, HandoverStage};
 use crate::store::VerifiedVerdictSignature;
 
 /// How often undecided is said again.
@@ -69,7 +70,7 @@ const PART: usize = 32;
 
 pub struct Watchers {
     contact: RequestCoordinator,
-    window: Window,
+    window: ConcurrencyWindow,
     places: Seats,
     halted: watch::Receiver<bool>,
 }
@@ -89,8 +90,8 @@ impl Watchers {
     pub(super) fn watch(
         &self,
         admitted: VerifiedRequest,
-        source: Source,
-        arrival: Option<&ArrivalPermit>,
+        source: ClientNetwork,
+        arrival: Option<&InFlightRequestPermit>,
     ) -> Result<BoxStream<'static, Result<Outcome, Status>>, Status> {
         let place = self.places.take(admitted.party, admitted.signer);
         let place = place.map_err(|full| error::overloaded(&full, RETRY))?;
@@ -118,15 +119,15 @@ struct Seats {
     each: usize,
     part: usize,
     all: usize,
-    places: Arc<ConcurrencyLimit<ClientKey>>,
-    recipients: Arc<ConcurrencyLimit<(ClientKey, KeyId)>>,
+    places: Arc<ConcurrencyLimit<ClientQuotaKey>>,
+    recipients: Arc<ConcurrencyLimit<(ClientQuotaKey, KeyId)>>,
 }
 
 /// One of the [`Seats`], free again when it is dropped.
 #[derive(Debug)]
 struct Taken {
-    _place: Slot<ClientKey>,
-    _recipient: Option<Slot<(ClientKey, KeyId)>>,
+    _place: ConcurrencyPermit<ClientQuotaKey>,
+    _recipient: Option<ConcurrencyPermit<(ClientQuotaKey, KeyId)>>,
 }
 
 impl Seats {
@@ -138,11 +139,11 @@ impl Seats {
     }
 
     /// A place for this party, whose request this key has signed, or what is full.
-    fn take(&self, party: ClientKey, signer: KeyId) -> Result<Taken, String> {
+    fn take(&self, party: ClientQuotaKey, signer: KeyId) -> Result<Taken, String> {
         let Self { each, part, all, places, recipients } = self;
         let recipient = match party {
-            ClientKey::Certified(_) => None,
-            ClientKey::NamedBy(_) => Some(recipients.take((party, signer)).ok_or_else(|| {
+            ClientQuotaKey::Certified(_) => None,
+            ClientQuotaKey::NamedBy(_) => Some(recipients.take((party, signer)).ok_or_else(|| {
                 format!(
                     "too many watches: a recipient without an X.509 certificate may have {part} open on each server for \
                      the mails of one sender"
@@ -154,10 +155,10 @@ impl Seats {
                 return format!("too many watches: this server has reached its limit of {all}");
             }
             match party {
-                ClientKey::Certified(_) => {
+                ClientQuotaKey::Certified(_) => {
                     format!("too many watches: this key has {each} open on this server, the limit for one key")
                 }
-                ClientKey::NamedBy(_) => format!(
+                ClientQuotaKey::NamedBy(_) => format!(
                     "too many watches: this sender's recipients without a certificate have reached their limit of \
                      {each} on this server"
                 ),
@@ -188,7 +189,7 @@ impl Drop for WatchPermit {
     }
 }
 
-type Decided = (Exchange, VerifiedVerdictSignature);
+type Decided = (DecidedMailRecord, VerifiedVerdictSignature);
 
 struct Watching {
     verdict: BoxFuture<'static, Result<Decided, Status>>,
@@ -225,8 +226,8 @@ impl Watching {
 async fn verdict(
     contact: RequestCoordinator,
     admitted: VerifiedRequest,
-    window: Window,
-    source: Source,
+    window: ConcurrencyWindow,
+    source: ClientNetwork,
 ) -> Result<Decided, Status> {
     let certified = async {
         let certified = contact.witness.certified(&admitted.exchange).await;
@@ -245,7 +246,7 @@ async fn verdict(
 async fn handed_over(contact: &RequestCoordinator, admitted: &VerifiedRequest) {
     let tenure = contact.ledger.tenure();
     tenure.reached(HandoverStage::is_final).await;
-    if tenure.owner_of(admitted.nro.bytes()) == Owner::This {
+    if tenure.owner_of(admitted.nro.bytes()) == DecidingEpoch::This {
         pending().await
     }
 }
@@ -254,8 +255,8 @@ async fn handed_over(contact: &RequestCoordinator, admitted: &VerifiedRequest) {
 async fn expiry(
     contact: &RequestCoordinator,
     admitted: &VerifiedRequest,
-    window: &Window,
-    source: Source,
+    window: &ConcurrencyWindow,
+    source: ClientNetwork,
 ) -> Result<Decided, Status> {
     let due = admitted.nro.payload().terms.expires.plus(contact.view.parameters().grace);
     loop {
@@ -302,7 +303,7 @@ mod tests {
 
     /// A place for whoever has this key, which is certified.
     fn take(seats: &Seats, key: KeyId) -> Result<Taken, String> {
-        seats.take(ClientKey::Certified(key), key)
+        seats.take(ClientQuotaKey::Certified(key), key)
     }
 
     #[test]

@@ -58,7 +58,7 @@ impl SkewPolicy {
 
 /// Why this node must not lead just now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum UnfitToLead {
+pub enum CannotLeadReason {
     #[error(
         "this server's clock shows {now}, and differs from other members' clocks by more than {skew} ({}), so fewer \
          than {quorum} of {members} members would vote for its entries; synchronize the clock (NTP)",
@@ -166,21 +166,21 @@ impl Clocks {
 
     /// Whether the log ends with what is stamped too far ahead of this node's clock: `last` is the latest time of its entries that are not
     /// applied yet.
-    pub(super) fn check_tail(&self, last: Option<Timestamp>) -> Option<UnfitToLead> {
+    pub(super) fn check_tail(&self, last: Option<Timestamp>) -> Option<CannotLeadReason> {
         let (now, skew) = (self.now(), self.agreement.skew);
         let last = last.filter(|last| *last > now.plus(skew))?;
-        Some(UnfitToLead::Log { now, last, skew })
+        Some(CannotLeadReason::Log { now, last, skew })
     }
 
     /// Whether this node's clock is fit to stamp entries. `last` is the latest time of the entries in
     /// its log that are not applied yet.
-    pub(super) fn unfit(&self, last: Option<Timestamp>) -> Option<UnfitToLead> {
+    pub(super) fn unfit(&self, last: Option<Timestamp>) -> Option<CannotLeadReason> {
         if let Some(unfit) = self.check_tail(last) {
             return Some(unfit);
         }
         let SkewPolicy { members, quorum, skew } = self.agreement;
         let away = self.contradicted()?;
-        Some(UnfitToLead::Clock { now: self.now(), away, skew, quorum, members })
+        Some(CannotLeadReason::Clock { now: self.now(), away, skew, quorum, members })
     }
 
     /// The members whose clocks are too far from this node's, and how far ahead of it in milliseconds, if they are so many that this node's is
@@ -277,7 +277,9 @@ mod tests {
             let (_, clocks) = clocks();
             clocks.heard(1, at(wrong), asked());
             clocks.heard(2, at(wrong), asked());
-            assert!(matches!(clocks.unfit(None), Some(UnfitToLead::Clock { away, .. }) if away.len() == 2));
+            assert!(
+                matches!(clocks.unfit(None), Some(CannotLeadReason::Clock { away, .. }) if away.len() == 2)
+            );
         }
     }
 
@@ -311,7 +313,7 @@ mod tests {
     fn a_log_that_ends_in_the_future_is_not_led_from() {
         let (_, clocks) = clocks();
         assert_eq!(clocks.unfit(Some(at(START + 10_000))), None);
-        assert!(matches!(clocks.unfit(Some(at(START + 10_001))), Some(UnfitToLead::Log { .. })));
+        assert!(matches!(clocks.unfit(Some(at(START + 10_001))), Some(CannotLeadReason::Log { .. })));
     }
 
     #[test]

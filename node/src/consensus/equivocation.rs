@@ -58,7 +58,7 @@ mod tests {
     use super::super::tests::mocks::{fixed_clock, open};
     use super::super::types::{LogId, Proposal};
     use super::*;
-    use crate::ledger::State;
+    use crate::ledger::LedgerState;
     use crate::store::{DatabaseKind, Writer};
     use crate::testing::{World, after};
 
@@ -71,7 +71,7 @@ mod tests {
         };
         let entry = |leader, seconds| {
             let command = world.command(1, Verdict::Released);
-            world.entry(leader, &State::empty(), after(seconds), &[command])
+            world.entry(leader, &LedgerState::empty(), after(seconds), &[command])
         };
         let folder = tempfile::tempdir().unwrap();
         let db = open(&folder.path().join("log"), LogStore::COLUMNS).await;

@@ -17,7 +17,7 @@ use tracing::error;
 
 use super::apply_backlog::Backlog;
 use super::backoff::Backoff;
-use super::clocks::{Clocks, UnfitToLead};
+use super::clocks::{CannotLeadReason, Clocks};
 use super::codec::{self, Encode};
 use super::equivocation::EquivocationCallback;
 use super::failure_detector::FailureDetector;
@@ -203,19 +203,19 @@ impl Handle {
 
     /// Why this node is not fit to stamp entries just now, if it is not: its clock, that too many members suspect it, or that it was
     /// rolled back. To be asked right before it does.
-    pub fn unfit(&self) -> Option<UnfitToLead> {
+    pub fn unfit(&self) -> Option<CannotLeadReason> {
         self.unfit_with(None)
     }
 
     /// The same, where its log ends with what is stamped so late.
-    pub(super) fn unfit_with(&self, last: Option<Timestamp>) -> Option<UnfitToLead> {
+    pub(super) fn unfit_with(&self, last: Option<Timestamp>) -> Option<CannotLeadReason> {
         let clock = self.0.clocks.unfit(last);
-        let resting = || self.is_resting().then_some(UnfitToLead::Resting);
-        let suspected = || self.is_suspected().then_some(UnfitToLead::Suspected);
+        let resting = || self.is_resting().then_some(CannotLeadReason::Resting);
+        let suspected = || self.is_suspected().then_some(CannotLeadReason::Suspected);
         clock
             .or_else(resting)
             .or_else(suspected)
-            .or_else(|| self.0.log.is_rolled_back().then_some(UnfitToLead::SetBack))
+            .or_else(|| self.0.log.is_rolled_back().then_some(CannotLeadReason::SetBack))
     }
 
     /// Has this node leave the lead to others for so long; none: until it is told otherwise. If it leads, it

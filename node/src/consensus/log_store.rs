@@ -55,12 +55,12 @@ use super::codec::{self, Encode, Reader};
 use super::log_size::{LogRetention, LogSize};
 use super::types::{Entry, LogId, StorageError, StorageIOError, TypeConfig, Vote};
 use super::vote_grants::TermGrants;
-use crate::store::{self, Column, Database, Durability, Handle, Order, WriteOps};
+use crate::store::{self, ColumnFamilySpec, Database, Durability, Handle, Order, WriteOps};
 
-const ENTRIES: Column = Column::unfiltered("entries");
+const ENTRIES: ColumnFamilySpec = ColumnFamilySpec::unfiltered("entries");
 /// Heads of entries that were cut off, by index and digest.
-const CUT: Column = Column::new("cut");
-const META: Column = Column::new("meta");
+const CUT: ColumnFamilySpec = ColumnFamilySpec::new("cut");
+const META: ColumnFamilySpec = ColumnFamilySpec::new("meta");
 /// To which of the ledger's entries this node goes back when it starts again.
 const BACK: &str = "back";
 const VOTE: &str = "vote";
@@ -121,7 +121,7 @@ impl fmt::Debug for LogStore {
 }
 
 impl LogStore {
-    pub const COLUMNS: &'static [Column] = &[ENTRIES, CUT, META];
+    pub const COLUMNS: &'static [ColumnFamilySpec] = &[ENTRIES, CUT, META];
 
     /// The log in this database, written by this writer, which must be the database's own; it keeps so much.
     ///

@@ -76,6 +76,6 @@ pub use log_store::{Clock, Error as LogError, LogStore};
 pub use network::CHUNK_BYTES;
 pub use node::{Options, start};
 pub use snapshot::Error as SnapshotError;
-pub use status::{LogComparison, Position, Status};
+pub use status::{LogComparison, PeerLogPosition, Status};
 pub use types::{Leader, Member, Proposal};
 pub use vote_grants::VoterSet;

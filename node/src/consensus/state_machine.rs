@@ -14,7 +14,7 @@ use super::state_machine_trait::{
     StagedSnapshot,
 };
 use super::types::{
-    Entry, LogId, Outcome, SnapshotMeta, StorageError, StorageIOError, StoredMembership, TypeConfig,
+    ApplyResult, Entry, LogId, SnapshotMeta, StorageError, StorageIOError, StoredMembership, TypeConfig,
 };
 
 /// Drives a machine for openraft. Clones drive the same machine.
@@ -95,7 +95,7 @@ impl<M: ReplicatedStateMachine> RaftStateMachine<TypeConfig> for StateMachine<M>
         self.machine.applied().and_then(position).map_err(|error| reading(&error))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Outcome>, StorageError>
+    async fn apply<I>(&mut self, entries: I) -> Result<Vec<ApplyResult>, StorageError>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -112,7 +112,7 @@ impl<M: ReplicatedStateMachine> RaftStateMachine<TypeConfig> for StateMachine<M>
             let found = outcomes.len();
             return Err(fail(AnyError::error(format!("{expected} outcomes expected, {found} found"))).into());
         }
-        Ok(outcomes.into_iter().map(Outcome).collect())
+        Ok(outcomes.into_iter().map(ApplyResult).collect())
     }
 
     async fn get_snapshot_builder(&mut self) -> Self {

@@ -30,7 +30,7 @@ pub struct Status {
 
 /// Where another's log ends, or a snapshot: [`Handle::locate`].
 #[derive(Debug)]
-pub struct Position {
+pub struct PeerLogPosition {
     log: LogStore,
     end: LogId,
     /// Up to where the log is committed here.
@@ -48,7 +48,7 @@ pub struct LogComparison {
     pub parted: bool,
 }
 
-impl Position {
+impl PeerLogPosition {
     /// Its index in Raft's log, if the machine has come as far here.
     pub fn applied(&self) -> Option<u64> {
         (Some(self.end) <= self.applied).then_some(self.end.index)
@@ -114,11 +114,11 @@ impl Handle {
     /// position, or Raft has stopped.
     ///
     /// [`AppliedPosition`]: super::state_machine_trait::AppliedPosition
-    pub async fn locate(&self, position: impl Into<Bytes>) -> Option<Position> {
+    pub async fn locate(&self, position: impl Into<Bytes>) -> Option<PeerLogPosition> {
         let end = LogId::decode(position).ok()?;
         let (_, committed) = self.standing().await.ok()?;
         let applied = self.raft().metrics().borrow().last_applied;
-        Some(Position { log: self.log().clone(), end, committed, applied })
+        Some(PeerLogPosition { log: self.log().clone(), end, committed, applied })
     }
 
     pub fn term(&self) -> u64 {

@@ -12,7 +12,7 @@ use fairpost_proto::ids::Timestamp;
 use tokio::time::sleep_until;
 use tracing::{info, warn};
 
-use super::clocks::UnfitToLead;
+use super::clocks::CannotLeadReason;
 use super::handle::Handle;
 use crate::host::ticker;
 
@@ -28,7 +28,7 @@ pub(super) async fn watch(handle: Handle) {
     loop {
         let follows = follows(&handle);
         let mut unfit = if follows { None } else { handle.unfit_with(tail.latest(&handle)) };
-        if !held && unfit == Some(UnfitToLead::Resting) && handle.hand_over().await.is_ok() {
+        if !held && unfit == Some(CannotLeadReason::Resting) && handle.hand_over().await.is_ok() {
             unfit = None;
         }
         if unfit.is_some() != held {

@@ -9,7 +9,7 @@ openraft::declare_raft_types!(
     /// What openraft is instantiated with.
     pub TypeConfig:
         D = Proposal,
-        R = Outcome,
+        R = ApplyResult,
         NodeId = u64,
         Node = Member,
         SnapshotData = SnapshotData,
@@ -26,7 +26,7 @@ pub struct Proposal(pub Bytes);
 /// What came of one entry when it was applied; opaque here, and empty for entries that Raft made for itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<u8>", into = "Vec<u8>")]
-pub struct Outcome(pub Bytes);
+pub struct ApplyResult(pub Bytes);
 
 macro_rules! as_bytes {
     ($name:ident) => {
@@ -45,7 +45,7 @@ macro_rules! as_bytes {
 }
 
 as_bytes!(Proposal);
-as_bytes!(Outcome);
+as_bytes!(ApplyResult);
 
 /// A member of the cluster as Raft knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

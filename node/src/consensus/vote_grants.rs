@@ -424,7 +424,7 @@ pub(super) mod tests {
     use super::super::tests::mocks::{fixed_clock, member, open};
     use super::*;
     use crate::consensus::LogRetention;
-    use crate::store::{self, Database, DatabaseKind, Durability, Sink, WriteOps, Writer};
+    use crate::store::{self, Database, DatabaseKind, Durability, WriteBatchSink, WriteOps, Writer};
 
     /// A node's identity key.
     pub(in crate::consensus) fn key(id: u64) -> SigningKey {
@@ -545,7 +545,7 @@ pub(super) mod tests {
     /// A disk that writes nothing until the other end is dropped.
     struct Slow(Database, mpsc::Receiver<()>);
 
-    impl Sink for Slow {
+    impl WriteBatchSink for Slow {
         fn write(
             &mut self,
             ops: &mut dyn Iterator<Item = &WriteOps>,

@@ -9,7 +9,7 @@
 //! An exchange that already has a verdict goes straight to the last step. Every step is idempotent, so a client may
 //! retry after any failure, on any server.
 
-pub mod leader_probes;
+pub mod leader_progress_probes;
 pub(crate) mod metrics;
 pub mod progress_timers;
 
@@ -22,7 +22,7 @@ use fairpost_api::v1::command_result::Kind;
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, Nro};
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::request::{self, Method};
@@ -31,16 +31,16 @@ use tokio::sync::mpsc;
 use tonic::Status;
 use tracing::{Instrument as _, debug};
 
-use self::leader_probes::{LeaderProbes, settles};
+use self::leader_progress_probes::{LeaderProbes, settles};
 use crate::consensus::{self, Leader, sequencer};
 use crate::host::clock;
-use crate::host::drain::Drain;
+use crate::host::drain::DrainState;
 use crate::host::trace_spans::step;
-use crate::ledger::{DecidedMails as _, Exchange, HandoverStage, revoked};
+use crate::ledger::{DecidedMailRecord, DecidedMails as _, HandoverStage, revoked};
 use crate::members::{MemberClients, error};
-use crate::recovery::fork::Resubmitter;
-use crate::recovery::log_reset::PendingCommands;
-use crate::signing::collect_shares::{self, Collector};
+use crate::recovery::fork::CommandResubmitter;
+use crate::recovery::log_reset::PendingCommandCount;
+use crate::signing::collect_shares::{self, SignatureShareCollector};
 use crate::signing::voting_rounds::{self, LeaderAccess};
 use crate::store::{Ledger, VerifiedVerdictSignature};
 use crate::{disk_space, signing};
@@ -52,14 +52,14 @@ const LOOK: Duration = Duration::from_secs(60);
 
 /// Whose requests are counted together, once they are found to hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ClientKey {
+pub enum ClientQuotaKey {
     /// Those of the holder of this key, which an authority has certified.
     Certified(KeyId),
     /// Those of all whom the holder of this key names as recipients, and no authority knows.
     NamedBy(KeyId),
 }
 
-impl ClientKey {
+impl ClientQuotaKey {
     /// Whose request this is, which came with this NRO.
     fn of(view: &View, request: &Signed<request::Request>, nro: &Signed<Nro>, now: Timestamp) -> Self {
         if request::is_certified(view, request, nro, now) {
@@ -74,7 +74,7 @@ impl ClientKey {
 pub struct VerifiedRequest {
     pub exchange: ExchangeId,
     pub nro: Signed<Nro>,
-    pub party: ClientKey,
+    pub party: ClientQuotaKey,
     pub signer: KeyId,
     pub now: Timestamp,
 }
@@ -82,7 +82,7 @@ pub struct VerifiedRequest {
 /// Checks who asks about an exchange of this view, and the NRO. `evidence` is what came with the request, if anything.
 pub fn admit(
     view: &View,
-    level: Level,
+    level: FeatureLevel,
     method: Method,
     signed: &[u8],
     nro: &[u8],
@@ -93,7 +93,7 @@ pub fn admit(
         evidence::check_nro_at(level, view, nro, now).map_err(|fault| error::evidence("nro", &fault))?;
     let request =
         request::check(view, method, signed, &nro, evidence, now).map_err(|fault| error::request(&fault))?;
-    let party = ClientKey::of(view, &request, &nro, now);
+    let party = ClientQuotaKey::of(view, &request, &nro, now);
     let signer = request.signer().leaf_key().key_id();
     Ok(VerifiedRequest { exchange: nro.payload().terms.exchange(), nro, party, signer, now })
 }
@@ -106,17 +106,17 @@ pub struct RequestCoordinator {
     pub sequencer: sequencer::Handle,
     pub peers: Arc<MemberClients>,
     pub witness: signing::Handle,
-    pub collector: Collector,
+    pub collector: SignatureShareCollector,
     /// Hears of exchanges for which too few give their shares.
     pub rounds: voting_rounds::Handle,
     /// Has the leader suspected that brings nothing about.
     pub trials: LeaderProbes,
-    pub timers: progress_timers::Timers,
+    pub timers: progress_timers::PendingCommandTimers,
     /// Whether parties' requests are taken.
-    pub drain: Drain,
+    pub drain: DrainState,
     pub space: disk_space::Handle,
     /// Counts the commands that wait to be ordered.
-    pub waiting: PendingCommands,
+    pub waiting: PendingCommandCount,
 }
 
 impl RequestCoordinator {
@@ -159,7 +159,7 @@ impl RequestCoordinator {
         &self,
         admitted: &VerifiedRequest,
         demand: &ClientCommand,
-    ) -> Result<(Exchange, VerifiedVerdictSignature), Status> {
+    ) -> Result<(DecidedMailRecord, VerifiedVerdictSignature), Status> {
         if self.stands(&admitted.exchange)? {
             return self.finish(&admitted.exchange).await;
         }
@@ -312,7 +312,7 @@ impl RequestCoordinator {
     pub async fn finish(
         &self,
         exchange: &ExchangeId,
-    ) -> Result<(Exchange, VerifiedVerdictSignature), Status> {
+    ) -> Result<(DecidedMailRecord, VerifiedVerdictSignature), Status> {
         self.finish_since(exchange, Instant::now()).await
     }
 
@@ -321,7 +321,7 @@ impl RequestCoordinator {
         &self,
         exchange: &ExchangeId,
         since: Instant,
-    ) -> Result<(Exchange, VerifiedVerdictSignature), Status> {
+    ) -> Result<(DecidedMailRecord, VerifiedVerdictSignature), Status> {
         let started = Instant::now();
         let mut missing = None;
         loop {
@@ -371,7 +371,7 @@ impl LeaderAccess for RequestCoordinator {
     }
 }
 
-impl Resubmitter for RequestCoordinator {
+impl CommandResubmitter for RequestCoordinator {
     fn bring_in(&self, demand: ClientCommand) -> BoxFuture<'static, Result<(), String>> {
         let contact = self.clone();
         Box::pin(async move {

@@ -40,7 +40,7 @@ use tonic::Status;
 use tracing::{error, info, warn};
 
 use crate::consensus;
-use crate::host::drain::Drain;
+use crate::host::drain::DrainState;
 use crate::host::shutdown::halted;
 use crate::host::ticker;
 use crate::members::error as refusal;
@@ -168,7 +168,7 @@ pub struct Service {
     /// Raft: a node without room does not lead.
     pub consensus: consensus::Handle,
     /// Whether it leads for another reason.
-    pub drain: Drain,
+    pub drain: DrainState,
     /// Says whether the disk takes writes.
     pub ledger: Ledger,
     pub databases: Vec<Database>,

@@ -19,9 +19,9 @@ use tonic::transport::Channel;
 
 use super::fetch_plan::Source;
 use super::{Error, Handle, Peer};
-use crate::host::{background, clock};
+use crate::host::{background_work, clock};
 use crate::members::calls::within;
-use crate::store::{self, AppendMode, Completeness, LoggedEntry};
+use crate::store::{self, AppendMode, EpochCompleteness, LoggedEntry};
 
 /// How long a source may take to answer, and how many bytes a second it must send beyond that.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -50,7 +50,7 @@ impl EpochFetch<'_> {
     pub(super) async fn run(&self) -> Result<(), Error> {
         let (epoch, own) = (self.view.epoch(), self.store.state(self.view.epoch()));
         if self.offer.has_log {
-            let resumes = self.source.may_append && own.completeness != Completeness::Complete;
+            let resumes = self.source.may_append && own.completeness != EpochCompleteness::Complete;
             if resumes {
                 self.log_from(own.sequence).await?;
             }
@@ -83,7 +83,7 @@ impl EpochFetch<'_> {
         }
         if self.source.may_replace {
             let (store, view) = (self.store.clone(), self.view.clone());
-            background::spawn_for(self.offer.verdicts, move || store.dissolve_log(&view)).await??;
+            background_work::spawn_for(self.offer.verdicts, move || store.dissolve_log(&view)).await??;
         } else if after == 0 {
             return Ok(());
         }
@@ -112,7 +112,7 @@ impl EpochFetch<'_> {
         let batches = Batches { records, header, until: self.offer.sequence };
         let verified = stream::try_unfold(batches, Batches::next).map_ok(|batch| {
             let trust = Arc::clone(&self.trust);
-            let verified = background::spawn_for(self.offer.verdicts, move || batch.verify(&trust));
+            let verified = background_work::spawn_for(self.offer.verdicts, move || batch.verify(&trust));
             async { verified.await? }
         });
         let mut verified = verified.try_buffered(threads()).boxed();
@@ -129,7 +129,7 @@ impl EpochFetch<'_> {
         let put = move || {
             store.put_entries(&view, origin.as_deref().map_or(AppendMode::No, AppendMode::From), entries)
         };
-        Ok(background::spawn_for(self.offer.verdicts, put).await??)
+        Ok(background_work::spawn_for(self.offer.verdicts, put).await??)
     }
 
     async fn records(&self) -> Result<(), Error> {
@@ -143,7 +143,8 @@ impl EpochFetch<'_> {
         });
         let verified = pages.map_ok(|page| {
             let view = self.view.clone();
-            let verified = background::spawn_for(self.offer.verdicts, move || verify_records(&view, &page));
+            let verified =
+                background_work::spawn_for(self.offer.verdicts, move || verify_records(&view, &page));
             async { verified.await? }
         });
         let (mut verified, mut last) = (verified.try_buffered(threads()).boxed(), None);
@@ -157,7 +158,8 @@ impl EpochFetch<'_> {
             }
             self.history.check_room()?;
             let (store, view) = (self.store.clone(), self.view.clone());
-            background::spawn_for(self.offer.verdicts, move || store.put_records(&view, records)).await??;
+            background_work::spawn_for(self.offer.verdicts, move || store.put_records(&view, records))
+                .await??;
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use fairpost_api::v1::{Holding, HoldingState};
 use fairpost_proto::trust::Trust;
 
-use crate::store::{Completeness, EpochState};
+use crate::store::{EpochCompleteness, EpochState};
 
 /// For each of these members, whether it holds the epoch. A copy with fewer verdicts than more than `faults` others
 /// have is still catching up, and no single member can make the others look so.
@@ -16,12 +16,12 @@ pub fn holders(holdings: &[&Holding], faults: usize) -> impl Iterator<Item = boo
 }
 
 /// Whether a log of this size reaches as far as the next view says that the epoch had come.
-pub fn completeness(trust: &Trust, epoch: u32, log_size: u64) -> Completeness {
+pub fn completeness(trust: &Trust, epoch: u32, log_size: u64) -> EpochCompleteness {
     let next = trust.view_of(epoch.saturating_add(1)).and_then(|next| next.previous());
     if next.is_none_or(|next| log_size >= next.log_size) {
-        Completeness::Complete
+        EpochCompleteness::Complete
     } else {
-        Completeness::Partial
+        EpochCompleteness::Partial
     }
 }
 
@@ -31,7 +31,7 @@ pub(super) struct Source {
     /// Its place among the offers.
     pub(super) place: usize,
     /// What this member has once it has everything from there.
-    pub(super) completeness: Completeness,
+    pub(super) completeness: EpochCompleteness,
     /// Whether its entries may extend the own log.
     pub(super) may_append: bool,
     /// Whether its log takes the place of the own one if the two differ.
@@ -53,10 +53,10 @@ pub(super) fn sources(trust: &Trust, own: &EpochState, offers: &[&Holding]) -> V
         let is_agreed = is_agreed(&log(offer));
         let completeness = match offer.state() {
             HoldingState::Archived if is_agreed || !offer.has_log && offer.verdicts > 0 => {
-                Completeness::Complete
+                EpochCompleteness::Complete
             }
             HoldingState::Archived => completeness(trust, offer.epoch, offer.log_size),
-            HoldingState::Partial => Completeness::Partial,
+            HoldingState::Partial => EpochCompleteness::Partial,
             _ => continue,
         };
         let may_append = is_agreed || !has_agreed_log;
@@ -96,16 +96,17 @@ mod tests {
         let found = sources(&World::new().trust(), &EpochState::default(), &[&boastful, &honest, &honest]);
         assert_eq!(found.iter().map(|source| source.place).collect::<Vec<_>>(), [1, 2, 0]);
         let lone = found[2];
-        assert!(!lone.may_append && !lone.may_replace && lone.completeness == Completeness::Unfinished);
+        assert!(!lone.may_append && !lone.may_replace && lone.completeness == EpochCompleteness::Unfinished);
     }
 
     #[test]
     fn the_last_copy_is_fetched_alone() {
         let (trust, own) = (World::new().trust(), EpochState::default());
         let (none, ledger) = (offer(HoldingState::Missing, 0, 0), offer(HoldingState::InLedger, 0, 0));
-        for (state, completeness) in
-            [(HoldingState::Archived, Completeness::Complete), (HoldingState::Partial, Completeness::Partial)]
-        {
+        for (state, completeness) in [
+            (HoldingState::Archived, EpochCompleteness::Complete),
+            (HoldingState::Partial, EpochCompleteness::Partial),
+        ] {
             let found = sources(&trust, &own, &[&none, &ledger, &offer(state, 1, 5)]);
             assert_eq!(found, [Source { place: 2, completeness, may_append: true, may_replace: false }]);
         }

@@ -5,7 +5,7 @@
 //! | task | file |
 //! |---|---|
 //! | ask the other members which epochs they have, and learn the newest view | `peers` |
-//! | copy an epoch from this member's own ledger after the handover, or from an archive of 0.1.0-2 | `local` |
+//! | copy an epoch from this member's ledger after the handover, or from a 0.1.0-2 archive | `import_local_epochs` |
 //! | choose a member with a more complete copy of an epoch | `fetch_plan` |
 //! | fetch from it, and verify the data | `fetch` |
 //! | run these tasks, and delete signed statements after the retention period | `service` |
@@ -26,7 +26,7 @@
 
 mod fetch;
 mod fetch_plan;
-mod local;
+mod import_local_epochs;
 pub mod metrics;
 mod peers;
 mod service;
@@ -49,10 +49,10 @@ use tokio::sync::watch;
 use tracing::{error, info};
 
 use crate::reconfiguration::directory_layout::remove;
-use crate::store::{self, Archive, Completeness, MemoryBudget};
+use crate::store::{self, EpochCompleteness, LegacyArchive, MemoryBudget};
 pub use fetch_plan::{completeness, holders};
-pub use local::LocalEpoch;
-pub(crate) use local::{entry_of, kept_of};
+pub use import_local_epochs::RunningEpoch;
+pub(crate) use import_local_epochs::{entry_of, kept_of};
 pub use peers::Peer;
 
 /// A file in the data directory: the store is set aside at the next start.
@@ -99,9 +99,9 @@ struct Inner {
     creating: Mutex<()>,
     is_damaged: AtomicBool,
     /// Archives of 0.1.0-2 that are not imported yet, by their data directory.
-    archives: Mutex<BTreeMap<PathBuf, Archive>>,
+    archives: Mutex<BTreeMap<PathBuf, LegacyArchive>>,
     /// The epochs whose engines run here.
-    local: watch::Sender<BTreeMap<u32, Arc<LocalEpoch>>>,
+    local: watch::Sender<BTreeMap<u32, Arc<RunningEpoch>>>,
     peers: watch::Sender<Vec<Peer>>,
     fetching: Mutex<Option<Progress>>,
     /// The epochs whose ledgers were copied after all conditions for retiring were met.
@@ -169,7 +169,7 @@ impl Handle {
     }
 
     /// An engine has started.
-    pub fn add_engine(&self, local: LocalEpoch) {
+    pub fn add_engine(&self, local: RunningEpoch) {
         self.0.local.send_modify(|all| drop(all.insert(local.view.epoch(), Arc::new(local))));
     }
 
@@ -177,12 +177,12 @@ impl Handle {
         self.0.local.send_modify(|all| drop(all.remove(&epoch)));
     }
 
-    fn engine(&self, epoch: u32) -> Option<Arc<LocalEpoch>> {
+    fn engine(&self, epoch: u32) -> Option<Arc<RunningEpoch>> {
         self.0.local.borrow().get(&epoch).cloned()
     }
 
     /// The engine of the newest view; none if this member has left, or has not joined yet.
-    fn current_engine(&self) -> Option<Arc<LocalEpoch>> {
+    fn current_engine(&self) -> Option<Arc<RunningEpoch>> {
         self.engine(self.trust().view().epoch())
     }
 
@@ -196,7 +196,7 @@ impl Handle {
     pub fn find(&self, exchange: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
         let found = self.store().map(|store| store.find(&self.trust(), exchange)).transpose();
         let mut found = found.inspect_err(|error| self.note_failure(error))?.flatten();
-        let archives: Vec<Archive> = self.0.archives.lock().values().cloned().collect();
+        let archives: Vec<LegacyArchive> = self.0.archives.lock().values().cloned().collect();
         for archive in archives {
             if found.is_none() {
                 found = archive.get(exchange)?;
@@ -273,14 +273,14 @@ impl Handle {
         let (stored, engine) = (self.state(epoch), self.engine(epoch));
         let fetching = self.0.fetching.lock().filter(|progress| progress.epoch == epoch);
         let state = match (stored.completeness, &engine) {
-            (Completeness::Complete, _) if !self.0.is_damaged.load(Ordering::Relaxed) => {
+            (EpochCompleteness::Complete, _) if !self.0.is_damaged.load(Ordering::Relaxed) => {
                 HoldingState::Archived
             }
             (_, Some(engine)) if !engine.is_over() => HoldingState::HandingOver,
             (_, Some(engine)) if engine.has_whole_ledger() => HoldingState::InLedger,
             _ if fetching.is_some() => HoldingState::Fetching,
-            (Completeness::Unfinished, _) if self.is_in_archive(epoch) => HoldingState::InLedger,
-            (Completeness::Unfinished, _) => HoldingState::Missing,
+            (EpochCompleteness::Unfinished, _) if self.is_in_archive(epoch) => HoldingState::InLedger,
+            (EpochCompleteness::Unfinished, _) => HoldingState::Missing,
             _ => HoldingState::Partial,
         };
         let seconds_left = fetching.and_then(|progress| {
@@ -306,7 +306,7 @@ impl Handle {
 
     fn is_in_archive(&self, epoch: u32) -> bool {
         let archives = self.0.archives.lock();
-        archives.values().flat_map(Archive::epochs).flatten().any(|(archived, _)| archived == epoch)
+        archives.values().flat_map(LegacyArchive::epochs).flatten().any(|(archived, _)| archived == epoch)
     }
 
     /// The epochs before this one of which a verdict may be missing here.

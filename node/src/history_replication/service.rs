@@ -13,9 +13,9 @@ use tracing::{info, warn};
 
 use super::fetch::EpochFetch;
 use super::{DAMAGE_MARKER, DAMAGED_STORE, Error, Handle, Peer, Progress, fetch_plan, remove};
-use crate::host::background;
-use crate::keys::public_file;
-use crate::store::{Completeness, DiskSpace};
+use crate::host::background_work;
+use crate::keys::non_secret_file;
+use crate::store::{DiskSpace, EpochCompleteness};
 
 /// Members are asked after a fiftieth of the time since the last news, within these bounds.
 const POLL_SOONEST: Duration = Duration::from_millis(200);
@@ -74,7 +74,7 @@ impl Handle {
                 news = Instant::now();
             }
             if self.0.is_damaged.load(Ordering::Relaxed) && self.others_hold_everything() {
-                match public_file::write(&self.0.options.data.join(DAMAGE_MARKER), b"") {
+                match non_secret_file::write(&self.0.options.data.join(DAMAGE_MARKER), b"") {
                     Ok(()) => return,
                     Err(error) => warn!(%error, "failed to move the damaged history store aside"),
                 }
@@ -143,7 +143,7 @@ impl Handle {
         let Some(local) = self.engine(epoch).filter(|local| local.is_over()) else { return };
         let (stored, is_last) = (self.state(epoch), self.is_replicated(epoch));
         let may_lack =
-            stored.completeness != Completeness::Complete || stored.proved_until < local.ledger.last();
+            stored.completeness != EpochCompleteness::Complete || stored.proved_until < local.ledger.last();
         let is_owed = is_last && !self.0.copied_last.lock().contains(&epoch);
         if !is_owed && !(backoff.is_due(&epoch) && (may_lack || !local.files.is_copied())) {
             return;
@@ -225,7 +225,7 @@ impl Handle {
                 }
                 work.push((epoch, retention, erases));
             }
-            let dropping = background::spawn(move || {
+            let dropping = background_work::spawn(move || {
                 work.into_iter().try_for_each(|(epoch, retention, erases)| {
                     while let Some(dropped) = store.drop_due(epoch, retention, now)? {
                         counter!("fairpost_evidence_dropped_total").increment(dropped);

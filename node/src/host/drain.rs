@@ -8,9 +8,9 @@ const STOPPING: &str = "it is stopping";
 
 /// Whether this node is drained, and why. Clones are the same.
 #[derive(Clone, Debug, Default)]
-pub struct Drain(watch::Sender<Option<&'static str>>);
+pub struct DrainState(watch::Sender<Option<&'static str>>);
 
-impl Drain {
+impl DrainState {
     pub(crate) fn set(&self, drained: bool) {
         self.0.send_replace(drained.then_some(DRAINED));
     }

@@ -20,13 +20,13 @@ use std::hash::Hash;
 /// How many may work, and how many may be there, whether they work or wait.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct QueueLimits {
-    pub(crate) lane: LimitScope,
-    pub(crate) group: LimitScope,
-    pub(crate) all: LimitScope,
+    pub(crate) lane: ActiveAndTotalLimits,
+    pub(crate) group: ActiveAndTotalLimits,
+    pub(crate) all: ActiveAndTotalLimits,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct LimitScope {
+pub(crate) struct ActiveAndTotalLimits {
     pub(crate) working: usize,
     /// How many may work or wait.
     pub(crate) held: usize,
@@ -230,11 +230,15 @@ impl<G: Copy + Eq + Hash, W: Copy + Eq + Hash> FairQueue<G, W> {
 mod tests {
     use super::*;
 
-    const fn bound(working: usize, held: usize) -> LimitScope {
-        LimitScope { working, held }
+    const fn bound(working: usize, held: usize) -> ActiveAndTotalLimits {
+        ActiveAndTotalLimits { working, held }
     }
 
-    fn fair(lane: LimitScope, group: LimitScope, all: LimitScope) -> FairQueue<u8, u8> {
+    fn fair(
+        lane: ActiveAndTotalLimits,
+        group: ActiveAndTotalLimits,
+        all: ActiveAndTotalLimits,
+    ) -> FairQueue<u8, u8> {
         FairQueue::new(QueueLimits { lane, group, all })
     }
 

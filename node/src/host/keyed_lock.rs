@@ -13,7 +13,7 @@ type Lock = Arc<tokio::sync::Mutex<()>>;
 #[derive(Clone)]
 pub(crate) struct KeyedLock<K>(Arc<Mutex<HashMap<K, (Lock, usize)>>>);
 
-pub(crate) struct Guard<K: Copy + Eq + Hash> {
+pub(crate) struct KeyedLockGuard<K: Copy + Eq + Hash> {
     locks: KeyedLock<K>,
     key: K,
     held: Option<OwnedMutexGuard<()>>,
@@ -26,7 +26,7 @@ impl<K> Default for KeyedLock<K> {
 }
 
 impl<K: Copy + Eq + Hash> KeyedLock<K> {
-    pub(crate) async fn lock(&self, key: K) -> Guard<K> {
+    pub(crate) async fn lock(&self, key: K) -> KeyedLockGuard<K> {
         let lock = {
             let mut locks = self.0.lock();
             let (lock, users) = locks.entry(key).or_default();
@@ -34,13 +34,13 @@ impl<K: Copy + Eq + Hash> KeyedLock<K> {
             Arc::clone(lock)
         };
         // It exists before the wait, which may be cancelled.
-        let mut guard = Guard { locks: self.clone(), key, held: None };
+        let mut guard = KeyedLockGuard { locks: self.clone(), key, held: None };
         guard.held = Some(lock.lock_owned().await);
         guard
     }
 }
 
-impl<K: Copy + Eq + Hash> Drop for Guard<K> {
+impl<K: Copy + Eq + Hash> Drop for KeyedLockGuard<K> {
     fn drop(&mut self) {
         let mut locks = self.locks.0.lock();
         match locks.get_mut(&self.key) {

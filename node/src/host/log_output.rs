@@ -3,7 +3,7 @@
 //! # Specification
 //!
 //! Lines go to standard error, as text or JSON. A changed filter lasts until the next restart. Unless the filter
-//! enables a level below info, each call site is limited to a few lines a minute (`BurstLimiter`); the next line
+//! enables a level below info, each call site is limited to a few lines a minute (`LogBurstLimiter`); the next line
 //! reports the number suppressed as `left_out`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +22,7 @@ use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, MakeWriter}
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
-use crate::host::log_throttle::{BurstLimiter, PAUSE};
+use crate::host::log_throttle::{LogBurstLimiter, PAUSE};
 
 /// This process's: there is one log.
 static FILTER: OnceLock<Filter> = OnceLock::new();
@@ -128,14 +128,14 @@ pub(crate) fn filter() -> Option<&'static Filter> {
 struct Bounded<F> {
     format: F,
     form: OutputFormat,
-    bursts: BurstLimiter<Identifier>,
+    bursts: LogBurstLimiter<Identifier>,
     /// Whether somebody wants to see all.
     is_detailed: Arc<AtomicBool>,
 }
 
 impl<F> Bounded<F> {
     fn new(format: F, form: OutputFormat, is_detailed: Arc<AtomicBool>) -> Self {
-        Self { format, form, bursts: BurstLimiter::default(), is_detailed }
+        Self { format, form, bursts: LogBurstLimiter::default(), is_detailed }
     }
 }
 

@@ -5,7 +5,7 @@
 //! - [`throttled!`]: for events that another member can trigger, one line of each kind is written per [`PAUSE`], and
 //!   the next reports how many were suppressed (test `one_line_a_minute_counts_the_others`). At level debug none is
 //!   suppressed.
-//! - [`BurstLimiter`]: no other call site writes more than [`BURST`] lines per [`PAUSE`]. The last line says so, and
+//! - [`LogBurstLimiter`]: no other call site writes more than [`BURST`] lines per [`PAUSE`]. The last line says so, and
 //!   the next reports how many were suppressed (test `a_place_writes_so_many_lines_a_minute`).
 
 use std::collections::HashMap;
@@ -73,7 +73,7 @@ impl<K: Eq + Hash> LogThrottle<K> {
 }
 
 /// How many lines each place `K` in the program has written lately.
-pub(crate) struct BurstLimiter<K>(Mutex<HashMap<K, Burst>>);
+pub(crate) struct LogBurstLimiter<K>(Mutex<HashMap<K, Burst>>);
 
 struct Burst {
     began: Instant,
@@ -89,13 +89,13 @@ pub(crate) struct LogDecision {
     pub(crate) is_last: bool,
 }
 
-impl<K> Default for BurstLimiter<K> {
+impl<K> Default for LogBurstLimiter<K> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<K: Eq + Hash> BurstLimiter<K> {
+impl<K: Eq + Hash> LogBurstLimiter<K> {
     /// Whether this place may write another line now.
     pub(crate) fn due(&self, place: K, now: Instant) -> Option<LogDecision> {
         let mut all = self.0.lock();
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn a_place_writes_so_many_lines_a_minute() {
-        let (bursts, begun) = (BurstLimiter::default(), Instant::now());
+        let (bursts, begun) = (LogBurstLimiter::default(), Instant::now());
         let flood =
             (0..120_000).filter_map(|millis| bursts.due("vote", begun + Duration::from_millis(millis)));
         let flood: Vec<LogDecision> = flood.collect();

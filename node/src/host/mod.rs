@@ -1,6 +1,6 @@
 //! Process-level utilities: clocks, logging, queues, and systemd integration.
 
-pub(crate) mod background;
+pub(crate) mod background_work;
 pub mod clock;
 pub(crate) mod drain;
 pub(crate) mod fair_queue;

@@ -111,9 +111,9 @@ impl Exporter {
 
 /// The context of a span on another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RemoteParent(SpanContext);
+pub struct RemoteSpanContext(SpanContext);
 
-impl RemoteParent {
+impl RemoteSpanContext {
     /// That of the span we are in, if it is traced.
     pub fn current() -> Option<Self> {
         let span = Span::current();
@@ -146,7 +146,7 @@ impl RemoteParent {
 }
 
 /// Has contexts go along with a call.
-pub fn attach(metadata: &mut MetadataMap, parents: impl IntoIterator<Item = RemoteParent>) {
+pub fn attach(metadata: &mut MetadataMap, parents: impl IntoIterator<Item = RemoteSpanContext>) {
     for parent in parents.into_iter().take(MOST) {
         if let Ok(value) = MetadataValue::try_from(parent.to_text()) {
             metadata.append(KEY, value);
@@ -155,14 +155,14 @@ pub fn attach(metadata: &mut MetadataMap, parents: impl IntoIterator<Item = Remo
 }
 
 /// The contexts that came along with a member's call. What is malformed is none.
-pub fn attached(metadata: &MetadataMap) -> Vec<RemoteParent> {
+pub fn attached(metadata: &MetadataMap) -> Vec<RemoteSpanContext> {
     let values = metadata.get_all(KEY).iter().take(MOST);
-    values.filter_map(|value| RemoteParent::parse(value.to_str().ok()?)).collect()
+    values.filter_map(|value| RemoteSpanContext::parse(value.to_str().ok()?)).collect()
 }
 
 /// A span for each of these contexts.
-pub fn under(parents: &[RemoteParent], span: impl Fn() -> Span) -> Vec<Span> {
-    let each = parents.iter().map(|RemoteParent(context)| {
+pub fn under(parents: &[RemoteSpanContext], span: impl Fn() -> Span) -> Vec<Span> {
+    let each = parents.iter().map(|RemoteSpanContext(context)| {
         let span = span();
         // It fails where nobody takes the span.
         let _ = span.set_parent(Context::new().with_remote_span_context(context.clone()));
@@ -178,7 +178,7 @@ mod tests {
     #[test]
     fn a_context_comes_out_as_it_went_in_and_nothing_else_does() {
         let text = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
-        let parent = RemoteParent::parse(text).unwrap();
+        let parent = RemoteSpanContext::parse(text).unwrap();
         let mut metadata = MetadataMap::new();
         attach(&mut metadata, vec![parent.clone(); MOST + 3]);
         metadata.append(KEY, MetadataValue::from_static("rubbish"));
@@ -196,13 +196,13 @@ mod tests {
             "00-0AF7651916CD43DD8448EB211C80319C-b7ad6b7169203331-01",
             "00-+af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
         ] {
-            assert_eq!(RemoteParent::parse(wrong), None, "{wrong}");
+            assert_eq!(RemoteSpanContext::parse(wrong), None, "{wrong}");
         }
     }
 
     #[test]
     fn without_a_collector_there_is_nothing_to_go_along() {
-        assert_eq!(RemoteParent::current(), None);
+        assert_eq!(RemoteSpanContext::current(), None);
         assert!(step!("votes").is_none());
     }
 }

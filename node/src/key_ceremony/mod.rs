@@ -9,10 +9,10 @@
 //! The proposal's members run a separate Raft group that orders the messages of [`fairpost_proto::key_ceremony`];
 //! [`state_machine`] applies them. Messages are submitted to the leader ([`service`]), which commits the valid ones.
 //! Each server takes its next step whenever the log changes ([`participant`]), and persists its secrets in a file
-//! ([`state_file`]). A leader that does not commit valid messages is replaced ([`leader_probe`]).
+//! ([`state_file`]). A leader that does not commit valid messages is replaced ([`leader_progress_probe`]).
 //!
 //! Once the genesis has its threshold signature, the server writes its share, the transcript and the trust file, in
-//! this order, and destroys its state file ([`install_results`]). It is then a cluster member, and serves the
+//! this order, and destroys its state file ([`install_key_files`]). It is then a cluster member, and serves the
 //! transcript to members that missed the end. A server that is given a different proposal before it has a transcript
 //! destroys the old ceremony's state and starts over.
 //!
@@ -25,11 +25,11 @@
 //!
 //! - A server that is killed at any step resumes with the same messages (end-to-end test
 //!   `every_node_is_killed_at_every_step_of_the_ceremony`).
-//! - A share is used only after it has matched the commitment of a signed genesis (`install_results`).
-//! - The ceremony's secret state is destroyed before the server joins the cluster (`install_results`).
+//! - A share is used only after it has matched the commitment of a signed genesis (`install_key_files`).
+//! - The ceremony's secret state is destroyed before the server joins the cluster (`install_key_files`).
 
-pub mod install_results;
-pub mod leader_probe;
+pub mod install_key_files;
+pub mod leader_progress_probe;
 pub(crate) mod leader_timeout;
 pub mod participant;
 pub mod peers;

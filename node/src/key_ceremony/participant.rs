@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 use tracing::{debug, error, info, warn};
 
-use super::leader_probe::ProbeRequester;
+use super::leader_progress_probe::ProbeRequester;
 use super::peers::Peers;
 use super::service::MessageProposer;
 use super::state_machine::{CeremonyMachine, State};

@@ -18,12 +18,12 @@ use futures::stream::BoxStream;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use super::leader_probe::{LeaderProbes, ProbeRequester};
+use super::leader_progress_probe::{LeaderProbes, ProbeRequester};
 use super::leader_timeout;
 use super::state_machine::CeremonyMachine;
 use super::transcript::{TranscriptSource, TranscriptStreams};
 use crate::consensus::{self, MAX_SUSPICIONS};
-use crate::host::fair_queue::{LimitScope, QueueLimits};
+use crate::host::fair_queue::{ActiveAndTotalLimits, QueueLimits};
 use crate::host::fair_semaphore::{FairSemaphore, off_thread};
 use crate::members::auth::Authenticator;
 use crate::members::error::Answer;
@@ -57,9 +57,9 @@ impl MessageProposer {
     /// This node's part in the log, the log's state, and the way to the others.
     pub fn new(consensus: consensus::Handle, log: CeremonyMachine, peers: Arc<dyn PeerLinks>) -> Self {
         let quorum = log.ceremony().proposal().quorum();
-        let one = LimitScope { working: 1, held: WAITING };
+        let one = ActiveAndTotalLimits { working: 1, held: WAITING };
         let cores = available_parallelism().map_or(1, usize::from);
-        let all = LimitScope { working: cores, held: usize::MAX };
+        let all = ActiveAndTotalLimits { working: cores, held: usize::MAX };
         Self {
             consensus,
             log,

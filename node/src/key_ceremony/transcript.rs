@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_api::tls::{ConcurrencyLimit, Slot};
+use fairpost_api::tls::{ConcurrencyLimit, ConcurrencyPermit};
 use fairpost_api::v1::TranscriptPart;
 use fairpost_proto::ids::KeyId;
 use futures::stream::{self, BoxStream, StreamExt as _};
@@ -85,7 +85,7 @@ impl TranscriptStreams {
 
 struct Reading {
     source: Box<dyn Read + Send>,
-    _place: Slot<KeyId>,
+    _place: ConcurrencyPermit<KeyId>,
 }
 
 impl Reading {

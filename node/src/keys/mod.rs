@@ -3,9 +3,9 @@
 //! The first share comes from a key [`key_ceremony`](crate::key_ceremony), later ones from resharing. Other modules see
 //! only a [`KeySource`].
 
-mod data_loss_check;
+mod missing_database_check;
+pub mod non_secret_file;
 mod passphrase;
-pub mod public_file;
 pub(crate) mod secret_file;
 pub mod share_backup;
 mod share_file;
@@ -13,10 +13,10 @@ mod tls_file;
 
 use std::sync::Arc;
 
-use fairpost_proto::threshold_signing::{Commitment, KeyShare};
+use fairpost_proto::threshold_signing::{KeyShare, PolynomialCommitment};
 
 pub use crate::messages::signer;
-pub use data_loss_check::expect_data;
+pub use missing_database_check::expect_data;
 pub(crate) use passphrase::Error as PassphraseError;
 pub use passphrase::Passphrase;
 pub use secret_file::{read_passphrase, read_private, write_private};
@@ -37,7 +37,7 @@ pub enum ShareAvailability {
 
 /// What a key ceremony leaves with a member.
 pub trait KeySource: Send {
-    fn commitment(&self) -> &Commitment;
+    fn commitment(&self) -> &PolynomialCommitment;
     fn held(&self) -> ShareAvailability;
     /// What is wrong with this member's share, if it has none because that is damaged.
     fn damage(&self) -> Option<&str> {
@@ -63,13 +63,13 @@ pub trait KeySource: Send {
 
 /// What a member has that was left out of the key ceremony, or whose share is damaged.
 pub struct MissingKeyShare {
-    pub commitment: Commitment,
+    pub commitment: PolynomialCommitment,
     /// What is wrong with its share, if there is one.
     pub damage: Option<String>,
 }
 
 impl KeySource for MissingKeyShare {
-    fn commitment(&self) -> &Commitment {
+    fn commitment(&self) -> &PolynomialCommitment {
         &self.commitment
     }
 

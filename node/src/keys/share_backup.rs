@@ -16,7 +16,7 @@ use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_view::{Member, View};
 use fairpost_proto::ids::ClusterId;
-use fairpost_proto::key_share_escrow::{self, Escrow, KeyPart};
+use fairpost_proto::key_share_escrow::{self, Escrow, OperatorKeyShare};
 use fairpost_proto::threshold_signing::KeyShare;
 use fairpost_proto::vote;
 use rand::rngs::OsRng;
@@ -62,7 +62,7 @@ pub enum Error {
 pub enum BackupKey<'a> {
     Passphrase(&'a Passphrase),
     /// Those of as many operators as have to agree on a change.
-    Parts(&'a [KeyPart]),
+    Parts(&'a [OperatorKeyShare]),
 }
 
 /// A copy, still encrypted.
@@ -142,7 +142,7 @@ impl ShareBackup {
         &self,
         view: &'v View,
         operator: &SigningKey,
-    ) -> Result<(KeyPart, &'v Member), Error> {
+    ) -> Result<(OperatorKeyShare, &'v Member), Error> {
         let escrow = self.escrow(view)?.ok_or(Error::UnderPassphrase)?;
         let member = view.members().get(usize::from(escrow.member())).ok_or(Error::Content)?;
         Ok((escrow.part(view, operator)?, member))

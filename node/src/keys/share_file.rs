@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::ids::ClusterId;
-use fairpost_proto::threshold_signing::{Commitment, KeyShare, SharePublicKey};
+use fairpost_proto::threshold_signing::{KeyShare, PolynomialCommitment, SharePublicKey};
 use parking_lot::RwLock;
 use rand::RngCore as _;
 use rand::rngs::OsRng;
@@ -111,7 +111,7 @@ struct Owner {
     cluster: ClusterId,
     epoch: u32,
     member: String,
-    commitment: Commitment,
+    commitment: PolynomialCommitment,
     /// What the share must match.
     public: Option<SharePublicKey>,
 }
@@ -381,7 +381,7 @@ fn shown(text: &str) -> String {
 }
 
 impl KeySource for ShareFile {
-    fn commitment(&self) -> &Commitment {
+    fn commitment(&self) -> &PolynomialCommitment {
         &self.owner.commitment
     }
 

@@ -4,15 +4,15 @@ use std::collections::HashMap;
 
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::evidence;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command, Entry, NewRoundJustification};
 use fairpost_proto::revocation::{self, ApprovedRevocation};
 use fairpost_proto::upgrade::{self, ApprovedUpgrade};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 use super::revocation_check::revoked;
-use super::{Block, Decision, Exchange, State, decide, voting_round};
+use super::{DecidedMailRecord, Decision, LedgerState, VerdictBlock, decide, voting_round};
 use crate::messages::signer::{SignerError, signed_by};
 
 /// The exchanges decided so far.
@@ -20,7 +20,7 @@ pub trait DecidedMails {
     type Error;
 
     /// How an exchange stands, if it was decided.
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<ExchangeStatus>, Self::Error>;
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailStatus>, Self::Error>;
 
     /// Whether any certificate was revoked.
     fn has_revocations(&self) -> bool {
@@ -35,7 +35,7 @@ pub trait DecidedMails {
 
 /// How a decided exchange stands: what its last round says, without the evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ExchangeStatus {
+pub struct DecidedMailStatus {
     pub exchange: ExchangeId,
     /// The verdict, provisional until it has a token.
     pub verdict: Verdict,
@@ -43,11 +43,11 @@ pub struct ExchangeStatus {
     pub sequence: u64,
     /// The leaf's place among the entry's leaves.
     pub place: u32,
-    pub round: Round,
+    pub round: VotingRound,
 }
 
-impl From<&Exchange> for ExchangeStatus {
-    fn from(decided: &Exchange) -> Self {
+impl From<&DecidedMailRecord> for DecidedMailStatus {
+    fn from(decided: &DecidedMailRecord) -> Self {
         let Leaf { exchange, verdict, round, .. } = decided.leaf;
         Self { exchange, verdict, sequence: decided.sequence, place: decided.place, round }
     }
@@ -72,7 +72,7 @@ pub enum Outcome {
     Invalid(evidence::Error),
     NotOpened(voting_round::Error),
     /// From the next entry on the cluster has at least this level.
-    Upgraded(Level),
+    Upgraded(FeatureLevel),
     /// It raises no level.
     NotUpgraded(upgrade::Error),
     /// The certificate with this SHA-256 counts no more.
@@ -101,12 +101,12 @@ pub enum InvalidEntry {
 /// What an entry did.
 #[derive(Debug)]
 pub struct AppliedEntry {
-    pub state: State,
+    pub state: LedgerState,
     /// What became of each command, in order.
     pub outcomes: Vec<Outcome>,
-    pub block: Block,
+    pub block: VerdictBlock,
     /// The exchanges that it decided, in the order of the leaves.
-    pub exchanges: Vec<Exchange>,
+    pub exchanges: Vec<DecidedMailRecord>,
     /// The evidence log's nodes that it completed: level, index, hash.
     pub nodes: Vec<(u8, u64, Digest)>,
 }
@@ -116,7 +116,7 @@ pub struct AppliedEntry {
 /// that the exchanges can't be read, and nothing is known.
 pub fn apply<E: DecidedMails>(
     view: &View,
-    state: &State,
+    state: &LedgerState,
     entry: &Entry,
     index: u64,
     exchanges: &E,
@@ -127,7 +127,7 @@ pub fn apply<E: DecidedMails>(
     let head = entry.head.payload();
     let (digest, history, log) = (entry.head.digest(), state.history, state.log.clone());
     let raised = state.raised;
-    let next = State { sequence: head.sequence, head: digest, history, time: head.time, log, raised };
+    let next = LedgerState { sequence: head.sequence, head: digest, history, time: head.time, log, raised };
     let (fresh, decided, nodes) = (HashMap::new(), Vec::new(), Vec::new());
     let level = next.level(view);
     let (revoked, revocations) = (Vec::new(), Vec::new());
@@ -153,11 +153,11 @@ struct Batch<'a, E> {
     view: &'a View,
     exchanges: &'a E,
     /// By whose rules all of the entry is judged.
-    level: Level,
-    state: State,
+    level: FeatureLevel,
+    state: LedgerState,
     /// What the entry has decided so far.
-    fresh: HashMap<ExchangeId, ExchangeStatus>,
-    decided: Vec<Exchange>,
+    fresh: HashMap<ExchangeId, DecidedMailStatus>,
+    decided: Vec<DecidedMailRecord>,
     nodes: Vec<(u8, u64, Digest)>,
     /// The certificates that the entry has revoked so far, and how.
     revoked: Vec<Digest>,
@@ -242,7 +242,7 @@ impl<E: DecidedMails> Batch<'_, E> {
     fn add(&mut self, leaf: Leaf, nro: &[u8], evidence: Option<&[u8]>) -> Outcome {
         let (verdict, sequence) = (leaf.verdict, self.state.sequence);
         self.nodes.extend(self.state.log.push(leaf.hash()));
-        let decided = Exchange {
+        let decided = DecidedMailRecord {
             leaf,
             sequence,
             place: self.decided.len() as u32,
@@ -250,13 +250,13 @@ impl<E: DecidedMails> Batch<'_, E> {
             evidence: evidence.map(<[u8]>::to_vec),
             dropped: None,
         };
-        self.fresh.insert(leaf.exchange, ExchangeStatus::from(&decided));
+        self.fresh.insert(leaf.exchange, DecidedMailStatus::from(&decided));
         self.decided.push(decided);
         Outcome::Decided { verdict, sequence }
     }
 }
 
-fn check_head(view: &View, state: &State, entry: &Entry) -> Result<(), InvalidEntry> {
+fn check_head(view: &View, state: &LedgerState, entry: &Entry) -> Result<(), InvalidEntry> {
     signed_by(view, &entry.head)?;
     let head = entry.head.payload();
     let (expected, found) = (state.sequence + 1, head.sequence);

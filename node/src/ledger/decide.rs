@@ -3,7 +3,7 @@
 use fairpost_proto::cluster_view::Parameters;
 use fairpost_proto::evidence::VerifiedEvidence;
 use fairpost_proto::ids::{Timestamp, Verdict};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 /// What a command does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub fn decide(
         Verdict::Expired if time < due => Decision::TooEarly { due },
         verdict => Decision::Decided(Leaf {
             exchange: command.exchange,
-            round: Round::FIRST,
+            round: VotingRound::FIRST,
             verdict,
             time,
             nro: command.nro.digest(),

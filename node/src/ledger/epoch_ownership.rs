@@ -84,7 +84,7 @@ pub struct EpochEnd {
 
 /// Whose exchange it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Owner {
+pub enum DecidingEpoch {
     Before,
     This,
     Next,
@@ -125,40 +125,40 @@ impl EpochOwnership {
     }
 
     /// In whose time terms were created.
-    pub fn owner(&self, created: Timestamp) -> Owner {
+    pub fn owner(&self, created: Timestamp) -> DecidingEpoch {
         if self.begins.get().is_some_and(|begins| created <= begins.behind) {
-            Owner::Before
+            DecidingEpoch::Before
         } else if self.ends().is_some_and(|ends| created > ends.with)
             || self.promised_end.get().is_some_and(|end| created > *end)
         {
-            Owner::Next
+            DecidingEpoch::Next
         } else {
-            Owner::This
+            DecidingEpoch::This
         }
     }
 
     /// Who decides the exchange of this NRO. What is none is for whoever is asked to refuse.
-    pub fn owner_of(&self, nro: &[u8]) -> Owner {
+    pub fn owner_of(&self, nro: &[u8]) -> DecidingEpoch {
         if !self.is_bounded() {
-            return Owner::This;
+            return DecidingEpoch::This;
         }
-        terms(nro).map_or(Owner::This, |(exchange, created)| self.decider(&exchange, created))
+        terms(nro).map_or(DecidingEpoch::This, |(exchange, created)| self.decider(&exchange, created))
     }
 
-    fn decider(&self, exchange: &ExchangeId, created: Timestamp) -> Owner {
+    fn decider(&self, exchange: &ExchangeId, created: Timestamp) -> DecidingEpoch {
         match (self.owner(created), self.stage()) {
-            (Owner::Next, _) => Owner::Next,
-            (Owner::Before, _) if !self.was_left(exchange, created) => Owner::Before,
-            (_, HandoverStage::Frozen) => Owner::Next,
+            (DecidingEpoch::Next, _) => DecidingEpoch::Next,
+            (DecidingEpoch::Before, _) if !self.was_left(exchange, created) => DecidingEpoch::Before,
+            (_, HandoverStage::Frozen) => DecidingEpoch::Next,
             // Claims that can't be read allow no vote.
-            (_, HandoverStage::Closed(own)) if !own.has(exchange).unwrap_or(false) => Owner::Next,
-            _ => Owner::This,
+            (_, HandoverStage::Closed(own)) if !own.has(exchange).unwrap_or(false) => DecidingEpoch::Next,
+            _ => DecidingEpoch::This,
         }
     }
 
     /// Whether this server may vote for the exchange of this NRO.
     pub fn votes_for(&self, nro: &[u8]) -> bool {
-        let is_own = |(exchange, created)| self.decider(&exchange, created) == Owner::This;
+        let is_own = |(exchange, created)| self.decider(&exchange, created) == DecidingEpoch::This;
         !self.is_bounded()
             || !matches!(self.stage(), HandoverStage::Closing) && terms(nro).is_some_and(is_own)
     }
@@ -168,7 +168,7 @@ impl EpochOwnership {
         match self.stage() {
             HandoverStage::Deciding => false,
             HandoverStage::Stopped | HandoverStage::Closing | HandoverStage::Frozen => true,
-            HandoverStage::Closed(_) => self.owner_of(nro) != Owner::This,
+            HandoverStage::Closed(_) => self.owner_of(nro) != DecidingEpoch::This,
         }
     }
 }
@@ -232,7 +232,7 @@ impl EpochOwnership {
 
     /// Waits until a quorum can vote for the exchange of this NRO: an entry that comes too early would take another round.
     pub async fn until_votable(&self, nro: &[u8]) {
-        let is_left = |created| self.owner(created) == Owner::Before;
+        let is_left = |created| self.owner(created) == DecidingEpoch::Before;
         let awaits_claims =
             self.begins.get().is_some() && !self.has_closings() && !*self.is_taken_over.borrow();
         if awaits_claims && created(nro).is_some_and(is_left) {
@@ -275,7 +275,7 @@ impl EpochOwnership {
     /// None unless the exchange of this NRO was created before a hand-over by closings.
     pub fn ownership_of(&self, nro: &[u8]) -> Option<Ownership> {
         let (exchange, created) = self.closings.get().and_then(|_| terms(nro))?;
-        (self.owner(created) == Owner::Before).then(|| self.ownership(&exchange, created))
+        (self.owner(created) == DecidingEpoch::Before).then(|| self.ownership(&exchange, created))
     }
 
     /// Whether an exchange may be [unknown](Ownership::Unknown).
@@ -351,11 +351,11 @@ mod tests {
             (EpochOwnership::default(), EpochOwnership::default(), EpochOwnership::default());
         let end = |seconds, is_agreed| EpochEnd { with: after(seconds), is_agreed };
         let nro = World::new().nro(1);
-        assert_eq!(one.owner_of(nro.bytes()), Owner::This);
+        assert_eq!(one.owner_of(nro.bytes()), DecidingEpoch::This);
         one.end(end(5, false));
-        assert_eq!(one.owner(after(6)), Owner::Next);
+        assert_eq!(one.owner(after(6)), DecidingEpoch::Next);
         one.cancel_end();
-        assert_eq!(one.owner(after(6)), Owner::This);
+        assert_eq!(one.owner(after(6)), DecidingEpoch::This);
         // What a quorum says stays.
         one.end(end(10, true));
         one.end(end(99, false));
@@ -365,11 +365,11 @@ mod tests {
         three.begin(after(20), 3);
         for second in 0..30 {
             let owners = [&one, &two, &three].map(|tenure| tenure.owner(after(second)));
-            assert_eq!(owners.iter().filter(|owner| **owner == Owner::This).count(), 1, "{second}");
+            assert_eq!(owners.iter().filter(|owner| **owner == DecidingEpoch::This).count(), 1, "{second}");
         }
-        assert_eq!(one.owner(after(11)), Owner::Next);
-        assert_eq!(two.owner_of(nro.bytes()), Owner::Before, "created at {CREATED}");
-        assert_eq!(two.owner_of(b"no NRO"), Owner::This);
+        assert_eq!(one.owner(after(11)), DecidingEpoch::Next);
+        assert_eq!(two.owner_of(nro.bytes()), DecidingEpoch::Before, "created at {CREATED}");
+        assert_eq!(two.owner_of(b"no NRO"), DecidingEpoch::This);
     }
 
     #[test]
@@ -377,7 +377,10 @@ mod tests {
         let tenure = EpochOwnership::default();
         tenure.keep_promised_end(after(5));
         tenure.end(EpochEnd { with: after(10), is_agreed: true });
-        assert_eq!([5, 6].map(|second| tenure.owner(after(second))), [Owner::This, Owner::Next]);
+        assert_eq!(
+            [5, 6].map(|second| tenure.owner(after(second))),
+            [DecidingEpoch::This, DecidingEpoch::Next]
+        );
     }
 
     /// Two exchanges of the first epoch: their NROs and ids.
@@ -401,7 +404,7 @@ mod tests {
         tenure.reach(HandoverStage::Closed(Arc::new(claims(Timestamp::EPOCH, &[id]))));
         tenure.reach(HandoverStage::Stopped);
         assert_eq!(state(), [(true, false), (false, true)]);
-        assert_eq!(tenure.owner_of(&other), Owner::Next);
+        assert_eq!(tenure.owner_of(&other), DecidingEpoch::Next);
         assert!(!tenure.votes_for(b""), "signed bytes that were dropped");
     }
 

@@ -2,7 +2,7 @@
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
-use super::{Outcome, State};
+use super::{LedgerState, Outcome};
 
 /// What may become of a command: the values of the label `outcome`.
 const OUTCOMES: [&str; 7] =
@@ -40,7 +40,7 @@ pub fn decided(outcomes: &[Outcome]) {
 }
 
 /// Brings the gauges up to date.
-pub fn sample(state: &State) {
+pub fn sample(state: &LedgerState) {
     gauge!("fairpost_ledger_sequence").set(state.sequence as f64);
     gauge!("fairpost_evidence_log_size").set(state.log.size() as f64);
 }

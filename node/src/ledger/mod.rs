@@ -40,13 +40,15 @@ pub(crate) mod tests;
 pub mod votes_at_epoch_end;
 pub mod voting_round;
 
-pub use apply::{AppliedEntry, DecidedMails, ExchangeStatus, InvalidEntry, Outcome, apply};
+pub use apply::{AppliedEntry, DecidedMailStatus, DecidedMails, InvalidEntry, Outcome, apply};
 pub use decide::{Decision, decide};
 pub use epoch_ownership::{
-    EpochEnd, EpochOwnership, HandoverStage, Owner, Ownership, PreviousEpochState, created,
+    DecidingEpoch, EpochEnd, EpochOwnership, HandoverStage, Ownership, PreviousEpochState, created,
 };
-pub use record::{Block, Error, Exchange, State};
+pub use record::{DecidedMailRecord, Error, LedgerState, VerdictBlock};
 pub(crate) use record::{read_place, read_time};
 pub use revocation_check::revoked;
-pub use snapshot_rebuild::{ClaimedPosition, LedgerPosition, LogRoot, Progress, Rebuild, VerifiedBlock};
+pub use snapshot_rebuild::{
+    LedgerPosition, LedgerRebuilder, MerkleRootAtEntry, Progress, UnverifiedSnapshotPosition, VerifiedBlock,
+};
 pub use votes_at_epoch_end::VotedMails;

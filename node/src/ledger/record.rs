@@ -5,9 +5,9 @@
 
 use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::cluster_view::View;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, Timestamp};
-use fairpost_proto::merkle::{self, Frontier};
+use fairpost_proto::merkle::{self, MerkleFrontier};
 use fairpost_proto::verdict_leaf::Leaf;
 
 /// Why a record is not one.
@@ -23,42 +23,42 @@ pub enum Error {
 
 /// Where the ledger stands after an entry.
 #[derive(Clone, Debug)]
-pub struct State {
+pub struct LedgerState {
     /// Sequence of the last entry; 0 before the first.
     pub sequence: u64,
     /// Digest of its head; zeros before the first.
     pub head: Digest,
-    /// All that led there, as [`Block::history`] has it; zeros before the first.
+    /// All that led there, as [`VerdictBlock::history`] has it; zeros before the first.
     pub history: Digest,
     pub time: Timestamp,
     /// The evidence log's right edge.
-    pub log: Frontier,
+    pub log: MerkleFrontier,
     /// The level to which the cluster was raised; none: it has that of its view.
-    pub raised: Option<Level>,
+    pub raised: Option<FeatureLevel>,
 }
 
-impl State {
+impl LedgerState {
     /// Before the first entry.
     pub fn empty() -> Self {
         let none = Digest::new([0; 32]);
-        let (time, log) = (Timestamp::EPOCH, Frontier::new());
+        let (time, log) = (Timestamp::EPOCH, MerkleFrontier::new());
         Self { sequence: 0, head: none, history: none, time, log, raised: None }
     }
 
     /// By which rules the next entry is judged.
-    pub fn level(&self, view: &View) -> Level {
+    pub fn level(&self, view: &View) -> FeatureLevel {
         self.raised.unwrap_or_else(|| view.level())
     }
 
     /// The block of the entry after which the ledger stands here, at `index` of Raft's log and with these leaves. Until now the history is that of
     /// the block before; it goes on to this one's.
-    pub fn close(&mut self, index: u64, leaves: Vec<Leaf>) -> Block {
+    pub fn close(&mut self, index: u64, leaves: Vec<Leaf>) -> VerdictBlock {
         self.close_with(index, leaves, Vec::new())
     }
 
     /// The same for an entry that revoked certificates.
-    pub fn close_with(&mut self, index: u64, leaves: Vec<Leaf>, revocations: Vec<Vec<u8>>) -> Block {
-        let mut block = Block {
+    pub fn close_with(&mut self, index: u64, leaves: Vec<Leaf>, revocations: Vec<Vec<u8>>) -> VerdictBlock {
+        let mut block = VerdictBlock {
             sequence: self.sequence,
             index,
             time: self.time,
@@ -102,13 +102,13 @@ impl State {
             (0..count).map(|_| reader.bytes32("a node").map(Digest::new)).collect::<Result<Vec<_>, _>>()?;
         let raised = read_raised(&mut reader, parts > 6)?;
         reader.finish()?;
-        Ok(Self { sequence, head, history, time, log: Frontier::from_parts(size, nodes)?, raised })
+        Ok(Self { sequence, head, history, time, log: MerkleFrontier::from_parts(size, nodes)?, raised })
     }
 }
 
 /// What one entry added: its leaves, and the evidence log after them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Block {
+pub struct VerdictBlock {
     pub sequence: u64,
     /// Its index in Raft's log, by which its first-seen time is found.
     pub index: u64,
@@ -121,12 +121,12 @@ pub struct Block {
     /// entries.
     pub history: Digest,
     /// The level to which the cluster was raised by this entry or an earlier one.
-    pub raised: Option<Level>,
+    pub raised: Option<FeatureLevel>,
     /// The revocations of certificates by this entry, as they came ([`fairpost_proto::revocation`]).
     pub revocations: Vec<Vec<u8>>,
 }
 
-impl Block {
+impl VerdictBlock {
     /// The history with this block, behind one with the history `before`, or zeros: SHA-256 over that and the CBOR array of sequence, time, log
     /// size, log root, head and leaves, the level if it was ever raised, and revocations if there are any.
     ///
@@ -208,18 +208,18 @@ impl Block {
 }
 
 /// Records have one part more once the level was raised: until then an earlier version reads them.
-fn write_raised(writer: &mut Writer, raised: Option<Level>) {
+fn write_raised(writer: &mut Writer, raised: Option<FeatureLevel>) {
     if let Some(level) = raised {
         writer.uint(u64::from(level.get()));
     }
 }
 
-fn read_raised(reader: &mut Reader<'_>, is_there: bool) -> Result<Option<Level>, cbor::Error> {
+fn read_raised(reader: &mut Reader<'_>, is_there: bool) -> Result<Option<FeatureLevel>, cbor::Error> {
     if !is_there {
         return Ok(None);
     }
     let found = reader.uint()?;
-    let level = u16::try_from(found).ok().and_then(Level::new).ok_or(cbor::Error::Value {
+    let level = u16::try_from(found).ok().and_then(FeatureLevel::new).ok_or(cbor::Error::Value {
         what: "the cluster's level",
         expected: "one that this version supports: upgrade fairpostd",
         found: found.to_string(),
@@ -229,7 +229,7 @@ fn read_raised(reader: &mut Reader<'_>, is_there: bool) -> Result<Option<Level>,
 
 /// A decided exchange, with the evidence as it came.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Exchange {
+pub struct DecidedMailRecord {
     pub leaf: Leaf,
     /// The entry that decided it.
     pub sequence: u64,
@@ -243,7 +243,7 @@ pub struct Exchange {
     pub dropped: Option<Timestamp>,
 }
 
-impl Exchange {
+impl DecidedMailRecord {
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.array(6).bytes(&self.leaf.to_bytes()).uint(self.sequence).uint(u64::from(self.place));

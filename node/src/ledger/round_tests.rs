@@ -1,9 +1,9 @@
 //! Tests of later voting rounds, with real signatures.
 
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{Command, NewRoundJustification};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use proptest::prelude::*;
 
 use super::tests::Memory;
@@ -13,12 +13,19 @@ use crate::testing::{LIFETIME, World, after};
 
 const GRACE: u64 = 30;
 
-fn second() -> Round {
-    Round::new(2).unwrap()
+fn second() -> VotingRound {
+    VotingRound::new(2).unwrap()
 }
 
 fn opened(world: &World, last: u32, opening: &NewRoundJustification) -> Result<Leaf, Error> {
-    open(Level::NEWEST, &world.view, &nro(opening)?, Round::new(last).unwrap(), opening, Timestamp::EPOCH)
+    open(
+        FeatureLevel::NEWEST,
+        &world.view,
+        &nro(opening)?,
+        VotingRound::new(last).unwrap(),
+        opening,
+        Timestamp::EPOCH,
+    )
 }
 
 /// The second round of exchange 1: each member's receipt, if it saw one, and its clock.
@@ -181,7 +188,7 @@ fn only_a_quorums_own_statements_for_this_round_open_it() {
     assert!(matches!(refused, Error::Signer { .. }) && !refused.is_lie(), "{refused}");
     let refused = with(&|statement| statement.exchange = ExchangeId::new([9; 32])).unwrap_err();
     assert!(matches!(refused, Error::Exchange { .. }), "{refused}");
-    let refused = with(&|statement| statement.round = Round::new(3).unwrap()).unwrap_err();
+    let refused = with(&|statement| statement.round = VotingRound::new(3).unwrap()).unwrap_err();
     assert!(matches!(refused, Error::Round { .. }), "{refused}");
 
     let good = [0, 1, 2, 3].map(|member| statement(member, &|_| {}));

@@ -5,24 +5,24 @@
 //!
 //! # Specification
 //!
-//! The target [`State`] comes first. Then each entry's [`Block`] follows, and directly after it its exchanges in leaf
-//! order. An exchange may lack its signed evidence if the retention period is over, by the state's time or by that of a
-//! later entry that the sender already had.
+//! The target [`LedgerState`] comes first. Then each entry's [`VerdictBlock`] follows, and directly after it its
+//! exchanges in leaf order. An exchange may lack its signed evidence if the retention period is over, by the state's
+//! time or by that of a later entry that the sender already had.
 //!
 //! A receiver that already has a prefix, from any snapshot, reports its [`LedgerPosition`] and resumes there
-//! ([`Rebuild::resume_from`]).
+//! ([`LedgerRebuilder::resume_from`]).
 //!
 //! # Relies on
 //!
 //! Before accepting further records, the caller checks that a quorum has signed the state's log
-//! ([`Rebuild::target_root`]). Before using the result, it checks that an honest member had the state's history. It
-//! also checks that each exchange appears once per round, starting with the first, because this module keeps no state
-//! that grows with the ledger.
+//! ([`LedgerRebuilder::target_root`]). Before using the result, it checks that an honest member had the state's
+//! history. It also checks that each exchange appears once per round, starting with the first, because this module
+//! keeps no state that grows with the ledger.
 //!
 //! # Guarantees
 //!
 //! The result is exactly that log: every leaf is in its position, in a block whose size and root match the leaves, and
-//! every exchange has its block's leaf and the NRO and evidence that the leaf names ([`Rebuild::finish`];
+//! every exchange has its block's leaf and the NRO and evidence that the leaf names ([`LedgerRebuilder::finish`];
 //! `a_snapshot_with_any_record_changed_is_refused`). The state's history and last header match the blocks: changing an
 //! entry's verdicts, time or header changes the history (`a_history_tells_what_came_with_which_entry`). There are no
 //! more records than the state declares (`more_than_the_state_says_is_refused_at_once`).
@@ -31,23 +31,23 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use fairpost_proto::cbor::{Reader, Writer};
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, Span, Timestamp};
-use fairpost_proto::merkle::Frontier;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::merkle::MerkleFrontier;
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
-use super::{Block, Error, Exchange, State, read_place};
+use super::{DecidedMailRecord, Error, LedgerState, VerdictBlock, read_place};
 
 /// A log as it stood after an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LogRoot {
+pub struct MerkleRootAtEntry {
     pub sequence: u64,
     pub size: u64,
     pub root: Digest,
 }
 
-impl From<&Block> for LogRoot {
-    fn from(block: &Block) -> Self {
+impl From<&VerdictBlock> for MerkleRootAtEntry {
+    fn from(block: &VerdictBlock) -> Self {
         Self { sequence: block.sequence, size: block.log_size, root: block.log_root }
     }
 }
@@ -57,7 +57,7 @@ impl From<&Block> for LogRoot {
 pub struct LedgerPosition {
     /// The last entry that is there,
     pub sequence: u64,
-    /// its history ([`Block::history`]),
+    /// its history ([`VerdictBlock::history`]),
     pub history: Digest,
     /// and how many of its exchanges.
     pub exchanges: u32,
@@ -88,25 +88,25 @@ impl LedgerPosition {
 
 /// Where a snapshot says that everybody's ledger stood.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClaimedPosition {
+pub struct UnverifiedSnapshotPosition {
     /// When Raft's log was committed, and applied, up to this position
     /// ([`AppliedEntry::position`](crate::consensus::state_machine_trait::AppliedPosition::position)),
     pub position: Bytes,
     /// this was the last entry,
     pub sequence: u64,
-    /// and this its history ([`Block::history`]).
+    /// and this its history ([`VerdictBlock::history`]).
     pub history: Digest,
 }
 
 /// Where the next record goes on.
 pub struct Progress {
-    log: Frontier,
+    log: MerkleFrontier,
     /// Sequence, index and time of the last block.
     last: (u64, u64, Timestamp),
     /// The last block's head, and its history.
     led: (Digest, Digest),
     /// The level to which the cluster was raised by then.
-    raised: Option<Level>,
+    raised: Option<FeatureLevel>,
     /// The leaves of the last block whose exchanges have not come yet.
     awaited: VecDeque<Leaf>,
     place: u32,
@@ -114,7 +114,7 @@ pub struct Progress {
 
 impl Progress {
     /// Behind the entry of this block, after which the ledger stood so.
-    pub fn behind(state: State, last: &Block) -> Self {
+    pub fn behind(state: LedgerState, last: &VerdictBlock) -> Self {
         let place = u32::try_from(last.leaves.len()).unwrap_or(u32::MAX);
         let (led, last) = ((last.head, last.history), (last.sequence, last.index, last.time));
         Self { log: state.log, last, led, raised: state.raised, awaited: VecDeque::new(), place }
@@ -127,8 +127,8 @@ impl Progress {
 }
 
 /// Records on their way in.
-pub struct Rebuild {
-    state: State,
+pub struct LedgerRebuilder {
+    state: LedgerState,
     retention: Span,
     latest: Timestamp,
     progress: Progress,
@@ -136,7 +136,7 @@ pub struct Rebuild {
 
 /// A block that holds so far.
 pub struct VerifiedBlock {
-    pub block: Block,
+    pub block: VerdictBlock,
     /// The evidence log's nodes that it completed.
     pub nodes: Vec<(u8, u64, Digest)>,
 }
@@ -145,15 +145,15 @@ fn wrong(problem: String) -> Error {
     Error::Inconsistent(problem)
 }
 
-impl Rebuild {
+impl LedgerRebuilder {
     /// Begins with the state, which comes first. Signed bytes are kept for `retention`, and no entry can be of a time after `latest`.
     ///
     /// # Errors
     ///
     /// If it is no state.
     pub fn toward(state: &[u8], retention: Span, latest: Timestamp) -> Result<Self, Error> {
-        let state = State::parse(state)?;
-        let State { log, head, history, .. } = State::empty();
+        let state = LedgerState::parse(state)?;
+        let LedgerState { log, head, history, .. } = LedgerState::empty();
         let (last, awaited) = ((0, 0, Timestamp::EPOCH), VecDeque::new());
         let progress = Progress { log, last, led: (head, history), raised: None, awaited, place: 0 };
         Ok(Self { state, retention, latest, progress })
@@ -170,13 +170,17 @@ impl Rebuild {
     }
 
     /// The state that the rest leads to.
-    pub const fn state(&self) -> &State {
+    pub const fn state(&self) -> &LedgerState {
         &self.state
     }
 
     /// The log that the rest leads to.
-    pub fn target_root(&self) -> LogRoot {
-        LogRoot { sequence: self.state.sequence, size: self.state.log.size(), root: self.state.log.root() }
+    pub fn target_root(&self) -> MerkleRootAtEntry {
+        MerkleRootAtEntry {
+            sequence: self.state.sequence,
+            size: self.state.log.size(),
+            root: self.state.log.root(),
+        }
     }
 
     /// Takes the next block.
@@ -185,7 +189,7 @@ impl Rebuild {
     ///
     /// If it does not follow, or is not what it says.
     pub fn block(&mut self, bytes: &[u8]) -> Result<VerifiedBlock, Error> {
-        let block = Block::parse(bytes)?;
+        let block = VerdictBlock::parse(bytes)?;
         let (sequence, index, time) = self.progress.last;
         self.complete()?;
         if block.sequence != sequence.saturating_add(1) {
@@ -206,7 +210,7 @@ impl Rebuild {
         }
         let mut nodes = Vec::new();
         for leaf in &block.leaves {
-            if leaf.round == Round::FIRST && leaf.time != block.time {
+            if leaf.round == VotingRound::FIRST && leaf.time != block.time {
                 return Err(wrong(format!(
                     "the snapshot's record of mail {} has time {}, but the block that contains the record has time {}",
                     leaf.exchange, leaf.time, block.time
@@ -247,8 +251,8 @@ impl Rebuild {
     /// # Errors
     ///
     /// If it is not the one that comes next, or is not what its leaf says.
-    pub fn exchange(&mut self, bytes: &[u8]) -> Result<Exchange, Error> {
-        let exchange = Exchange::parse(bytes)?;
+    pub fn exchange(&mut self, bytes: &[u8]) -> Result<DecidedMailRecord, Error> {
+        let exchange = DecidedMailRecord::parse(bytes)?;
         let id = exchange.leaf.exchange;
         let (expected, found) =
             ((self.progress.last.0, self.progress.place), (exchange.sequence, exchange.place));
@@ -297,9 +301,9 @@ impl Rebuild {
     /// # Errors
     ///
     /// If something is missing.
-    pub fn finish(self) -> Result<State, Error> {
+    pub fn finish(self) -> Result<LedgerState, Error> {
         self.complete()?;
-        let found = LogRoot {
+        let found = MerkleRootAtEntry {
             sequence: self.progress.last.0,
             size: self.progress.log.size(),
             root: self.progress.log.root(),

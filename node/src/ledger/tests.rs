@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::convert::Infallible;
 
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command, Entry};
 use fairpost_proto::revocation::ApprovedRevocation;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use proptest::prelude::*;
 
 use super::*;
@@ -17,11 +17,11 @@ use crate::testing::{LIFETIME, World, after};
 /// A ledger in memory.
 #[derive(Clone)]
 pub(crate) struct Memory {
-    pub(crate) state: State,
-    pub(crate) blocks: Vec<Block>,
-    pub(crate) exchanges: HashMap<ExchangeId, Exchange>,
+    pub(crate) state: LedgerState,
+    pub(crate) blocks: Vec<VerdictBlock>,
+    pub(crate) exchanges: HashMap<ExchangeId, DecidedMailRecord>,
     /// Exchanges as earlier rounds had them.
-    pub(crate) earlier: Vec<Exchange>,
+    pub(crate) earlier: Vec<DecidedMailRecord>,
 }
 
 impl DecidedMails for Memory {
@@ -38,14 +38,14 @@ impl DecidedMails for Memory {
         }))
     }
 
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<ExchangeStatus>, Infallible> {
-        Ok(self.exchanges.get(exchange).map(ExchangeStatus::from))
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailStatus>, Infallible> {
+        Ok(self.exchanges.get(exchange).map(DecidedMailStatus::from))
     }
 }
 
 impl Memory {
     pub(crate) fn new() -> Self {
-        Self { state: State::empty(), blocks: vec![], exchanges: HashMap::new(), earlier: vec![] }
+        Self { state: LedgerState::empty(), blocks: vec![], exchanges: HashMap::new(), earlier: vec![] }
     }
 
     /// Applies an entry's bytes.
@@ -159,16 +159,19 @@ fn an_upgrade_counts_from_the_next_entry_on() {
     let receipt: Command = world.command(1, Verdict::Released).into();
     let outcomes = ledger.order(&world, after(10), &[world.upgrade(2, 2), receipt.clone()]);
     assert!(matches!(outcomes[..], [Outcome::NotUpgraded(_), Outcome::Invalid(_)]), "{outcomes:?}");
-    assert_eq!((ledger.state.raised, ledger.state.level(&world.view)), (None, Level::FIRST));
+    assert_eq!((ledger.state.raised, ledger.state.level(&world.view)), (None, FeatureLevel::FIRST));
 
     let outcomes = ledger.order(&world, after(11), &[world.upgrade(2, 3), receipt.clone()]);
-    assert!(matches!(outcomes[..], [Outcome::Upgraded(Level::SECOND), Outcome::Invalid(_)]), "{outcomes:?}");
+    assert!(
+        matches!(outcomes[..], [Outcome::Upgraded(FeatureLevel::SECOND), Outcome::Invalid(_)]),
+        "{outcomes:?}"
+    );
     let outcomes = ledger.order(&world, after(12), &[receipt, world.upgrade(1, 3)]);
     assert_eq!(decided(&outcomes[0]), Some(Verdict::Released));
-    assert!(matches!(outcomes[1], Outcome::Upgraded(Level::SECOND)), "no cluster goes back");
+    assert!(matches!(outcomes[1], Outcome::Upgraded(FeatureLevel::SECOND)), "no cluster goes back");
     assert_eq!(
         ledger.blocks.iter().map(|block| block.raised).collect::<Vec<_>>()[1..],
-        [Some(Level::SECOND); 2]
+        [Some(FeatureLevel::SECOND); 2]
     );
 }
 
@@ -180,7 +183,7 @@ fn entries_must_follow_one_another() {
     let before = ledger.state.log.root();
     let command = [world.command(2, Verdict::Released)];
     let state = ledger.state.clone();
-    let with = |change: &dyn Fn(&mut State)| {
+    let with = |change: &dyn Fn(&mut LedgerState)| {
         let mut other = state.clone();
         change(&mut other);
         world.entry(0, &other, after(11), &command)
@@ -210,12 +213,12 @@ fn records_come_back_as_they_were_written() {
         &[world.command(1, Verdict::Released), world.command(2, Verdict::Refused)],
     );
     for block in &ledger.blocks {
-        assert_eq!(Block::parse(&block.to_bytes()).unwrap(), *block);
+        assert_eq!(VerdictBlock::parse(&block.to_bytes()).unwrap(), *block);
     }
     for exchange in ledger.exchanges.values() {
-        assert_eq!(Exchange::parse(&exchange.to_bytes()).unwrap(), *exchange);
+        assert_eq!(DecidedMailRecord::parse(&exchange.to_bytes()).unwrap(), *exchange);
     }
-    let state = State::parse(&ledger.state.to_bytes()).unwrap();
+    let state = LedgerState::parse(&ledger.state.to_bytes()).unwrap();
     assert_eq!(
         (state.sequence, state.head, state.log.root()),
         (1, ledger.state.head, ledger.state.log.root())
@@ -225,8 +228,8 @@ fn records_come_back_as_they_were_written() {
 /// A snapshot's records: each block with its exchanges.
 #[derive(Clone)]
 struct Told {
-    state: State,
-    blocks: Vec<(Block, Vec<Exchange>)>,
+    state: LedgerState,
+    blocks: Vec<(VerdictBlock, Vec<DecidedMailRecord>)>,
 }
 
 impl Memory {
@@ -241,7 +244,7 @@ impl Memory {
 impl Told {
     /// Makes places, sizes, roots and histories those of the leaves as they stand, as a liar would.
     fn fit(&mut self) {
-        let mut state = State::empty();
+        let mut state = LedgerState::empty();
         for (block, exchanges) in &mut self.blocks {
             for leaf in &block.leaves {
                 state.log.push(leaf.hash());
@@ -255,14 +258,14 @@ impl Told {
         self.state = state;
     }
 
-    fn rebuild(&self, world: &World) -> Result<State, Error> {
+    fn rebuild(&self, world: &World) -> Result<LedgerState, Error> {
         self.rebuild_by(world, self.state.time)
     }
 
     /// The same, where the sender may have had entries up to this time.
-    fn rebuild_by(&self, world: &World, latest: Timestamp) -> Result<State, Error> {
+    fn rebuild_by(&self, world: &World, latest: Timestamp) -> Result<LedgerState, Error> {
         let retention = world.view.parameters().retention;
-        let mut rebuild = Rebuild::toward(&self.state.to_bytes(), retention, latest)?;
+        let mut rebuild = LedgerRebuilder::toward(&self.state.to_bytes(), retention, latest)?;
         for (block, exchanges) in &self.blocks {
             assert_eq!(rebuild.block(&block.to_bytes())?.block, *block);
             for exchange in exchanges {
@@ -314,7 +317,7 @@ fn a_snapshot_with_any_record_changed_is_refused() {
         ("the state's history", &|told| told.state.history = Digest::of(b"another history")),
         ("the state's sequence", &|told| told.state.sequence = 1),
         ("the state's time", &|told| told.state.time = after(12)),
-        ("the state's log", &|told| told.state.log = fairpost_proto::merkle::Frontier::new()),
+        ("the state's log", &|told| told.state.log = fairpost_proto::merkle::MerkleFrontier::new()),
     ];
     for (what, change) in breaks {
         let mut told = whole.clone();
@@ -358,10 +361,10 @@ fn a_history_tells_what_came_with_which_entry() {
 #[test]
 fn a_history_is_a_digest_that_others_can_compute() {
     let (digest, time) = (|byte| Digest::new([byte; 32]), Timestamp::from_seconds(5).unwrap());
-    let (exchange, round, verdict) = (ExchangeId::new([1; 32]), Round::FIRST, Verdict::Released);
+    let (exchange, round, verdict) = (ExchangeId::new([1; 32]), VotingRound::FIRST, Verdict::Released);
     let leaf = Leaf { exchange, round, verdict, time, nro: digest(2), evidence: Some(digest(3)) };
     let (log_root, head, leaves, history) = (digest(4), digest(5), vec![leaf], digest(0));
-    let block = Block {
+    let block = VerdictBlock {
         sequence: 2,
         index: 9,
         time,
@@ -471,7 +474,7 @@ fn nothing_is_recorded_under_a_revoked_certificate() {
     let revocations: Vec<_> = ledger.blocks.iter().map(|block| block.revocations.len()).collect();
     assert_eq!(revocations, [0, 1, 0], "once is enough");
     for block in &ledger.blocks {
-        assert_eq!(Block::parse(&block.to_bytes()).unwrap(), *block);
+        assert_eq!(VerdictBlock::parse(&block.to_bytes()).unwrap(), *block);
     }
     // An exchange of whoever lost a key comes to its end.
     ledger.order(&world, after(4), &[world.revocation(&world.sender, 3)]);

@@ -36,10 +36,10 @@
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence::{self, Nro};
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{Command, Entry, NewRoundJustification};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{self, QuorumCertificate};
 use fairpost_proto::voting_round::RoundChangeStatement;
 
@@ -77,7 +77,7 @@ pub enum Error {
     #[error(
         "a request for a new voting round (number {place} in the list) names round {found}, expected {expected}"
     )]
-    Round { place: usize, expected: Round, found: Round },
+    Round { place: usize, expected: VotingRound, found: VotingRound },
     #[error("only {found} members have signed a request for a new voting round, but {needed} are required")]
     Count { needed: usize, found: usize },
     #[error(
@@ -129,17 +129,17 @@ pub fn check(view: &View, opening: &NewRoundJustification) -> Result<(), Error> 
     let exchange = nro(opening)?.payload().terms.exchange();
     let first = opening.statements.first().map(|bytes| Signed::<RoundChangeStatement>::parse(bytes));
     let first = first.transpose().map_err(|source| Error::Statement { place: 0, source })?;
-    let round = first.map_or(Round::FIRST, |first| first.payload().round);
+    let round = first.map_or(VotingRound::FIRST, |first| first.payload().round);
     statements(view, exchange, round, &opening.statements).map(drop)
 }
 
 /// The one leaf that may be voted for in the round after `last`, which is the last one in the applied log of the exchange
 /// that the NRO is about; `now` is the time of the entry that opens it, and `level` has the rules that count in it.
 pub fn open(
-    level: Level,
+    level: FeatureLevel,
     view: &View,
     nro: &Signed<Nro>,
-    last: Round,
+    last: VotingRound,
     opening: &NewRoundJustification,
     now: Timestamp,
 ) -> Result<Leaf, Error> {
@@ -211,7 +211,7 @@ impl RoundChangeContent {
     pub fn of(view: &View, statement: &RoundChangeStatement) -> Self {
         let RoundChangeStatement { certificate, receipt, clock, .. } = statement;
         let is_inherited = |certificate: &&QuorumCertificate| {
-            view.level() >= Level::FOURTH && certificate.epoch() < Some(view.epoch())
+            view.level() >= FeatureLevel::FOURTH && certificate.epoch() < Some(view.epoch())
         };
         let inherited = certificate.as_ref().filter(is_inherited).map(|certificate| *certificate.leaf());
         let certified = certificate.as_ref().filter(|_| inherited.is_none()).map(|it| *it.leaf());
@@ -238,7 +238,7 @@ pub fn choose(stated: &[RoundChangeContent], expires: Timestamp, f: usize) -> Ro
     }
     // If an earlier epoch can have made a token, every honest member has inherited its leaf.
     let inherited =
-        || stated.iter().filter_map(|it| it.inherited).map(|leaf| Leaf { round: Round::FIRST, ..leaf });
+        || stated.iter().filter_map(|it| it.inherited).map(|leaf| Leaf { round: VotingRound::FIRST, ..leaf });
     if let Some(leaf) = inherited().find(|leaf| inherited().filter(|other| other == leaf).count() > f) {
         return RoundDecision::Certified(leaf);
     }
@@ -261,7 +261,7 @@ pub fn choose(stated: &[RoundChangeContent], expires: Timestamp, f: usize) -> Ro
 fn statements(
     view: &View,
     exchange: ExchangeId,
-    round: Round,
+    round: VotingRound,
     statements: &[Vec<u8>],
 ) -> Result<Vec<RoundChangeContent>, Error> {
     let (needed, found) = (view.quorum().q(), statements.len());
@@ -286,7 +286,7 @@ fn statements(
 fn statement(
     view: &View,
     exchange: ExchangeId,
-    round: Round,
+    round: VotingRound,
     place: usize,
     signed: &Signed<RoundChangeStatement>,
 ) -> Result<RoundChangeContent, Error> {
@@ -311,7 +311,7 @@ fn statement(
 pub fn holds(
     view: &View,
     exchange: ExchangeId,
-    round: Round,
+    round: VotingRound,
     signed: &Signed<RoundChangeStatement>,
 ) -> Result<(), Error> {
     statement(view, exchange, round, 0, signed).map(drop)
@@ -320,7 +320,7 @@ pub fn holds(
 /// What opened this leaf's round in this entry, with only the evidence that the leaf names. Nobody has read the rest: it may be anything, and so large that
 /// no leader could order it again.
 pub fn opening(view: &View, leaf: &Leaf, entry: &Entry) -> Option<NewRoundJustification> {
-    let last = leaf.round.get().checked_sub(1).and_then(Round::new)?;
+    let last = leaf.round.get().checked_sub(1).and_then(VotingRound::new)?;
     let time = entry.head.payload().time;
     let openings = entry.commands.iter().filter_map(|command| match command {
         // Others in this entry cost no more than this.
@@ -332,7 +332,7 @@ pub fn opening(view: &View, leaf: &Leaf, entry: &Entry) -> Option<NewRoundJustif
         // The cluster may have been raised since.
         let opened =
             |level| self::open(level, view, &nro, last, opening, time).is_ok_and(|made| made == *leaf);
-        [Level::NEWEST, Level::FIRST].into_iter().any(opened)
+        [FeatureLevel::NEWEST, FeatureLevel::FIRST].into_iter().any(opened)
     });
     let opened = opened.next()?;
     let named = |verdict| {

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use fairpost_api::tls::{ChannelOptions, Credentials, Pin, Target, TargetError, channel, client_config};
+use fairpost_api::tls::{
+    ChannelOptions, Credentials, ExpectedPeer, Target, TargetError, channel, client_config,
+};
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::consensus_client::ConsensusClient;
 use fairpost_api::v1::peer_client::PeerClient;
@@ -19,7 +21,7 @@ use fairpost_proto::cluster_view::{self, View};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::log_entry::{Command, EntryHeader};
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 use futures::future::{BoxFuture, join_all};
 use tokio::sync::{mpsc, oneshot};
@@ -32,11 +34,11 @@ use tracing::debug;
 
 use super::queues::{self, ForwardedCommand, OutgoingVote, ShareQuery};
 use super::{CallFuture, LogResetStatus, Members, VoteReceiver, wire};
-use crate::host::trace_spans::RemoteParent;
-use crate::ledger::ClaimedPosition;
+use crate::host::trace_spans::RemoteSpanContext;
+use crate::ledger::UnverifiedSnapshotPosition;
 use crate::messages::{
-    CertificateBundle, EVIDENCE, ReceivedVote, ReplicatedVerdictSignature, RoundChangeReply, ShareReply,
-    ShareRequestError, TOKENS,
+    EVIDENCE, QuorumCertificateBundle, ReceivedVote, ReplicatedVerdictSignature, RoundChangeReply,
+    ShareReply, ShareRequestError, TOKENS,
 };
 
 /// How long a call to a member may take.
@@ -162,7 +164,7 @@ impl MemberClients {
         let member = self.members.get(usize::from(leader)).ok_or("the leader is not a member")?;
         let (answer, receiver) = oneshot::channel();
         let forward =
-            ForwardedCommand { command: command.to_bytes(), parent: RemoteParent::current(), answer };
+            ForwardedCommand { command: command.to_bytes(), parent: RemoteSpanContext::current(), answer };
         member.commands.try_send(forward).map_err(|_| "too many commands are queued for the leader")?;
         receiver.await.map_err(|_| "the call ended without an answer")?
     }
@@ -190,7 +192,7 @@ pub fn for_epoch(channel: Channel, epoch: u32) -> EpochChannel {
 pub(crate) fn connect(member: &cluster_view::Member, credentials: &Credentials) -> Result<Channel, Error> {
     let target: Target =
         member.address.parse().map_err(|source| Error::Address { name: member.name.clone(), source })?;
-    let config = client_config(Pin::Identity(member.identity), Some(credentials))
+    let config = client_config(ExpectedPeer::Identity(member.identity), Some(credentials))
         .map_err(|error| Error::Tls(error.to_string()))?;
     // When the network is back, TCP goes on sending only after a pause as long as the outage: a connection that
     // gave no sign of life is made anew long before.
@@ -287,7 +289,12 @@ impl Members for MemberClients {
         })
     }
 
-    fn statement(&self, member: u16, exchange: ExchangeId, round: Round) -> CallFuture<RoundChangeReply> {
+    fn statement(
+        &self,
+        member: u16,
+        exchange: ExchangeId,
+        round: VotingRound,
+    ) -> CallFuture<RoundChangeReply> {
         let client = self.of(member, |member| &member.peer);
         Box::pin(async move {
             let (exchange, round) = (exchange.as_bytes().to_vec(), round.get());
@@ -306,7 +313,7 @@ impl Members for MemberClients {
 
     fn share(&self, member: u16, exchange: ExchangeId) -> BoxFuture<'static, ShareReply> {
         let (answer, receiver) = oneshot::channel();
-        let ask = ShareQuery { exchange, parent: RemoteParent::current(), answer };
+        let ask = ShareQuery { exchange, parent: RemoteSpanContext::current(), answer };
         let queue = self.of(member, |member| &member.shares);
         Box::pin(async move {
             let none = |problem: &str| ShareRequestError::None(problem.to_owned());
@@ -318,7 +325,7 @@ impl Members for MemberClients {
         })
     }
 
-    fn hand_over(&self, member: u16, handed: CertificateBundle) -> BoxFuture<'static, ShareReply> {
+    fn hand_over(&self, member: u16, handed: QuorumCertificateBundle) -> BoxFuture<'static, ShareReply> {
         let client = self.of(member, |member| &member.peer);
         let request = timed(TIMEOUT, wire::hand_over(&handed));
         Box::pin(async move {
@@ -356,7 +363,7 @@ impl Members for MemberClients {
         })
     }
 
-    fn committed(&self, claim: ClaimedPosition) -> BoxFuture<'static, usize> {
+    fn committed(&self, claim: UnverifiedSnapshotPosition) -> BoxFuture<'static, usize> {
         let (position, history) = (claim.position.to_vec(), claim.history.as_bytes().to_vec());
         let request = GetVotesRequest { sequences: vec![], position, last: claim.sequence, history };
         let answers = self.ask_all(&request);

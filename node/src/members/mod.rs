@@ -15,14 +15,14 @@ use std::future::ready;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::log_entry::EntryHeader;
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 use futures::future::BoxFuture;
 
 pub use self::calls::{EpochChannel, Error, MemberClients, for_epoch};
-use crate::ledger::ClaimedPosition;
+use crate::ledger::UnverifiedSnapshotPosition;
 use crate::messages::{
-    CertificateBundle, ReceivedVote, ReplicatedVerdictSignature, RoundChangeReply, ShareReply,
+    QuorumCertificateBundle, ReceivedVote, ReplicatedVerdictSignature, RoundChangeReply, ShareReply,
     ShareRequestError,
 };
 
@@ -80,7 +80,12 @@ pub trait Members: Send + Sync + 'static {
     }
 
     /// A member's statement for a round of an exchange, with the evidence that it has.
-    fn statement(&self, member: u16, exchange: ExchangeId, round: Round) -> CallFuture<RoundChangeReply> {
+    fn statement(
+        &self,
+        member: u16,
+        exchange: ExchangeId,
+        round: VotingRound,
+    ) -> CallFuture<RoundChangeReply> {
         let _ = (member, exchange, round);
         unreached()
     }
@@ -91,7 +96,7 @@ pub trait Members: Send + Sync + 'static {
     }
 
     /// Hands a member what it lacks for its share; gives that.
-    fn hand_over(&self, member: u16, bundle: CertificateBundle) -> BoxFuture<'static, ShareReply> {
+    fn hand_over(&self, member: u16, bundle: QuorumCertificateBundle) -> BoxFuture<'static, ShareReply> {
         let _ = (member, bundle);
         Box::pin(ready(Err(ShareRequestError::None(UNREACHED.to_owned()))))
     }
@@ -113,7 +118,7 @@ pub trait Members: Send + Sync + 'static {
     }
 
     /// How many of the others say that this is so by their own log and ledger.
-    fn committed(&self, claim: ClaimedPosition) -> BoxFuture<'static, usize> {
+    fn committed(&self, claim: UnverifiedSnapshotPosition) -> BoxFuture<'static, usize> {
         drop(claim);
         Box::pin(ready(0))
     }

@@ -23,7 +23,7 @@ use tracing::debug;
 use super::calls::EpochChannel;
 use super::calls::{TIMEOUT, answered, describe, timed, within};
 use super::{VoteReceiver, wire};
-use crate::host::trace_spans::{self, RemoteParent};
+use crate::host::trace_spans::{self, RemoteSpanContext};
 use crate::messages::{PartialOrFullSignature, ReceivedVote, ShareReply, ShareRequestError};
 
 /// How many votes go in one message.
@@ -43,7 +43,7 @@ const ALL_SHARES: Duration = Duration::from_secs(6);
 
 pub(super) struct ShareQuery {
     pub(super) exchange: ExchangeId,
-    pub(super) parent: Option<RemoteParent>,
+    pub(super) parent: Option<RemoteSpanContext>,
     pub(super) answer: oneshot::Sender<ShareReply>,
 }
 
@@ -55,7 +55,7 @@ pub(super) enum OutgoingVote {
 /// A command on its way to whoever leads.
 pub(super) struct ForwardedCommand {
     pub(super) command: Vec<u8>,
-    pub(super) parent: Option<RemoteParent>,
+    pub(super) parent: Option<RemoteSpanContext>,
     pub(super) answer: oneshot::Sender<Result<CommandResult, String>>,
 }
 

@@ -11,7 +11,7 @@ use fairpost_proto::voting_round::CertificateAcknowledgement;
 use tonic::Status;
 
 use super::error;
-use crate::messages::{CertificateBundle, ReceivedVote, ReplicatedVerdictSignature};
+use crate::messages::{QuorumCertificateBundle, ReceivedVote, ReplicatedVerdictSignature};
 
 /// Of how many entries the votes are read from disk for one answer. They are proved and signed anew: that takes a thread its time.
 pub(crate) const OLD: usize = 64;
@@ -36,7 +36,7 @@ pub(crate) fn acknowledgement(bytes: &[u8]) -> Result<Signed<CertificateAcknowle
     Signed::parse(bytes).map_err(|fault| error::bad_field("acknowledgements", "malformed", fault.to_string()))
 }
 
-pub(crate) fn hand_over(handed: &CertificateBundle) -> HandOverRequest {
+pub(crate) fn hand_over(handed: &QuorumCertificateBundle) -> HandOverRequest {
     HandOverRequest {
         certificate: handed.certificate().to_bytes(),
         nro: handed.demand().nro.clone(),
@@ -46,7 +46,10 @@ pub(crate) fn hand_over(handed: &CertificateBundle) -> HandOverRequest {
 }
 
 /// What is handed over, as it comes in: it holds.
-pub(crate) fn received_bundle(view: &View, message: HandOverRequest) -> Result<CertificateBundle, Status> {
+pub(crate) fn received_bundle(
+    view: &View,
+    message: HandOverRequest,
+) -> Result<QuorumCertificateBundle, Status> {
     let HandOverRequest { certificate, nro, evidence, acknowledgements } = message;
     bounded("acknowledgements", acknowledgements.len(), Quorum::MAX_SERVERS)?;
     let certificate = QuorumCertificate::parse(&certificate)
@@ -54,7 +57,7 @@ pub(crate) fn received_bundle(view: &View, message: HandOverRequest) -> Result<C
     let acknowledgements =
         acknowledgements.iter().map(|bytes| acknowledgement(bytes)).collect::<Result<_, _>>()?;
     let evidence = Some(evidence).filter(|evidence| !evidence.is_empty());
-    let handed = CertificateBundle::new(view, certificate, nro, evidence, acknowledgements);
+    let handed = QuorumCertificateBundle::new(view, certificate, nro, evidence, acknowledgements);
     handed.map_err(|fault| error::bad_field("certificate", "invalid", fault.to_string()))
 }
 

@@ -11,7 +11,7 @@ use fairpost_proto::threshold_signing::{SignatureShare, Token};
 use fairpost_proto::vote::Vote;
 use fairpost_proto::voting_round::RoundChangeStatement;
 
-pub use self::quorum_certificate::CertificateBundle;
+pub use self::quorum_certificate::QuorumCertificateBundle;
 
 /// The most tokens in one call, and the most that are asked for with one.
 pub const TOKENS: usize = 500;

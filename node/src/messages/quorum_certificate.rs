@@ -16,7 +16,8 @@
 //! A Byzantine member cannot use a bundle to make an honest server break a rule:
 //!
 //! - A bundle is self-authenticating: a quorum of the view voted for exactly that leaf, and no other leaf of the
-//!   exchange and round can have a quorum ([`CertificateBundle::new`]; `only_what_a_quorum_certified_is_handed_over`).
+//!   exchange and round can have a quorum ([`QuorumCertificateBundle::new`];
+//!   `only_what_a_quorum_certified_is_handed_over`).
 //! - The rules do not depend on the log in which a certificate formed: they were checked with the adversary in full
 //!   control of the order.
 //! - A member that has promised a later round gives no share for the first, even with a bundle; one that has given a
@@ -36,7 +37,7 @@ use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, KeyId};
 use fairpost_proto::log_entry::ClientCommand;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{self, QuorumCertificate};
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 
@@ -68,13 +69,13 @@ pub enum Error {
 
 /// A quorum's certificate, the evidence for its leaf, and in a later round the acknowledgements of a quorum.
 #[derive(Clone, Debug)]
-pub struct CertificateBundle {
+pub struct QuorumCertificateBundle {
     certificate: QuorumCertificate,
     demand: ClientCommand,
     acknowledgements: Vec<Signed<CertificateAcknowledgement>>,
 }
 
-impl CertificateBundle {
+impl QuorumCertificateBundle {
     /// All of it, if it holds in this view.
     pub fn new(
         view: &View,
@@ -103,7 +104,7 @@ impl CertificateBundle {
             }
         }
         let (needed, found) = (view.quorum().q(), members.len());
-        if leaf.round > Round::FIRST && found < needed {
+        if leaf.round > VotingRound::FIRST && found < needed {
             return Err(Error::NotAcknowledged { needed, found });
         }
         Ok(Self::held(certificate, nro, evidence, acknowledgements))
@@ -153,7 +154,7 @@ mod tests {
         let leaf = world.leaf(1, Verdict::Released, after(10));
         let hand = |leaf, voters: &[usize], evidence: &[u8], acknowledgements| {
             let certificate = world.certificate(leaf, voters);
-            CertificateBundle::new(
+            QuorumCertificateBundle::new(
                 &world.view,
                 certificate,
                 nro.clone(),
@@ -168,7 +169,7 @@ mod tests {
         assert!(matches!(other, Err(Error::Evidence { .. })), "{other:?}");
 
         // Shares carry no round: in a later one they take acknowledgements of a quorum.
-        let later = Leaf { round: Round::new(2).unwrap(), ..leaf };
+        let later = Leaf { round: VotingRound::new(2).unwrap(), ..leaf };
         let acknowledged = |members: &[usize], leaf: Leaf| -> Vec<Signed<CertificateAcknowledgement>> {
             let said =
                 |member: &usize| world.acknowledgement(*member, &later, |said| said.leaf = leaf.hash());

@@ -8,13 +8,13 @@ use fairpost_proto::vote::Vote;
 use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
 
 /// What members sign names its cluster and its view's epoch.
-pub trait EpochScoped: Payload<Signer = KeyId> {
+pub trait EpochScopedMessage: Payload<Signer = KeyId> {
     fn view(&self) -> (ClusterId, u32);
 }
 
 macro_rules! of_view {
     ($($payload:ty),*) => {$(
-        impl EpochScoped for $payload {
+        impl EpochScopedMessage for $payload {
             fn view(&self) -> (ClusterId, u32) {
                 (self.cluster, self.epoch)
             }
@@ -38,7 +38,7 @@ pub enum SignerError {
 }
 
 /// The member of this view whose signature this claims to bear.
-pub fn author<'v, P: EpochScoped>(
+pub fn author<'v, P: EpochScopedMessage>(
     view: &'v View,
     signed: &Signed<P>,
 ) -> Result<(u16, &'v Member), SignerError> {
@@ -53,7 +53,7 @@ pub fn author<'v, P: EpochScoped>(
 }
 
 /// The same, if the signature holds: the member's index.
-pub fn signed_by<P: EpochScoped>(view: &View, signed: &Signed<P>) -> Result<u16, SignerError> {
+pub fn signed_by<P: EpochScopedMessage>(view: &View, signed: &Signed<P>) -> Result<u16, SignerError> {
     let (index, member) = author(view, signed)?;
     signed.verify(&member.identity)?;
     Ok(index)

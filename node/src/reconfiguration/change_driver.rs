@@ -31,7 +31,7 @@ use super::epoch_files::{self, ConfirmedConfig};
 use super::handover::EpochHandover;
 use super::next_config_signatures::{self, ConfigSignature};
 use super::next_epoch::{self, NextEpoch};
-use super::sign_next_config::{self, Caller, ConfigSignatureShare, NextConfigSigner};
+use super::sign_next_config::{self, ConfigSignatureShare, EndEpochRequester, NextConfigSigner};
 use crate::host::clock;
 use crate::host::shutdown::halted;
 use crate::ledger::{EpochEnd, EpochOwnership, HandoverStage, VotedMails};
@@ -100,7 +100,7 @@ impl ChangeDriver {
         Ok(())
     }
 
-    pub fn level(&self) -> fairpost_proto::feature_level::Level {
+    pub fn level(&self) -> fairpost_proto::feature_level::FeatureLevel {
         self.ending.ledger.level(self.ending.trust.view())
     }
 
@@ -158,7 +158,7 @@ impl ChangeDriver {
         let own = Arc::clone(self);
         let own = spawn_blocking(move || {
             let (now, skew) = (clock::now(), own.ending.trust.view().parameters().skew);
-            let given = own.ending.end(&EndEpochRequest::default(), Caller::Member, now)?;
+            let given = own.ending.end(&EndEpochRequest::default(), EndEpochRequester::Member, now)?;
             if !may_move || sign_next_config::is_in_time(given.start.payload().from, now, skew) {
                 return Ok(given);
             }
@@ -167,7 +167,7 @@ impl ChangeDriver {
                     from_millis: sign_next_config::next_start(now, skew).millis(),
                     ..given.asked
                 },
-                Caller::Member,
+                EndEpochRequester::Member,
                 now,
             )
         });

@@ -8,13 +8,13 @@ use fairpost_api::v1::EndEpochRequest;
 use fairpost_proto::cbor::{Reader, Writer};
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::epoch;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::threshold_signing::SignatureShare;
 use fairpost_proto::trust::{self, Trust};
 use prost::Message as _;
 
-use crate::keys::public_file;
+use crate::keys::non_secret_file;
 use crate::ledger::VotedMails;
 use crate::ledger::votes_at_epoch_end::SortedIds;
 
@@ -61,7 +61,7 @@ impl ConfirmedConfig {
 
     /// Whether the epoch before hands over by closings.
     pub fn has_closings(&self) -> bool {
-        self.trust.view().level() >= Level::FOURTH && !self.is_after_loss()
+        self.trust.view().level() >= FeatureLevel::FOURTH && !self.is_after_loss()
     }
 
     /// Whether the servers of the epoch before are lost.
@@ -76,13 +76,13 @@ impl ConfirmedConfig {
 ///
 /// If its files can't be read.
 pub fn at_own_epoch(data: &Path, trust: Trust) -> Result<Trust, Error> {
-    let own = Files::new(data).own()?.map_or(0, |own| own.trust.view().epoch());
+    let own = EpochFilePaths::new(data).own()?.map_or(0, |own| own.trust.view().epoch());
     Ok(trust.at(own).unwrap_or(trust))
 }
 
 /// The files.
 #[derive(Clone, Debug)]
-pub struct Files {
+pub struct EpochFilePaths {
     cancelled: PathBuf,
     asked: PathBuf,
     ends: PathBuf,
@@ -99,7 +99,7 @@ pub struct Files {
     imported: PathBuf,
 }
 
-impl Files {
+impl EpochFilePaths {
     /// In this data folder.
     pub fn new(data: &Path) -> Self {
         let file = |name| data.join(name);
@@ -190,7 +190,8 @@ impl Files {
 
     /// Keeps, synced, what this server claims.
     pub fn put_claims(&self, since: Timestamp, exchanges: SortedIds<'_>) -> Result<VotedMails, Error> {
-        let written = public_file::write_with(&self.claims, |file| VotedMails::write(file, since, exchanges));
+        let written =
+            non_secret_file::write_with(&self.claims, |file| VotedMails::write(file, since, exchanges));
         written
             .and_then(|()| VotedMails::open(&self.claims))
             .map_err(|source| Error::Io { path: self.claims.clone(), source })
@@ -347,5 +348,5 @@ fn write(path: &Path, one: &[u8], two: &[u8]) -> Result<(), Error> {
 }
 
 fn put(path: &Path, bytes: &[u8]) -> Result<(), Error> {
-    public_file::write(path, bytes).map_err(|source| Error::Io { path: path.to_owned(), source })
+    non_secret_file::write(path, bytes).map_err(|source| Error::Io { path: path.to_owned(), source })
 }

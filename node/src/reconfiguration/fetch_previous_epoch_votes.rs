@@ -30,7 +30,7 @@ use tracing::{debug, info, warn};
 
 use super::backoff::Backoff;
 use super::change_driver::timed;
-use super::epoch_files::Files;
+use super::epoch_files::EpochFilePaths;
 use crate::keys::secret_file::sync_names;
 use crate::ledger::{EpochOwnership, VotedMails};
 use crate::members::calls::connect;
@@ -61,7 +61,7 @@ fn is_plausible(size: u64, sizes: &Sizes, faults: usize) -> bool {
 pub(super) struct ClaimFetcher<'a> {
     pub(super) before: &'a View,
     pub(super) own: &'a View,
-    pub(super) files: &'a Files,
+    pub(super) files: &'a EpochFilePaths,
     pub(super) tenure: &'a EpochOwnership,
     pub(super) credentials: &'a Credentials,
 }

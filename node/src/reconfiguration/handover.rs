@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use fairpost_api::tls::Credentials;
 use fairpost_api::v1::{GetNodeStatusRequest, NextEpoch, NodeStatus};
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::trust::Trust;
 use tokio::sync::watch;
@@ -27,7 +27,7 @@ use tonic::Status;
 use tracing::{info, warn};
 
 use super::backoff::{self, Backoff, persist};
-use super::epoch_files::{self, ConfirmedConfig, Files};
+use super::epoch_files::{self, ConfirmedConfig, EpochFilePaths};
 use super::revocations;
 use super::state_transfer::{StateExporter, StateImporter};
 use crate::consensus::{self, sequencer};
@@ -62,7 +62,7 @@ enum Error {
 pub struct Options {
     pub index: u16,
     pub trust: Arc<Trust>,
-    pub files: Files,
+    pub files: EpochFilePaths,
     pub ledger: Ledger,
     pub witness: signing::Handle,
     pub copies: verdict_signature_replication::Handle,
@@ -162,7 +162,7 @@ impl EpochHandover {
                 () = self.take_over() => {}
                 () = self.end() => {}
             }
-            if self.next().await.view().level() >= Level::FOURTH {
+            if self.next().await.view().level() >= FeatureLevel::FOURTH {
                 self.freeze().await;
                 tokio::join!(self.erase_share(), self.prepare_list());
             } else {

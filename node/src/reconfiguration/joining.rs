@@ -25,14 +25,14 @@ use parking_lot::Mutex;
 use rand::rngs::OsRng;
 use tracing::{info, warn};
 
-use super::epoch_files::{self, ConfirmedConfig, Files};
+use super::epoch_files::{self, ConfirmedConfig, EpochFilePaths};
 use super::resharing_files;
 use crate::config::{Config, JoinFiles};
 use crate::host::clock;
 use crate::key_ceremony::{self, state_file};
 use crate::keys::secret_file::destroy;
 use crate::keys::{
-    self, KeySource as _, Passphrase, ShareAvailability, ShareFile, public_file, read_passphrase,
+    self, KeySource as _, Passphrase, ShareAvailability, ShareFile, non_secret_file, read_passphrase,
 };
 
 /// Why a server can't join.
@@ -118,7 +118,7 @@ pub fn due(config: &Config) -> Result<JoinStage, Error> {
     let bytes =
         armor::decode(armor::CHANGE, &armor::text(&bytes)).map_err(|error| wrong(error.to_string()))?;
     let approved = ApprovedChange::parse(&bytes).map_err(|error| wrong(error.to_string()))?;
-    let own = Files::new(&config.data).own()?.map_or(0, |own| own.trust.view().epoch());
+    let own = EpochFilePaths::new(&config.data).own()?.map_or(0, |own| own.trust.view().epoch());
     if own >= approved.change().epoch() && config.trust.exists() {
         return Ok(JoinStage::Nothing);
     }
@@ -164,8 +164,8 @@ pub fn take_change(
     let write = || {
         std::fs::create_dir_all(&config.data)?;
         let before = armor::encode(armor::TRUST, &before.to_bytes());
-        public_file::write(&path.with_file_name(FETCHED_TRUST), before.as_bytes())?;
-        public_file::write(&path, text.as_bytes())
+        non_secret_file::write(&path.with_file_name(FETCHED_TRUST), before.as_bytes())?;
+        non_secret_file::write(&path, text.as_bytes())
     };
     write().map_err(|source| Error::Io { path: path.clone(), source })
 }
@@ -394,7 +394,7 @@ impl JoiningServer {
             ));
         }
         let mut kept = self.0.kept.lock();
-        let files = Files::new(&config.data);
+        let files = EpochFilePaths::new(&config.data);
         if config.trust.exists()
             && files.own_after(&begun.trust)?.is_some_and(|own| own.trust.view().epoch() == expected)
         {
@@ -423,7 +423,7 @@ impl JoiningServer {
             }
         }
         let text = armor::encode(armor::TRUST, &begun.trust.to_bytes());
-        public_file::write(&config.trust, text.as_bytes())
+        non_secret_file::write(&config.trust, text.as_bytes())
             .map_err(|source| Error::Io { path: config.trust.clone(), source })?;
         resharing_files::erase(&config.data)?;
         *kept = None;

@@ -26,7 +26,7 @@ use fairpost_api::v1::PendingChange;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::config_change::{self, ApprovedChange};
 use fairpost_proto::cose::Signed;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::node_identity_card::{self, NodeCard};
 use fairpost_proto::trust::Trust;
@@ -36,10 +36,10 @@ use tokio::sync::Notify;
 use tracing::{info, warn};
 
 use super::directory_layout::{self, CONFIG, EPOCHS};
-use super::epoch_files::{self, Files};
+use super::epoch_files::{self, EpochFilePaths};
 use super::joining::JoiningServer;
 use crate::config::{Config, JoinFiles};
-use crate::keys::public_file;
+use crate::keys::non_secret_file;
 
 /// Below level 3 a port is chosen that differs from the member's in the last digit but one, so that several members
 /// on one machine do not collide.
@@ -104,7 +104,9 @@ impl SharedEpochState {
 
     /// This member in the view of its first epoch.
     fn first_member<'t>(&self, trust: &'t Trust) -> Result<&'t cluster_view::Member, Error> {
-        let epoch = Files::new(&self.config.data).own_after(trust)?.map_or(0, |own| own.trust.view().epoch());
+        let epoch = EpochFilePaths::new(&self.config.data)
+            .own_after(trust)?
+            .map_or(0, |own| own.trust.view().epoch());
         let member =
             trust.view_of(epoch).and_then(|view| view.member_by_key(key_id(&self.identity.verifying_key())));
         member.map(|(_, member)| member).ok_or(Error::NoMember)
@@ -185,12 +187,12 @@ pub struct NextEpoch {
 }
 
 impl NextEpoch {
-    fn directory(&self, level: Level) -> PathBuf {
+    fn directory(&self, level: FeatureLevel) -> PathBuf {
         let name = Path::new(EPOCHS).join(self.trust.view().epoch().saturating_add(1).to_string());
         let nested = self.config.data.join(&name);
         // What a change has left there before the level was raised must not be orphaned.
         let is_used = nested.join("data").exists() || nested.join(CONFIG).exists();
-        if level < Level::THIRD || is_used { nested } else { self.succession.config.data.join(name) }
+        if level < FeatureLevel::THIRD || is_used { nested } else { self.succession.config.data.join(name) }
     }
 
     /// This member's card for the next epoch. It stays the same until a change takes it up.
@@ -198,10 +200,10 @@ impl NextEpoch {
     /// # Errors
     ///
     /// If no port is free, or the disk fails.
-    pub fn card(&self, level: Level) -> Result<Vec<u8>, Error> {
+    pub fn card(&self, level: FeatureLevel) -> Result<Vec<u8>, Error> {
         let _writing = self.succession.writing.lock();
         let directory = self.directory(level);
-        if level >= Level::THIRD {
+        if level >= FeatureLevel::THIRD {
             return self.card_at(self.succession.first_member(&self.trust)?.address.clone());
         }
         if let Some((card, member)) = read_card(&directory)?
@@ -232,7 +234,8 @@ impl NextEpoch {
         let Ok(listen) = succession.listen(&self.trust, member) else { return false };
         let has_it = |(_, directory): (u32, PathBuf)| {
             let card = read_card(&directory).ok().flatten();
-            card.is_some_and(|(_, own)| own == *member) && !Files::new(&directory.join("data")).is_retired()
+            card.is_some_and(|(_, own)| own == *member)
+                && !EpochFilePaths::new(&directory.join("data")).is_retired()
         };
         listen != succession.config.listen
             && !directory_layout::later_epochs(&succession.config.data).into_iter().any(has_it)
@@ -249,23 +252,23 @@ impl NextEpoch {
     /// # Errors
     ///
     /// If the change is not approved, another one has led to the next epoch here, or the disk fails.
-    pub fn prepare(&self, approved: &ApprovedChange, level: Level) -> Result<bool, Error> {
+    pub fn prepare(&self, approved: &ApprovedChange, level: FeatureLevel) -> Result<bool, Error> {
         let change = approved.agreed(&self.trust)?;
         // The proposer may have seen the level before this member has.
-        let level =
-            Level::new(change.next().draft().parameters.feature_level).map_or(level, |next| next.max(level));
+        let level = FeatureLevel::new(change.next().draft().parameters.feature_level)
+            .map_or(level, |next| next.max(level));
         let _writing = self.succession.writing.lock();
         let directory = self.directory(level);
         let first = self.succession.first_member(&self.trust)?.clone();
         let offered = read_card(&directory)?.map(|(_, member)| member);
-        let mut cards = offered.into_iter().chain((level >= Level::THIRD).then_some(first));
+        let mut cards = offered.into_iter().chain((level >= FeatureLevel::THIRD).then_some(first));
         let Some(member) = cards.find(|member| change.next().members().contains(member)) else {
             return Ok(false);
         };
         if is_of(&directory, change.digest())? {
             return Ok(true);
         }
-        let next = Files::new(&self.config.data).next()?;
+        let next = EpochFilePaths::new(&self.config.data).next()?;
         if directory.join(TRUST).exists() || next.is_some_and(|next| !change.leads_to(&next.trust)) {
             return Err(Error::Begun { epoch: change.epoch() });
         }
@@ -289,7 +292,7 @@ impl NextEpoch {
     /// # Errors
     ///
     /// If the disk fails.
-    pub fn cancel(&self, change: Digest, level: Level) -> Result<(), Error> {
+    pub fn cancel(&self, change: Digest, level: FeatureLevel) -> Result<(), Error> {
         let _writing = self.succession.writing.lock();
         let directory = self.directory(level);
         if is_of(&directory, change)? && !directory.join(TRUST).exists() {
@@ -316,7 +319,7 @@ fn text(directory: &Path, config: &Config) -> Result<String, Error> {
 
 fn write(directory: &Path, name: &str, text: &str) -> Result<(), Error> {
     let path = directory.join(name);
-    let written = fs::create_dir_all(directory).and_then(|()| public_file::write(&path, text.as_bytes()));
+    let written = fs::create_dir_all(directory).and_then(|()| non_secret_file::write(&path, text.as_bytes()));
     written.map_err(|source| Error::Io { path, source })
 }
 
@@ -370,14 +373,15 @@ mod tests {
         let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
         let next = successor(&world, config(directory.path()));
         let member = |level| node_identity_card::check(&next.card(level).unwrap()).unwrap();
-        assert_ne!(member(Level::SECOND).address, world.view.members()[0].address);
-        assert_eq!(member(Level::THIRD), world.view.members()[0]);
+        assert_ne!(member(FeatureLevel::SECOND).address, world.view.members()[0].address);
+        assert_eq!(member(FeatureLevel::THIRD), world.view.members()[0]);
     }
 
     #[test]
     fn an_approved_change_creates_the_next_directory() {
         let (world, root) = (World::new(), tempfile::tempdir().unwrap());
-        let (next, trust, level) = (successor(&world, config(root.path())), world.trust(), Level::SECOND);
+        let (next, trust, level) =
+            (successor(&world, config(root.path())), world.trust(), FeatureLevel::SECOND);
         let card = next.card(level).unwrap();
         assert_eq!(next.card(level).unwrap(), card, "it stays");
         let (member, directory) = (node_identity_card::check(&card).unwrap(), next.directory(level));

@@ -18,7 +18,7 @@ use fairpost_proto::cluster_view::View;
 use fairpost_proto::config_change::{self, ApprovedChange};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch::EpochStart;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, Span, Timestamp};
 use fairpost_proto::key_ceremony::{NewShares, NewSharesError};
 use fairpost_proto::threshold_signing::SignatureShare;
@@ -26,7 +26,7 @@ use fairpost_proto::trust::Trust;
 use parking_lot::Mutex;
 use tracing::warn;
 
-use super::epoch_files::{self, Files, SignedNextConfig};
+use super::epoch_files::{self, EpochFilePaths, SignedNextConfig};
 use crate::ledger::EpochEnd;
 use crate::signing;
 use crate::store::Ledger;
@@ -83,7 +83,7 @@ fn earliest(now: Timestamp, skew: Span) -> Timestamp {
 
 /// Who asks a server to end its epoch.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Caller {
+pub enum EndEpochRequester {
     Operator,
     Member,
 }
@@ -127,7 +127,7 @@ pub struct NextConfigSigner {
     pub identity: Arc<SigningKey>,
     pub witness: signing::Handle,
     pub ledger: Ledger,
-    pub files: Files,
+    pub files: EpochFilePaths,
     /// Held while it is written which view comes next.
     pub writing: Mutex<()>,
 }
@@ -145,7 +145,7 @@ impl NextConfigSigner {
     pub fn end(
         &self,
         request: &EndEpochRequest,
-        caller: Caller,
+        caller: EndEpochRequester,
         now: Timestamp,
     ) -> Result<ConfigSignatureShare, Error> {
         let _writing = self.writing.lock();
@@ -185,7 +185,7 @@ impl NextConfigSigner {
         let from = Timestamp::from_millis(request.from_millis).filter(|from| {
             // Nobody decides new exchanges between the earliest start that was signed and the one that counts.
             let is_soon = *from <= next_start(now, skew).plus(skew).plus(MARGIN);
-            signed.view.level() >= Level::FOURTH && is_in_time(*from, now, skew) && is_soon
+            signed.view.level() >= FeatureLevel::FOURTH && is_in_time(*from, now, skew) && is_soon
         });
         let Some(from) = from else { return Ok(signed) };
         let moved = SignedNextConfig { view: signed.view, from };
@@ -218,7 +218,7 @@ impl NextConfigSigner {
     fn choose(
         &self,
         request: &EndEpochRequest,
-        caller: Caller,
+        caller: EndEpochRequester,
         now: Timestamp,
     ) -> Result<SignedNextConfig, Error> {
         let asked = SigningRequest::read(request)?;
@@ -231,7 +231,10 @@ impl NextConfigSigner {
         let (log_size, log_root) = asked.log;
         let view = change.view(&self.trust, asked.shares.commitment().clone(), log_size, log_root)?;
         // A change leaves parts of the view open, and members that sign different views never make a quorum.
-        if caller == Caller::Member && view.level() >= Level::FOURTH && !self.is_requested(&view, request) {
+        if caller == EndEpochRequester::Member
+            && view.level() >= FeatureLevel::FOURTH
+            && !self.is_requested(&view, request)
+        {
             return Err(Error::Unrequested);
         }
         let successor = SignedNextConfig { view, from: asked.from };

@@ -25,9 +25,9 @@ use fairpost_proto::log_reset::{self, LedgerPoint, ResetStartingPoint};
 use tracing::warn;
 
 use super::fork;
-use crate::consensus::log_reset_numbering::ResetPosition;
+use crate::consensus::log_reset_numbering::PositionAfterLogReset;
 use crate::consensus::{CodecError, LogStore, Member};
-use crate::ledger::{ClaimedPosition, State};
+use crate::ledger::{LedgerState, UnverifiedSnapshotPosition};
 use crate::signing::store::Store;
 use crate::store::Ledger;
 
@@ -103,7 +103,7 @@ async fn begin(
     let (number, first) = (beginning.era, first(beginning));
     let to = common(ledger, beginning)?;
     let is_whole = to == first.sequence;
-    let footing = ResetPosition::new(number, is_whole, voters.clone())?;
+    let footing = PositionAfterLogReset::new(number, is_whole, voters.clone())?;
     let leaves = ledger.state().sequence > to;
     warn!(
         era = number,
@@ -139,7 +139,7 @@ pub(super) fn progressed_since_reset(parts: &ResetContext<'_>) -> Result<bool, E
 
 /// The entry behind which an era begins.
 pub fn first(beginning: &ResetStartingPoint) -> LedgerPoint {
-    let none = LedgerPoint { sequence: 0, history: State::empty().history };
+    let none = LedgerPoint { sequence: 0, history: LedgerState::empty().history };
     beginning.landmarks.first().copied().unwrap_or(none)
 }
 
@@ -148,10 +148,10 @@ pub fn first(beginning: &ResetStartingPoint) -> LedgerPoint {
 /// # Errors
 ///
 /// If a member's name is longer than any is.
-pub fn agreed(beginning: &ResetStartingPoint) -> Result<ClaimedPosition, CodecError> {
+pub fn agreed(beginning: &ResetStartingPoint) -> Result<UnverifiedSnapshotPosition, CodecError> {
     let LedgerPoint { sequence, history } = first(beginning);
-    let position = ResetPosition::new(beginning.era, true, BTreeMap::new())?.position;
-    Ok(ClaimedPosition { position, sequence, history })
+    let position = PositionAfterLogReset::new(beginning.era, true, BTreeMap::new())?.position;
+    Ok(UnverifiedSnapshotPosition { position, sequence, history })
 }
 
 /// The last landmark that this ledger has, too.

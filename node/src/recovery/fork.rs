@@ -61,7 +61,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command, Entry};
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use metrics::{counter, describe_counter, describe_gauge, gauge};
@@ -103,7 +103,7 @@ pub enum Error {
 }
 
 /// The last entries of a branch, and where a node stands once it has left them.
-pub(crate) struct TruncationStep {
+pub(crate) struct ForkTruncation {
     /// The ledger's last entry then.
     pub(crate) to: u64,
     /// What there was behind it, the last entry first.
@@ -119,7 +119,7 @@ pub(crate) fn step(
     view: &View,
     ledger: &Ledger,
     log: &LogStore,
-) -> Result<TruncationStep, Error> {
+) -> Result<ForkTruncation, Error> {
     let purged = || Error::Purged { to, missing: "a Raft log entry of the forked branch" };
     let held = |sequence| {
         let (left, is_whole) = held(to, sequence, view, ledger, log)?;
@@ -127,7 +127,7 @@ pub(crate) fn step(
     };
     let (last, left) = newest(to, most, ledger, held)?;
     let (_, position) = end(last, ledger, log)?;
-    Ok(TruncationStep { to: last, left, position })
+    Ok(ForkTruncation { to: last, left, position })
 }
 
 /// What there is of the last entries behind `to`, the last one first: about `most` bytes, or one entry. And which is the last one without them.
@@ -178,9 +178,9 @@ pub(crate) fn held(
         exchanges.extend(rounds.into_iter().filter(|exchange| exchange.leaf == *leaf));
     }
     let entry = log.proposal(block.index)?.and_then(|bytes| Entry::parse(&bytes).ok());
-    let is_whole = entry.is_some() || block.leaves.iter().all(|leaf| leaf.round == Round::FIRST);
+    let is_whole = entry.is_some() || block.leaves.iter().all(|leaf| leaf.round == VotingRound::FIRST);
     let open = |entry: &Entry| {
-        let later = block.leaves.iter().filter(|leaf| leaf.round > Round::FIRST);
+        let later = block.leaves.iter().filter(|leaf| leaf.round > VotingRound::FIRST);
         later.filter_map(|leaf| voting_round::opening(view, leaf, entry)).collect()
     };
     let openings = entry.as_ref().map(open).unwrap_or_default();
@@ -245,7 +245,7 @@ pub(crate) async fn truncate_fork_in_steps(
         "truncating a forked evidence log: undoing entries that no quorum signed, and resubmitting their requests"
     );
     loop {
-        let TruncationStep { to: last, left, position } = step(to, most, view, ledger, log)?;
+        let ForkTruncation { to: last, left, position } = step(to, most, view, ledger, log)?;
         witness.leave(&left).await?;
         ledger.undo(last, position).await?;
         if last == to {
@@ -257,7 +257,7 @@ pub(crate) async fn truncate_fork_in_steps(
 }
 
 /// Takes what was left through the cluster.
-pub trait Resubmitter: Clone + Send + Sync + 'static {
+pub trait CommandResubmitter: Clone + Send + Sync + 'static {
     /// Has it ordered, as whoever leads says; it takes as long as it takes. The error says why it will never be.
     fn bring_in(&self, demand: ClientCommand) -> BoxFuture<'static, Result<(), String>>;
     /// Waits until an exchange with this deadline can expire, whoever leads.
@@ -273,7 +273,7 @@ pub async fn resubmit(
     view: Arc<View>,
     ledger: Ledger,
     witness: Store,
-    orders: impl Resubmitter,
+    orders: impl CommandResubmitter,
 ) -> Result<(), Error> {
     counter!("fairpost_branches_left_total").absolute(witness.times_left()?);
     tokio::try_join!(
@@ -294,7 +294,7 @@ struct Turn {
     expires: Option<Timestamp>,
 }
 
-async fn demands(ledger: &Ledger, witness: &Store, orders: &impl Resubmitter) -> Result<(), Error> {
+async fn demands(ledger: &Ledger, witness: &Store, orders: &impl CommandResubmitter) -> Result<(), Error> {
     let mut due = BTreeSet::new();
     for exchange in witness.all_left()? {
         if ledger.standing(&exchange)?.is_none() {
@@ -336,7 +336,7 @@ async fn take(
     turn: Turn,
     ledger: Ledger,
     witness: Store,
-    orders: impl Resubmitter,
+    orders: impl CommandResubmitter,
 ) -> Result<(Turn, Option<Turn>), Error> {
     let Turn { exchange, expires, .. } = turn;
     if let Some(deadline) = expires {
@@ -359,7 +359,7 @@ async fn bring_in(
     exchange: ExchangeId,
     demand: ClientCommand,
     ledger: &Ledger,
-    orders: &impl Resubmitter,
+    orders: &impl CommandResubmitter,
 ) -> Result<Option<Turn>, Error> {
     let deadline = Signed::<Nro>::parse(&demand.nro).ok().map(|nro| nro.payload().terms.expires);
     match order(&exchange, demand, ledger, orders).await? {
@@ -384,7 +384,7 @@ async fn expire(
     exchange: ExchangeId,
     nro: Vec<u8>,
     ledger: &Ledger,
-    orders: &impl Resubmitter,
+    orders: &impl CommandResubmitter,
 ) -> Result<Option<Turn>, Error> {
     let demand = ClientCommand { verdict: Verdict::Expired, nro, evidence: None };
     match order(&exchange, demand, ledger, orders).await? {
@@ -418,7 +418,7 @@ async fn order(
     exchange: &ExchangeId,
     demand: ClientCommand,
     ledger: &Ledger,
-    orders: &impl Resubmitter,
+    orders: &impl CommandResubmitter,
 ) -> Result<Handed, Error> {
     if let Ok(Err(problem)) = timeout(PLACE, orders.bring_in(demand)).await {
         return Ok(Handed::Refused(problem));
@@ -434,7 +434,7 @@ async fn order(
 }
 
 /// Each opening waits for the round before it. Who else has it, or opens that round by other statements, may be faster.
-async fn openings(ledger: &Ledger, witness: &Store, orders: &impl Resubmitter) -> Result<(), Error> {
+async fn openings(ledger: &Ledger, witness: &Store, orders: &impl CommandResubmitter) -> Result<(), Error> {
     let mut due = witness.left_openings()?;
     let mut changed = ledger.watch();
     while !due.is_empty() {
@@ -445,7 +445,7 @@ async fn openings(ledger: &Ledger, witness: &Store, orders: &impl Resubmitter) -
             if last.is_some_and(|last| last >= round) {
                 continue;
             }
-            if last.and_then(Round::next) == Some(round) {
+            if last.and_then(VotingRound::next) == Some(round) {
                 // None if it was dropped meanwhile.
                 let Some(opening) = witness.left_opening(&exchange, round)? else { continue };
                 // Whether that is so the ledger says, the next time.

@@ -40,7 +40,7 @@ use ed25519_dalek::SigningKey;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::log_reset::{self, EraId, LANDMARKS, LedgerPoint, ResetStartingPoint, ResetVote};
 use futures::future::join_all;
 use metrics::{Unit, describe_gauge, gauge};
@@ -73,10 +73,10 @@ const AGAIN: Duration = Duration::from_secs(15);
 
 /// Commands of parties that wait to be ordered. Clones count the same.
 #[derive(Clone, Debug, Default)]
-pub struct PendingCommands(Arc<AtomicUsize>);
+pub struct PendingCommandCount(Arc<AtomicUsize>);
 
 /// One that waits, until this is dropped.
-pub struct PendingGuard(PendingCommands);
+pub struct PendingGuard(PendingCommandCount);
 
 impl Drop for PendingGuard {
     fn drop(&mut self) {
@@ -84,7 +84,7 @@ impl Drop for PendingGuard {
     }
 }
 
-impl PendingCommands {
+impl PendingCommandCount {
     pub fn enter(&self) -> PendingGuard {
         self.0.fetch_add(1, Ordering::Relaxed);
         PendingGuard(self.clone())
@@ -104,7 +104,7 @@ pub struct Options {
     pub witness: signing::Handle,
     pub consensus: consensus::Handle,
     pub members: Arc<dyn Members>,
-    pub waiting: PendingCommands,
+    pub waiting: PendingCommandCount,
     /// Whether the disk has room for new exchanges.
     pub has_room: Box<dyn Fn() -> bool + Send + Sync>,
     /// How the era that runs has begun; none: it is the first.
@@ -187,8 +187,9 @@ impl Handle {
     /// Has this node begin an era that a member shows, if it should.
     async fn consider(&self, from: u16, start: &[u8]) {
         let Options { view, log, witness, begins, .. } = &self.0.options;
-        let checked =
-            Signed::<log_reset::EraStart>::parse(start).map_err(log_reset::Error::from).and_then(|signed| {
+        let checked = Signed::<log_reset::LogResetAnnouncement>::parse(start)
+            .map_err(log_reset::Error::from)
+            .and_then(|signed| {
                 let number = signed.payload().era.number;
                 if number > self.running() { log_reset::check(view, &signed).map(Some) } else { Ok(None) }
             });
@@ -265,7 +266,7 @@ impl Handle {
         });
         let had_called = self.0.own.lock().is_some();
         let follows = is_called && called >= FOLLOWS;
-        let calls = is_healthy && ledger.level(view) > Level::FIRST && (needs_era || follows);
+        let calls = is_healthy && ledger.level(view) > FeatureLevel::FIRST && (needs_era || follows);
         if calls {
             self.call(now, still)?;
         } else {

@@ -1,7 +1,7 @@
 //! Recovery from forks and stalls, and enforcement of the retention period.
 
 pub mod apply_log_reset;
+pub mod evidence_retention;
 pub mod fork;
 pub mod log_reset;
-pub mod retention;
 mod stall_detection;

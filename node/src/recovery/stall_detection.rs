@@ -19,7 +19,9 @@ use std::time::{Duration, Instant};
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, Span, Timestamp};
-use fairpost_proto::log_reset::{self, EraId, EraStart, LAST, LedgerPoint, ResetStartingPoint, ResetVote};
+use fairpost_proto::log_reset::{
+    self, EraId, LAST, LedgerPoint, LogResetAnnouncement, ResetStartingPoint, ResetVote,
+};
 
 /// How long a stall with a sign of a fork may last before this node calls for another era, if none was begun in vain.
 /// It is longer than going back to an earlier entry and electing a leader takes.
@@ -190,7 +192,7 @@ impl ResetVotes {
         own: &Signed<ResetVote>,
         has: impl Fn(&LedgerPoint) -> bool,
         now: Instant,
-    ) -> Option<EraStart> {
+    ) -> Option<LogResetAnnouncement> {
         let (number, since) = self.wanted;
         let (quorum, id) = (self.view.quorum(), own.payload().era);
         if id.number != number || log_reset::starter(&self.view, number) != self.own {
@@ -222,7 +224,7 @@ impl ResetVotes {
                 |(_, call)| (is_here(call), alike(first(call).map(|landmark| landmark.history))),
             )?;
         let calls = calls.values().map(|call| call.bytes().to_vec()).collect();
-        Some(EraStart { era: id, chosen: chosen as u64, calls })
+        Some(LogResetAnnouncement { era: id, chosen: chosen as u64, calls })
     }
 
     /// Whether this node is to begin an era that a member shows, where its own log is vouched for up to an entry: it has just been called for, and

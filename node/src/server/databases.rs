@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use fairpost_proto::cluster_view::View;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use tokio::sync::watch;
 
 use super::Error;
 use crate::config::Config;
-use crate::store::{self, DataDir, DatabaseKind, DiskReserve, Ledger, LedgerLocation, MemoryBudget, Writer};
+use crate::store::{
+    self, DataDir, DatabaseKind, DiskReserve, Ledger, LedgerOpenOptions, MemoryBudget, Writer,
+};
 use crate::{consensus, disk_space, signing};
 
 pub(super) struct Databases {
@@ -35,7 +37,7 @@ impl Databases {
     ) -> Result<Self, Error> {
         let owner = store::DataDirOwner { node: config.name.clone(), cluster: view.cluster() };
         let folder = Arc::new(DataDir::open(&config.data, &owner)?);
-        if view.level() > Level::FIRST {
+        if view.level() > FeatureLevel::FIRST {
             folder.raise()?;
         }
         let full = Arc::<AtomicBool>::default();
@@ -48,7 +50,7 @@ impl Databases {
         };
         let space = disk_space::Handle::begin(DiskReserve::new(&config.data, config.disk.reserve_bytes)?)?;
         // First: what is left of a snapshot is removed with it, and may be what fills the disk.
-        let home = LedgerLocation::new(Arc::clone(&folder), memory.clone(), on_fatal.clone());
+        let home = LedgerOpenOptions::new(Arc::clone(&folder), memory.clone(), on_fatal.clone());
         let ledger = Ledger::open(home)?;
         let mut threads = Vec::new();
         let mut open = |store, columns| -> Result<_, Error> {

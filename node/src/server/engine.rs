@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::{error, warn};
@@ -16,7 +16,7 @@ use super::databases::Databases;
 use super::files::{load_identity, load_share, load_trust};
 use super::host::Host;
 use super::{Error, RAFT_STOPPED, StopReason, describe_metrics};
-use crate::api::epoch_engines::ActiveEngine;
+use crate::api::epoch_routing::ActiveEngine;
 use crate::config::Config;
 use crate::consensus;
 use crate::key_ceremony::Paths;
@@ -105,7 +105,7 @@ impl Engine {
         let trust = Arc::new(at_own_epoch(&config.data, load_trust(&config)?)?);
         let view = trust.view();
         let found = view.parameters().feature_level;
-        Level::new(found).ok_or(Error::Level { found })?;
+        FeatureLevel::new(found).ok_or(Error::Level { found })?;
         let (index, _) = load_identity(&config, view.members(), &config.trust)?;
         let share = load_share(&config, view, &Paths::new(&config))?;
         if let Some(passphrase) = passphrase.filter(|_| share.held() == ShareAvailability::Locked) {

@@ -14,7 +14,7 @@
 use std::io;
 
 use fairpost_proto::cluster_view::View;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use tokio::task::spawn_blocking;
 use tracing::info;
 
@@ -23,7 +23,7 @@ use super::supervisor::{EpochSlot, State, Supervisor};
 use crate::config::{Config, credential};
 use crate::keys::{KeySource as _, ShareFile};
 use crate::ledger::HandoverStage;
-use crate::reconfiguration::epoch_files::Files;
+use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::{directory_layout, resharing_files, revocations};
 use crate::store::DataDir;
 
@@ -31,7 +31,7 @@ impl Supervisor {
     /// Notes the shares that `node retire` of version 0.1.0-2 has destroyed.
     pub(super) fn note_destroyed_shares(&self) -> Result<(), Error> {
         for EpochSlot { epoch, config, .. } in self.slots.values() {
-            if Files::new(&config.data).is_retired()
+            if EpochFilePaths::new(&config.data).is_retired()
                 && !credential::is(&config.share)
                 && !config.share.exists()
             {
@@ -43,7 +43,7 @@ impl Supervisor {
 
     /// Below level 3 a downgrade must find everything in its place.
     fn may_delete(&self) -> bool {
-        self.engines().next_back().is_some_and(|newest| newest.serving.member.level() >= Level::THIRD)
+        self.engines().next_back().is_some_and(|newest| newest.serving.member.level() >= FeatureLevel::THIRD)
     }
 
     pub(super) async fn retire_oldest(&mut self) -> Result<(), Error> {
@@ -53,7 +53,7 @@ impl Supervisor {
         self.engines().for_each(|engine| engine.serving.contact.ledger.advance_retention_time(now));
         let mut slots = self.slots.iter();
         let (Some((&key, oldest)), Some((_, next))) = (slots.next(), slots.next()) else { return Ok(()) };
-        let (history, files) = (self.host.history.clone(), Files::new(&oldest.config.data));
+        let (history, files) = (self.host.history.clone(), EpochFilePaths::new(&oldest.config.data));
         let epoch = oldest.epoch;
         if epoch >= newest.epoch() {
             return Ok(());
@@ -104,8 +104,9 @@ impl Supervisor {
 
     /// What version 0.1.0-2 has retired runs only until its ledger is copied.
     async fn stop_retired(&mut self) {
-        let is_done =
-            |slot: &EpochSlot| slot.engine().is_some() && !Files::new(&slot.config.data).needs_engine();
+        let is_done = |slot: &EpochSlot| {
+            slot.engine().is_some() && !EpochFilePaths::new(&slot.config.data).needs_engine()
+        };
         let done: Vec<u32> =
             self.slots.iter().filter(|(_, slot)| is_done(slot)).map(|(key, _)| *key).collect();
         for key in done {

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::KeyId;
 use fairpost_proto::trust;
 
@@ -29,7 +29,7 @@ pub enum Error {
     #[error(
         "the cluster is at feature level {found}, but this fairpostd, {}, supports only up to {}: install a newer one",
         env!("CARGO_PKG_VERSION"),
-        Level::NEWEST
+        FeatureLevel::NEWEST
     )]
     Level { found: u16 },
     #[error("the cluster has no member {name:?}; its members are {members}")]

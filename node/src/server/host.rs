@@ -37,15 +37,15 @@ use crate::api::audit::AuditService;
 use crate::api::auth::Authenticator;
 use crate::api::call_metrics::CallMetricsLayer;
 use crate::api::cluster::ClusterService;
-use crate::api::epoch_engines::Engines;
+use crate::api::epoch_routing::EnginesByEpoch;
 use crate::api::exchange::early_load_shedding::EarlyShedLayer;
-use crate::api::exchange::router::ExchangeRouter;
+use crate::api::exchange::epoch_router::ExchangeRouter;
 use crate::api::history::HistoryService;
 use crate::api::reconfiguration::EpochService;
 use crate::api::revocation_status::RevocationsService;
 use crate::config::Config;
 use crate::history_replication;
-use crate::host::drain::Drain;
+use crate::host::drain::DrainState;
 use crate::host::systemd_notify::SystemdNotifier;
 use crate::keys::{TlsFile, load_credentials};
 use crate::reconfiguration::epoch_files::at_own_epoch;
@@ -61,10 +61,10 @@ pub(super) struct Host {
     pub(super) tls: TlsFile,
     pub(super) memory: MemoryBudget,
     pub(super) admission: Arc<Admission>,
-    pub(super) drain: Drain,
+    pub(super) drain: DrainState,
     /// Admits the members of all engines here, and the operators of the newest view.
     pub(super) gate: Authenticator,
-    pub(super) engines: Engines,
+    pub(super) engines: EnginesByEpoch,
     pub(super) history: history_replication::Handle,
     pub(super) newest: watch::Receiver<Arc<Trust>>,
     pub(super) manager: SystemdNotifier,
@@ -117,9 +117,9 @@ impl Host {
             credentials,
             memory,
             admission: Admission::new(&config.limits),
-            drain: Drain::default(),
+            drain: DrainState::default(),
             gate,
-            engines: Engines::default(),
+            engines: EnginesByEpoch::default(),
             history,
             newest,
             manager,

@@ -21,7 +21,7 @@ use crate::config::{Config, credential};
 use crate::consensus::{self, VoterSet};
 use crate::host::clock;
 use crate::host::systemd_notify::SystemdNotifier;
-use crate::key_ceremony::install_results::{finish, remove_log};
+use crate::key_ceremony::install_key_files::{finish, remove_log};
 use crate::key_ceremony::participant::{self, CeremonyResult};
 use crate::key_ceremony::peers::Peers;
 use crate::key_ceremony::service::{CeremonyService, MessageProposer, PeerLinks, Stage};

@@ -28,12 +28,12 @@ use super::engine::Engine;
 use super::host::Host;
 use super::{DRAIN, Error, StopReason};
 use crate::api::auth::Authenticator;
-use crate::api::epoch_engines::PendingEpoch;
+use crate::api::epoch_routing::PendingEpoch;
 use crate::config::Config;
-use crate::history_replication::LocalEpoch;
+use crate::history_replication::RunningEpoch;
 use crate::keys::Passphrase;
 use crate::reconfiguration::directory_layout;
-use crate::reconfiguration::epoch_files::Files;
+use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::joining::{self, JoinStage, JoiningServer};
 use crate::telemetry::Lifecycle;
 
@@ -202,7 +202,7 @@ impl Supervisor {
         for address in ports.chain(config.former_listen.iter().copied()) {
             self.listen_as_before(address);
         }
-        let files = Files::new(&config.data);
+        let files = EpochFilePaths::new(&config.data);
         let epoch = files.own()?.map_or(0, |own| own.trust.view().epoch());
         // Nothing is left of it, unless a crash has come between.
         if !files.is_archived() || directory_layout::has_databases(&config.data) {
@@ -253,7 +253,7 @@ impl Supervisor {
 
     fn add(&mut self, key: u32, epoch: u32, config: Config, directory: Option<PathBuf>) {
         self.host.history.add_archive(&config.data, epoch);
-        let state = if Files::new(&config.data).needs_engine() {
+        let state = if EpochFilePaths::new(&config.data).needs_engine() {
             State::Due(Instant::now())
         } else {
             self.listen_as_before(config.listen);
@@ -336,7 +336,7 @@ impl Supervisor {
         let (host, serving) = (&self.host, &engine.serving);
         host.history.learn(&Arc::clone(&serving.member.newest.borrow()));
         serving.gate.admit(serving.contact.view.members(), host.history.trust().view());
-        host.history.add_engine(LocalEpoch {
+        host.history.add_engine(RunningEpoch {
             name: engine.config.name.clone(),
             view: Arc::clone(&serving.contact.view),
             ledger: serving.contact.ledger.clone(),

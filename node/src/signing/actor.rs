@@ -13,7 +13,7 @@ use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::threshold_signing::SignatureShare;
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
@@ -26,14 +26,14 @@ use tokio::time::{self, sleep_until, timeout};
 use tracing::{debug, error, info, warn};
 
 use super::engine::{
-    AddVoteResult, ClockReading, Engine, LogEvent, Member, Message, PARTED_TIME, ROUND_TIME, SignedHistory,
-    VOTED_TOGETHER, Write,
+    AddVoteResult, ClockReading, DurableWrite, Engine, OutgoingMessage, OwnSignedMessages, PARTED_TIME,
+    ROUND_TIME, SigningIdentity, ThrottledLogEvent, VOTED_TOGETHER,
 };
 use super::engine_inputs::{DiskInputs, Error, RaftLogAccess};
 use super::fork_signals::ForkSignals;
 use super::handle::Handle;
 use super::inbox::{Inbox, Senders, inbox};
-use super::quorum_certificate::CertificateBundle;
+use super::quorum_certificate::QuorumCertificateBundle;
 use super::records::SigningState;
 use super::refusals::{Refusals, SignatureKind};
 use super::store::Store;
@@ -83,12 +83,12 @@ pub struct Options {
 
 pub(super) struct StatementRequest {
     pub(super) exchange: ExchangeId,
-    pub(super) round: Round,
+    pub(super) round: VotingRound,
     pub(super) answer: oneshot::Sender<Result<Cose<RoundChangeStatement>, Error>>,
 }
 
 /// What was handed over, and who waits until it is kept.
-pub(super) type StoreBundleRequest = (CertificateBundle, oneshot::Sender<()>);
+pub(super) type StoreBundleRequest = (QuorumCertificateBundle, oneshot::Sender<()>);
 /// A member, and the newest that it holds of this one.
 type RollbackReply = (u16, Option<Vec<u8>>);
 /// A member, an entry, and whether this server can't have the one that the member has behind it.
@@ -98,7 +98,7 @@ type Parted = (u16, u64, bool);
 pub(super) struct SharedState {
     engine: Mutex<Engine<DiskInputs>>,
     /// The same that the engine reads: for who needs no more than that.
-    pub(super) past: SignedHistory<DiskInputs>,
+    pub(super) past: OwnSignedMessages<DiskInputs>,
     pub(super) share: Box<dyn KeySource + Sync>,
     /// The latest shares: a client that hedges has several contacts ask for the same one.
     pub(super) signed: Mutex<LruCache<(ExchangeId, Verdict), SignatureShare>>,
@@ -143,53 +143,53 @@ impl SharedState {
         &self.past.facts.store
     }
 
-    fn deliver(&self, message: Message) {
+    fn deliver(&self, message: OutgoingMessage) {
         match message {
-            Message::Cast(votes) => self.members.cast(votes),
-            Message::Acknowledge(acknowledgements) => self.members.acknowledge(acknowledgements),
-            Message::Ask(sequence) => self.members.ask(self.others().collect(), sequence),
-            Message::Note { signer, number, bytes } => self.store().note(signer, number, &bytes),
-            Message::SetBack => self.past.facts.log.mark_rolled_back(),
-            Message::Wake(exchange) => self.past.facts.waiting.wake(&exchange),
-            Message::WakeAll => self.past.facts.waiting.wake_all(),
-            Message::TakenUp => self.called.notify_one(),
-            Message::Certified(sequence) => {
+            OutgoingMessage::Cast(votes) => self.members.cast(votes),
+            OutgoingMessage::Acknowledge(acknowledgements) => self.members.acknowledge(acknowledgements),
+            OutgoingMessage::Ask(sequence) => self.members.ask(self.others().collect(), sequence),
+            OutgoingMessage::Note { signer, number, bytes } => self.store().note(signer, number, &bytes),
+            OutgoingMessage::SetBack => self.past.facts.log.mark_rolled_back(),
+            OutgoingMessage::Wake(exchange) => self.past.facts.waiting.wake(&exchange),
+            OutgoingMessage::WakeAll => self.past.facts.waiting.wake_all(),
+            OutgoingMessage::TakenUp => self.called.notify_one(),
+            OutgoingMessage::Certified(sequence) => {
                 self.certified.send_if_modified(|last| {
                     let further = *last < sequence;
                     *last = sequence.max(*last);
                     further
                 });
             }
-            Message::Contradiction(both) => self.blame.votes(*both),
-            Message::Forged { from, what, bytes } => self.blame.signature(from, what, &bytes),
-            Message::Refused { asked, exchange, round, refusal } => {
+            OutgoingMessage::Contradiction(both) => self.blame.votes(*both),
+            OutgoingMessage::Forged { from, what, bytes } => self.blame.signature(from, what, &bytes),
+            OutgoingMessage::Refused { asked, exchange, round, refusal } => {
                 self.refusals.add(asked, &exchange, round, &refusal, (self.clock)());
             }
-            Message::Report(report) => self.report(report),
+            OutgoingMessage::Report(report) => self.report(report),
         }
     }
 
     /// Logs what others can bring about: of each of them one line of a kind at a time.
-    fn report(&self, report: LogEvent) {
+    fn report(&self, report: ThrottledLogEvent) {
         let own = self.past.member.index;
         match report {
-            LogEvent::EntryRefused { sequence, refusal } => {
+            ThrottledLogEvent::EntryRefused { sequence, refusal } => {
                 throttled!(self.reported, (own, "entry") => warn, sequence, %refusal, "refusing to vote on an entry");
             }
-            LogEvent::LeafRefused { leaf, refusal } => throttled!(
+            ThrottledLogEvent::LeafRefused { leaf, refusal } => throttled!(
                 self.reported, (own, "leaf") => warn,
                 exchange = %leaf.exchange, round = %leaf.round, verdict = %leaf.verdict, %refusal, "refusing to vote \
                     on a verdict"
             ),
-            LogEvent::Fork { from, signer, sequence, ours, theirs } => throttled!(
+            ThrottledLogEvent::Fork { from, signer, sequence, ours, theirs } => throttled!(
                 self.reported, (from, "root") => error,
                 sequence, %signer, %ours, %theirs, "fork detected: a member's evidence log has a different Merkle root"
             ),
-            LogEvent::VoteIgnored { from, signer, sequence, problem } => throttled!(
+            ThrottledLogEvent::VoteIgnored { from, signer, sequence, problem } => throttled!(
                 self.reported, (from, "vote") => warn,
                 sequence, from, %signer, problem, "ignoring an invalid vote"
             ),
-            LogEvent::AcknowledgementIgnored { from, signer, exchange, problem } => throttled!(
+            ThrottledLogEvent::AcknowledgementIgnored { from, signer, exchange, problem } => throttled!(
                 self.reported, (from, "acknowledgement") => warn,
                 %exchange, from, %signer, problem, "ignoring an invalid acknowledgement"
             ),
@@ -242,7 +242,7 @@ impl Actor {
             _ => {}
         }
         let disk = DiskInputs { store, ledger, log, signs, waiting: Arc::<CertificateWaiters>::default() };
-        let past = SignedHistory { member: Member { view, index, identity }, facts: disk };
+        let past = OwnSignedMessages { member: SigningIdentity { view, index, identity }, facts: disk };
         let now = ClockReading { instant: Instant::now(), clock: clock() };
         let shared = Arc::new(SharedState {
             engine: Mutex::new(Engine::new(past.clone(), state, incomplete, now)),
@@ -352,25 +352,25 @@ impl Actor {
         Ok(())
     }
 
-    async fn write(&self, write: Write) -> Result<Write, Error> {
+    async fn write(&self, write: DurableWrite) -> Result<DurableWrite, Error> {
         let store = self.shared.store();
         match &write {
-            Write::Ballots { choices, receipts, .. } => store.choose(choices, receipts).await?,
-            Write::Certificates { tallies, vouched } => {
+            DurableWrite::Ballots { choices, receipts, .. } => store.choose(choices, receipts).await?,
+            DurableWrite::Certificates { tallies, vouched } => {
                 if let Some(sequence) = vouched {
                     store.set_checkpoint(*sequence);
                 }
                 store.put_certificates(tallies).await?;
             }
-            Write::Acknowledged { fresh, .. } => store.acknowledge(fresh).await?,
-            Write::Quorums(quorums) => {
+            DurableWrite::Acknowledged { fresh, .. } => store.acknowledge(fresh).await?,
+            DurableWrite::Quorums(quorums) => {
                 let quorums = quorums.iter().map(|(last, held)| (last.exchange, last.round, held.clone()));
                 store.put_acknowledgements(&quorums.collect::<Vec<_>>()).await?;
             }
-            Write::Statement { exchange, round, stated, openings } => {
+            DurableWrite::Statement { exchange, round, stated, openings } => {
                 store.state(exchange, *round, stated.clone(), openings).await?;
             }
-            Write::RolledBack { own, found } => store.roll_back(*own, *found).await?,
+            DurableWrite::RolledBack { own, found } => store.roll_back(*own, *found).await?,
         }
         Ok(write)
     }
@@ -479,7 +479,8 @@ impl Actor {
 
     /// Has what was handed over on disk, with one sync, and says so to those who wait.
     async fn keep(&self, waiting: Vec<StoreBundleRequest>) -> Result<(), Error> {
-        let (handed, kept): (Vec<CertificateBundle>, Vec<oneshot::Sender<()>>) = waiting.into_iter().unzip();
+        let (handed, kept): (Vec<QuorumCertificateBundle>, Vec<oneshot::Sender<()>>) =
+            waiting.into_iter().unzip();
         self.shared.store().take_over(&handed).await?;
         for kept in kept {
             // Whoever handed it over may have given up.

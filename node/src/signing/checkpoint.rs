@@ -11,11 +11,11 @@ use fairpost_proto::vote::Vote;
 
 use super::store;
 use super::vote_tally::{CountedVote, ReceivedVote, Tally, VerdictBitmap};
-use crate::ledger::{Block, LogRoot};
+use crate::ledger::{MerkleRootAtEntry, VerdictBlock};
 use crate::messages::signer::{author, signed_by};
 
 /// The members, by index, whose signed votes among these name just this log.
-pub fn signers(view: &View, root: &LogRoot, votes: &[ReceivedVote]) -> BTreeSet<u16> {
+pub fn signers(view: &View, root: &MerkleRootAtEntry, votes: &[ReceivedVote]) -> BTreeSet<u16> {
     let mut signers = BTreeSet::new();
     for received in votes {
         if names(root, &received.vote)
@@ -30,15 +30,15 @@ pub fn signers(view: &View, root: &LogRoot, votes: &[ReceivedVote]) -> BTreeSet<
 }
 
 /// Whether the vote names just this log, whoever has signed it.
-fn names(root: &LogRoot, vote: &Signed<Vote>) -> bool {
+fn names(root: &MerkleRootAtEntry, vote: &Signed<Vote>) -> bool {
     let vote = vote.payload();
     (vote.sequence, vote.log_size, vote.log_root) == (root.sequence, root.size, root.root)
 }
 
 /// The votes among these that count for the last block of the log, as a record that goes along with it: who has taken the log over can
 /// show them in turn, whoever of their authors is gone by then.
-pub fn keep(view: &View, last: Block, votes: &[ReceivedVote]) -> Vec<u8> {
-    let (root, count) = (LogRoot::from(&last), last.leaves.len());
+pub fn keep(view: &View, last: VerdictBlock, votes: &[ReceivedVote]) -> Vec<u8> {
+    let (root, count) = (MerkleRootAtEntry::from(&last), last.leaves.len());
     let mut tally = Tally::new(last);
     for ReceivedVote { vote, leaves } in votes.iter().filter(|received| names(&root, &received.vote)) {
         if let Some(leaves) = VerdictBitmap::parse(leaves, count) {
@@ -55,13 +55,13 @@ mod tests {
 
     use super::*;
     use crate::ledger::tests::Memory;
-    use crate::signing::vote_tally::{self, Problem};
+    use crate::signing::vote_tally::{self, InvalidVoteReason};
     use crate::testing::{World, after};
 
     #[test]
     fn only_members_who_signed_just_this_log_count_and_each_once() {
         let world = World::new();
-        let root = LogRoot { sequence: 7, size: 9, root: Digest::of(b"root") };
+        let root = MerkleRootAtEntry { sequence: 7, size: 9, root: Digest::of(b"root") };
         let honest = *world.vote(0, 7, |vote| (vote.log_size, vote.log_root) = (9, root.root)).payload();
         let sign = |vote: &Vote, name: usize, key: usize| {
             let vote = Signed::sign(*vote, world.key(name), &world.identities[key]);
@@ -108,11 +108,11 @@ mod tests {
         let before = Digest::of(b"a branch");
         assert!(tally.add(&world.view, vote(3, &none, 7, 0, before)).unwrap());
         let earlier = tally.add(&world.view, vote(3, &all, 6, 1, block.log_root));
-        assert!(matches!(earlier, Err(Problem::Equivocation { .. })), "{earlier:?}");
+        assert!(matches!(earlier, Err(InvalidVoteReason::Equivocation { .. })), "{earlier:?}");
         assert!(tally.add(&world.view, vote(3, &all, 8, 1, block.log_root)).unwrap());
         assert!(tally.is_checkpointed(&world.view));
         let again = tally.add(&world.view, vote(2, &all, 9, 1, block.log_root));
-        assert!(matches!(again, Err(Problem::Equivocation { .. })), "{again:?}");
+        assert!(matches!(again, Err(InvalidVoteReason::Equivocation { .. })), "{again:?}");
         assert!(tally.add(&world.view, vote(3, &none, 9, 2, before)).is_err());
         let replaced = tally.add(&world.view, vote(3, &none, 7, 0, before));
         assert!(matches!(replaced, Ok(false)), "what was replaced convicts nobody: {replaced:?}");

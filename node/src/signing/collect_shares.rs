@@ -28,7 +28,7 @@
 //!
 //! # Guarantees
 //!
-//! [`Collector::token`] returns a valid token for the certified verdict, whatever the members send
+//! [`SignatureShareCollector::token`] returns a valid token for the certified verdict, whatever the members send
 //! (`a_wrong_share_is_found_and_done_without`). A member that sent a bad share is not asked again while others answer
 //! (`who_sends_wrong_shares_is_asked_last_until_it_is_cleared`).
 
@@ -43,7 +43,7 @@ use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::threshold_signing::{Message, Token};
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::RoundChangeStatement;
 use futures::future::BoxFuture;
@@ -60,7 +60,7 @@ use super::{
 use crate::host::fair_semaphore::off_thread;
 use crate::host::keyed_lock::KeyedLock;
 use crate::host::trace_spans::step;
-use crate::ledger::{DecidedMails as _, Exchange, ExchangeStatus};
+use crate::ledger::{DecidedMailRecord, DecidedMailStatus, DecidedMails as _};
 use crate::members::Members;
 use crate::messages::{PartialOrFullSignature, ShareReply, ShareRequestError};
 use crate::store::{self, Ledger, VerifiedVerdictSignature};
@@ -131,7 +131,7 @@ fn of_verdict(answer: ShareReply, verdict: Verdict) -> Result<PartialOrFullSigna
 }
 
 #[derive(Clone)]
-pub struct Collector {
+pub struct SignatureShareCollector {
     view: Arc<View>,
     index: u16,
     ledger: Ledger,
@@ -148,7 +148,7 @@ pub struct Collector {
     signing: Arc<Semaphore>,
 }
 
-impl Collector {
+impl SignatureShareCollector {
     pub fn new(
         witness: Witness,
         combiner: combine_shares::Handle,
@@ -169,7 +169,10 @@ impl Collector {
 
     /// Waits until the exchange is certified here, and gives it with its token. Takes as long as it takes: the caller
     /// sets the deadline.
-    pub async fn token(&self, id: &ExchangeId) -> Result<(Exchange, VerifiedVerdictSignature), Error> {
+    pub async fn token(
+        &self,
+        id: &ExchangeId,
+    ) -> Result<(DecidedMailRecord, VerifiedVerdictSignature), Error> {
         self.token_since(id, Instant::now()).await
     }
 
@@ -178,7 +181,7 @@ impl Collector {
         &self,
         id: &ExchangeId,
         since: Instant,
-    ) -> Result<(Exchange, VerifiedVerdictSignature), Error> {
+    ) -> Result<(DecidedMailRecord, VerifiedVerdictSignature), Error> {
         let _collecting = self.collecting.lock(*id).await;
         // Once it has a token an exchange has its verdict, whatever rounds come after.
         if let Some(last) = self.ledger.standing(id)?
@@ -203,7 +206,7 @@ impl Collector {
     pub async fn received_bundle(
         &self,
         id: &ExchangeId,
-    ) -> Result<Option<(Exchange, QuorumCertificate, VerifiedVerdictSignature)>, Error> {
+    ) -> Result<Option<(DecidedMailRecord, QuorumCertificate, VerifiedVerdictSignature)>, Error> {
         if let Some(last) = self.ledger.standing(id)?
             && self.ledger.token(id, last.verdict)?.is_some()
         {
@@ -215,7 +218,7 @@ impl Collector {
     }
 
     /// How the exchange stands once it is certified here, and the members that were asked meanwhile.
-    async fn certified(&self, id: &ExchangeId) -> Result<(ExchangeStatus, PendingShare), Error> {
+    async fn certified(&self, id: &ExchangeId) -> Result<(DecidedMailStatus, PendingShare), Error> {
         let mut certified = pin!(self.witness.certified(id));
         let mut asked = PendingShare { waiting: self.order(id)?.into(), ..PendingShare::default() };
         if let Poll::Ready(certified) = futures::poll!(certified.as_mut()) {
@@ -238,7 +241,7 @@ impl Collector {
     pub async fn statement(
         &self,
         id: &ExchangeId,
-        round: Round,
+        round: VotingRound,
     ) -> Result<Signed<RoundChangeStatement>, WitnessError> {
         if self.witness.is_certified(id)? && matches!(timeout(TRY, self.token(id)).await, Ok(Ok(_))) {
             return Err(Refusal::Decided.into());
@@ -248,11 +251,11 @@ impl Collector {
 
     async fn collect(
         &self,
-        certified: &ExchangeStatus,
+        certified: &DecidedMailStatus,
         mut asked: PendingShare,
         patience: Duration,
     ) -> Result<Token, Error> {
-        let ExchangeStatus { exchange: id, verdict, .. } = *certified;
+        let DecidedMailStatus { exchange: id, verdict, .. } = *certified;
         let needed = self.view.quorum().q();
         let mut shares = combine_shares::Shares::new();
         let mut expected = Some(self.combiner.expect());
@@ -337,7 +340,7 @@ impl Collector {
         &self,
         asked: &mut PendingShare,
         found: usize,
-        certified: &ExchangeStatus,
+        certified: &DecidedMailStatus,
     ) -> Result<bool, Error> {
         if asked.lacking.is_empty() || found + asked.lacking.len() < self.view.quorum().q() {
             return Ok(false);
@@ -410,7 +413,7 @@ impl Collector {
         Ok(order)
     }
 
-    fn own(&self, certified: ExchangeStatus) -> BoxFuture<'static, Answer> {
+    fn own(&self, certified: DecidedMailStatus) -> BoxFuture<'static, Answer> {
         let (witness, index, signing) = (self.witness.clone(), self.index, Arc::clone(&self.signing));
         Box::pin(async move {
             let signed = off_thread(signing.acquire_owned().await, move || witness.share(&certified)).await;

@@ -55,9 +55,9 @@ pub struct Handle {
 }
 
 /// Somebody collects shares, until the value is dropped.
-pub struct CollectionGuard(Arc<AtomicUsize>);
+pub struct ShareCollectionGuard(Arc<AtomicUsize>);
 
-impl Drop for CollectionGuard {
+impl Drop for ShareCollectionGuard {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -65,9 +65,9 @@ impl Drop for CollectionGuard {
 
 impl Handle {
     /// Says that shares will soon be handed in.
-    pub fn expect(&self) -> CollectionGuard {
+    pub fn expect(&self) -> ShareCollectionGuard {
         self.expected.fetch_add(1, Ordering::Relaxed);
-        CollectionGuard(Arc::clone(&self.expected))
+        ShareCollectionGuard(Arc::clone(&self.expected))
     }
 
     /// Combines `q` or more shares of the token for this verdict; none when the node stops.

@@ -6,23 +6,25 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed as Cose;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp};
 use fairpost_proto::log_entry::{ClientCommand, Entry};
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 
 use super::engine::{EngineInputs, SigningDisabled};
 use super::fork_signals::ForkSignals;
 use super::records::{
-    ChosenBallot, QuorumCertificateLocation, Receipt, StateFromEarlierEpochs, StoredRoundChange,
+    ChosenBallot, ObservedReceipt, QuorumCertificateLocation, StateFromEarlierEpochs, StoredRoundChange,
 };
-use super::safety_rules::{LogHead, PriorSignatures, Refusal};
+use super::safety_rules::{MerkleTreeHead, PriorSignatures, Refusal};
 use super::store::{self, Store};
 use super::vote_tally::CountedVote;
 use super::waiters::CertificateWaiters;
-use crate::ledger::{Block, DecidedMails as _, Exchange, ExchangeStatus, Ownership, created};
+use crate::ledger::{
+    DecidedMailRecord, DecidedMailStatus, DecidedMails as _, Ownership, VerdictBlock, created,
+};
 use crate::store::Ledger;
 
 /// Why there is no share or certificate.
@@ -120,7 +122,7 @@ impl EngineInputs for DiskInputs {
 
     fn is_of_earlier_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
         let tenure = self.ledger.tenure();
-        let is_earlier = |held: Exchange| tenure.ownership_of(&held.nro) == Some(Ownership::Earlier);
+        let is_earlier = |held: DecidedMailRecord| tenure.ownership_of(&held.nro) == Some(Ownership::Earlier);
         Ok(tenure.has_closings() && self.ledger.exchange(exchange)?.is_some_and(is_earlier))
     }
 
@@ -132,7 +134,7 @@ impl EngineInputs for DiskInputs {
         Ok(self.store.number()?)
     }
 
-    fn log(&self) -> Result<Option<LogHead>, Error> {
+    fn log(&self) -> Result<Option<MerkleTreeHead>, Error> {
         Ok(self.store.log()?)
     }
 
@@ -144,11 +146,11 @@ impl EngineInputs for DiskInputs {
         Ok(self.store.chose(sequence)?)
     }
 
-    fn chosen(&self, block: &Block) -> Result<Option<ChosenBallot>, Error> {
+    fn chosen(&self, block: &VerdictBlock) -> Result<Option<ChosenBallot>, Error> {
         Ok(self.store.chosen(block)?)
     }
 
-    fn signed(&self, exchange: &ExchangeId, round: Round) -> Result<PriorSignatures, Error> {
+    fn signed(&self, exchange: &ExchangeId, round: VotingRound) -> Result<PriorSignatures, Error> {
         Ok(self.store.signed(exchange, round)?)
     }
 
@@ -156,19 +158,23 @@ impl EngineInputs for DiskInputs {
         Ok(self.store.all_promised()?)
     }
 
-    fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<StoredRoundChange>, Error> {
+    fn stated(&self, exchange: &ExchangeId, round: VotingRound) -> Result<Option<StoredRoundChange>, Error> {
         Ok(self.store.stated(exchange, round)?)
     }
 
-    fn acknowledged(&self, exchange: &ExchangeId, round: Round) -> Result<Option<(u64, Digest)>, Error> {
+    fn acknowledged(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<Option<(u64, Digest)>, Error> {
         Ok(self.store.acknowledged(exchange, round)?)
     }
 
-    fn votes(&self, block: &Block) -> Result<Vec<CountedVote>, Error> {
+    fn votes(&self, block: &VerdictBlock) -> Result<Vec<CountedVote>, Error> {
         Ok(self.store.certificate(block)?)
     }
 
-    fn checkpoint_votes(&self, block: &Block) -> Result<Vec<CountedVote>, Error> {
+    fn checkpoint_votes(&self, block: &VerdictBlock) -> Result<Vec<CountedVote>, Error> {
         if block.sequence != self.ledger.taken() {
             return Ok(Vec::new());
         }
@@ -183,7 +189,7 @@ impl EngineInputs for DiskInputs {
     fn acknowledgements(
         &self,
         exchange: &ExchangeId,
-        round: Round,
+        round: VotingRound,
     ) -> Result<Vec<Cose<CertificateAcknowledgement>>, Error> {
         Ok(self.store.acknowledgements(exchange, round)?)
     }
@@ -196,11 +202,11 @@ impl EngineInputs for DiskInputs {
         Ok(self.store.received_bundle(exchange)?)
     }
 
-    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<Block>, Error> {
+    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<VerdictBlock>, Error> {
         Ok(self.store.left_block(sequence, entry)?)
     }
 
-    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<Receipt>, Error> {
+    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ObservedReceipt>, Error> {
         Ok(self.store.receipt(exchange)?)
     }
 
@@ -234,19 +240,19 @@ impl EngineInputs for DiskInputs {
         self.ledger.taken()
     }
 
-    fn level(&self, view: &View) -> Level {
+    fn level(&self, view: &View) -> FeatureLevel {
         self.ledger.level(view)
     }
 
-    fn block(&self, sequence: u64) -> Result<Option<Block>, Error> {
+    fn block(&self, sequence: u64) -> Result<Option<VerdictBlock>, Error> {
         Ok(self.ledger.block(sequence)?)
     }
 
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<ExchangeStatus>, Error> {
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailStatus>, Error> {
         Ok(self.ledger.standing(exchange)?)
     }
 
-    fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<Exchange>, Error> {
+    fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<DecidedMailRecord>, Error> {
         Ok(self.ledger.rounds(exchange)?)
     }
 

@@ -7,12 +7,12 @@ use std::time::Duration;
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence_log::VerdictRecord;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::misconduct::{Equivocation, VerdictVote};
 use fairpost_proto::threshold_signing::{Message, SignatureShare};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
 use tokio::sync::{MutexGuard, oneshot, watch};
@@ -20,17 +20,17 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use super::actor::{SharedState, StatementRequest};
-use super::engine::{ContestedPosition, EngineInputs as _, Member};
+use super::engine::{ContestedPosition, EngineInputs as _, SigningIdentity};
 use super::engine_inputs::Error;
 use super::misbehavior;
-use super::quorum_certificate::{CertificateBundle, OWN};
-use super::records::{Receipt, SigningState, UndecidedMailState};
+use super::quorum_certificate::{OWN, QuorumCertificateBundle};
+use super::records::{ObservedReceipt, SigningState, UndecidedMailState};
 use super::refusals::RefusalRecord;
-use super::safety_rules::{self, LogHead};
-use super::store::Index;
+use super::safety_rules::{self, MerkleTreeHead};
+use super::store::MailIndex;
 use super::vote_tally::{ReceivedVote, Tally};
 use crate::keys::{self, Passphrase};
-use crate::ledger::{Block, DecidedMails as _, Exchange, ExchangeStatus};
+use crate::ledger::{DecidedMailRecord, DecidedMailStatus, DecidedMails as _, VerdictBlock};
 use crate::store::{IdPage, Ledger, VerifiedVerdictSignature};
 
 #[derive(Debug, thiserror::Error)]
@@ -47,7 +47,7 @@ pub struct ExchangeDetails {
     /// When it first saw a receipt, if it keeps that.
     pub receipt: Option<Timestamp>,
     /// The highest round for which it has made a statement.
-    pub promised: Option<Round>,
+    pub promised: Option<VotingRound>,
 }
 
 #[derive(Clone)]
@@ -114,7 +114,7 @@ impl Handle {
         self.signing_state().problem()
     }
 
-    pub(super) fn member(&self) -> &Member {
+    pub(super) fn member(&self) -> &SigningIdentity {
         &self.0.past.member
     }
 
@@ -130,7 +130,7 @@ impl Handle {
 /// Shares and statements.
 impl Handle {
     /// This server's share of the token for a decided exchange, by the rules.
-    pub fn share(&self, last: &ExchangeStatus) -> Result<(Verdict, SignatureShare), Error> {
+    pub fn share(&self, last: &DecidedMailStatus) -> Result<(Verdict, SignatureShare), Error> {
         let verdict = self.0.engine(|engine| engine.release(last))?;
         self.sign(last.exchange, verdict)
     }
@@ -175,12 +175,12 @@ impl Handle {
         self.0.voting.lock().await
     }
 
-    pub fn exchange_ids(&self, index: Index, from: &ExchangeId) -> Result<IdPage, Error> {
+    pub fn exchange_ids(&self, index: MailIndex, from: &ExchangeId) -> Result<IdPage, Error> {
         Ok(self.0.store().exchange_ids(index, from)?)
     }
 
     /// The highest round in which this server has voted on an exchange, in this epoch.
-    pub fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<Round>, Error> {
+    pub fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<VotingRound>, Error> {
         Ok(self.0.store().voted_round(exchange)?)
     }
 
@@ -198,7 +198,7 @@ impl Handle {
     pub async fn statement(
         &self,
         exchange: &ExchangeId,
-        round: Round,
+        round: VotingRound,
     ) -> Result<Cose<RoundChangeStatement>, Error> {
         self.0.past.facts.consult(exchange).await;
         let (answer, stated) = oneshot::channel();
@@ -263,7 +263,7 @@ impl Handle {
     }
 
     /// Keeps, synced, what a member hands over, unless it is here already or comes in time.
-    pub async fn take_over(&self, bundle: CertificateBundle) -> Result<(), Error> {
+    pub async fn take_over(&self, bundle: QuorumCertificateBundle) -> Result<(), Error> {
         let (exchange, round) = (bundle.leaf().exchange, bundle.leaf().round);
         if self.0.store().received_bundle(&exchange)?.is_some_and(|held| held.leaf().round >= round) {
             return Ok(());
@@ -287,7 +287,7 @@ impl Handle {
         nro: Vec<u8>,
         nrr: Vec<u8>,
     ) -> Result<(), Error> {
-        Ok(self.0.store().put_receipt(exchange, &Receipt { seen, signed: Some((nro, nrr)) }).await?)
+        Ok(self.0.store().put_receipt(exchange, &ObservedReceipt { seen, signed: Some((nro, nrr)) }).await?)
     }
 
     /// Keeps a statement, which holds, if it is the newest that its author has signed.
@@ -323,7 +323,7 @@ impl Handle {
 impl Handle {
     /// Waits until the certificate of an exchange is stored here, and in a later round the acknowledgements of a quorum;
     /// gives how the exchange stands. Takes as long as it takes: the caller sets the deadline.
-    pub async fn certified(&self, id: &ExchangeId) -> Result<ExchangeStatus, Error> {
+    pub async fn certified(&self, id: &ExchangeId) -> Result<DecidedMailStatus, Error> {
         let waiter = self.0.past.facts.waiting.join(*id);
         loop {
             let mut woken = std::pin::pin!(waiter.woken());
@@ -362,7 +362,7 @@ impl Handle {
     pub fn contested(
         &self,
         waited: Duration,
-        time: impl Fn(Round) -> Duration,
+        time: impl Fn(VotingRound) -> Duration,
         before: Option<ContestedPosition>,
         most: usize,
         is_due: impl Fn(&ExchangeId) -> bool,
@@ -370,7 +370,7 @@ impl Handle {
         self.0.engine(|engine| engine.contested(waited, time, before, most, is_due))
     }
 
-    pub fn round_timed_out(&self, exchange: &ExchangeId, time: impl Fn(Round) -> Duration) -> bool {
+    pub fn round_timed_out(&self, exchange: &ExchangeId, time: impl Fn(VotingRound) -> Duration) -> bool {
         self.0.engine(|engine| engine.round_timed_out(exchange, time))
     }
 
@@ -388,7 +388,7 @@ impl Handle {
     }
 
     /// By which rules the ledger judges its next entry.
-    pub fn level(&self) -> Level {
+    pub fn level(&self) -> FeatureLevel {
         self.0.past.facts.level(&self.0.past.member.view)
     }
 
@@ -403,7 +403,7 @@ impl Handle {
         let (facts, ledger) = (&self.0.past.facts, &self.0.past.facts.ledger);
         let (log, vouched) = (ledger.state().log, ledger.block(self.checkpoint())?);
         let grown = log.size() > vouched.map_or(0, |block| block.log_size);
-        let last = LogHead { size: log.size(), root: log.root() };
+        let last = MerkleTreeHead { size: log.size(), root: log.root() };
         Ok(grown && safety_rules::may_sign_log(facts.log()?, last).is_ok())
     }
 
@@ -470,7 +470,7 @@ impl Handle {
         Ok(votes)
     }
 
-    pub fn tally(&self, block: &Block) -> Result<Tally, Error> {
+    pub fn tally(&self, block: &VerdictBlock) -> Result<Tally, Error> {
         match self.0.engine(|engine| engine.held_tally(block)) {
             Some(tally) => Ok(tally),
             None => self.0.past.tally(block.clone(), self.may_sign()),
@@ -479,9 +479,9 @@ impl Handle {
 
     /// The certificate of a decided exchange, if one is stored here: of its last round, or of an earlier one that says the
     /// same.
-    pub fn certificate(&self, exchange: &Exchange) -> Result<Option<QuorumCertificate>, Error> {
+    pub fn certificate(&self, exchange: &DecidedMailRecord) -> Result<Option<QuorumCertificate>, Error> {
         let last = self.certificate_of(exchange)?;
-        if last.is_some() || exchange.leaf.round == Round::FIRST {
+        if last.is_some() || exchange.leaf.round == VotingRound::FIRST {
             return Ok(last);
         }
         for earlier in self.0.past.facts.rounds(&exchange.leaf.exchange)?.iter().rev() {
@@ -494,8 +494,8 @@ impl Handle {
         Ok(None)
     }
 
-    fn certificate_of(&self, exchange: &Exchange) -> Result<Option<QuorumCertificate>, Error> {
-        let stood = ExchangeStatus::from(exchange);
+    fn certificate_of(&self, exchange: &DecidedMailRecord) -> Result<Option<QuorumCertificate>, Error> {
+        let stood = DecidedMailStatus::from(exchange);
         match self.0.engine(|engine| engine.held_certificate(&stood)) {
             Some(certificate) => Ok(certificate),
             None => self.0.past.certificate(&stood),
@@ -504,7 +504,10 @@ impl Handle {
 
     /// What to hand to a member that has no certificate for an exchange, which is certified here as it stands; nothing if the evidence was
     /// dropped.
-    pub fn to_hand_over(&self, certified: &ExchangeStatus) -> Result<Option<CertificateBundle>, Error> {
+    pub fn to_hand_over(
+        &self,
+        certified: &DecidedMailStatus,
+    ) -> Result<Option<QuorumCertificateBundle>, Error> {
         let exchange = self.0.past.facts.ledger.with_evidence(certified)?;
         if exchange.dropped.is_some() {
             return Ok(None);
@@ -512,12 +515,15 @@ impl Handle {
         let Some(certificate) = self.certificate(&exchange)? else { return Ok(None) };
         let Leaf { exchange: id, round, .. } = *certificate.leaf();
         let acknowledgements = self.0.store().acknowledgements(&id, round)?;
-        let Exchange { nro, evidence, .. } = exchange;
-        Ok(Some(CertificateBundle::held(certificate, nro, evidence, acknowledgements)))
+        let DecidedMailRecord { nro, evidence, .. } = exchange;
+        Ok(Some(QuorumCertificateBundle::held(certificate, nro, evidence, acknowledgements)))
     }
 
     /// The exchange as the last certificate that was handed over shows it, with that certificate, if its evidence is here still.
-    pub fn handed_over(&self, exchange: &ExchangeId) -> Result<Option<(Exchange, QuorumCertificate)>, Error> {
+    pub fn handed_over(
+        &self,
+        exchange: &ExchangeId,
+    ) -> Result<Option<(DecidedMailRecord, QuorumCertificate)>, Error> {
         let Some(certificate) = self.0.store().received_bundle(exchange)? else { return Ok(None) };
         let leaf = *certificate.leaf();
         let mut evidence = self.0.store().bundle_evidence(exchange)?.into_iter();
@@ -526,8 +532,14 @@ impl Handle {
         });
         // It stands nowhere in the own log.
         let (sequence, place, dropped) = (0, 0, None);
-        let shown =
-            |ClientCommand { nro, evidence, .. }| Exchange { leaf, sequence, place, nro, evidence, dropped };
+        let shown = |ClientCommand { nro, evidence, .. }| DecidedMailRecord {
+            leaf,
+            sequence,
+            place,
+            nro,
+            evidence,
+            dropped,
+        };
         Ok(named.map(|demand| (shown(demand), certificate)))
     }
 
@@ -539,7 +551,7 @@ impl Handle {
         }
         found.extend(self.handed_over(id)?.map(|(exchange, certificate)| (Some(certificate), exchange)));
         found.sort_by_key(|(certificate, _)| certificate.is_none());
-        for (certificate, Exchange { leaf, nro, evidence, dropped, .. }) in found {
+        for (certificate, DecidedMailRecord { leaf, nro, evidence, dropped, .. }) in found {
             if let Some(token) = ledger.token(id, leaf.verdict)? {
                 return Ok(Some(VerdictRecord {
                     epoch: self.member().view.epoch(),
@@ -566,18 +578,18 @@ impl Handle {
     /// What this server has of an exchange apart from the ledger.
     pub fn inspect(&self, exchange: &ExchangeId) -> Result<ExchangeDetails, Error> {
         let receipt = self.0.store().receipt(exchange)?.map(|receipt| receipt.seen);
-        let promised = self.0.store().signed(exchange, Round::FIRST)?.promised;
+        let promised = self.0.store().signed(exchange, VotingRound::FIRST)?.promised;
         Ok(ExchangeDetails { receipt, promised })
     }
 
     /// The places of the leaves of `block` of which no certificate is stored here.
-    pub fn uncertified_in(&self, block: &Block) -> Result<Vec<usize>, Error> {
+    pub fn uncertified_in(&self, block: &VerdictBlock) -> Result<Vec<usize>, Error> {
         let tally = self.tally(block)?;
         Ok((0..block.leaves.len()).filter(|place| tally.stored(*place).is_none()).collect())
     }
 
     /// Whether this server can show what the verdict on an exchange rests on: it has a certificate, or has dropped the evidence, so that it needs none.
-    pub fn can_show(&self, last: &ExchangeStatus) -> Result<bool, Error> {
+    pub fn can_show(&self, last: &DecidedMailStatus) -> Result<bool, Error> {
         let exchange = self.0.past.facts.ledger.with_evidence(last)?;
         Ok(exchange.dropped.is_some() || self.certificate(&exchange)?.is_some())
     }

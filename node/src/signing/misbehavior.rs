@@ -46,7 +46,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::sleep_until;
 use tracing::{debug, warn};
 
-pub use record::{ClearedBlame, Kind, Record};
+pub use record::{ClearedMisbehavior, Kind, Record};
 
 use super::metrics;
 use super::store::misbehavior::Change;
@@ -78,7 +78,7 @@ pub struct Options {
 #[derive(Default)]
 struct State {
     records: BTreeMap<(KeyId, Kind), Record>,
-    cleared: BTreeMap<KeyId, ClearedBlame>,
+    cleared: BTreeMap<KeyId, ClearedMisbehavior>,
     places: Places,
     changed: BTreeSet<(KeyId, Kind)>,
     newly_cleared: BTreeSet<KeyId>,
@@ -180,7 +180,7 @@ impl Service {
                 }
             }
             let newly = std::mem::take(&mut state.newly_cleared);
-            let cleared: Vec<(KeyId, ClearedBlame)> =
+            let cleared: Vec<(KeyId, ClearedMisbehavior)> =
                 newly.iter().filter_map(|member| Some((*member, *state.cleared.get(member)?))).collect();
             (records, gone, cleared, std::mem::take(&mut state.waiting))
         };
@@ -213,7 +213,7 @@ impl Handle {
     }
 
     /// Who was cleared, the last time of each.
-    pub fn cleared(&self) -> Vec<(KeyId, ClearedBlame)> {
+    pub fn cleared(&self) -> Vec<(KeyId, ClearedMisbehavior)> {
         self.0.state.lock().cleared.iter().map(|(member, cleared)| (*member, *cleared)).collect()
     }
 
@@ -250,7 +250,9 @@ impl Handle {
             let records = keys.len() as u64;
             if records > 0 {
                 state.changed.extend(keys);
-                state.cleared.insert(member, ClearedBlame { time: (self.0.options.clock)(), by, records });
+                state
+                    .cleared
+                    .insert(member, ClearedMisbehavior { time: (self.0.options.clock)(), by, records });
                 state.newly_cleared.insert(member);
             }
             records

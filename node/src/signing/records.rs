@@ -2,11 +2,11 @@
 
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::log_entry::ClientCommand;
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::vote::QuorumCertificate;
 
 use super::vote_tally::{self, VerdictBitmap};
-use crate::ledger::Block;
+use crate::ledger::VerdictBlock;
 
 /// Whether this server may sign at all.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl ChosenBallot {
     /// was chosen. A ledger that was lost and rebuilt may have other leaves under the same sequence, or other leaves before
     /// them, and those were never chosen. Choices of before do not name the log.
     pub(super) fn of(
-        block: &Block,
+        block: &VerdictBlock,
         number: u64,
         leaves: VerdictBitmap,
         ballot: Digest,
@@ -91,7 +91,7 @@ impl ChosenBallot {
 /// Where the certificate of a leaf lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuorumCertificateLocation {
-    pub round: Round,
+    pub round: VotingRound,
     pub sequence: u64,
     /// Which entry it is ([`name`]).
     pub entry: Digest,
@@ -110,7 +110,7 @@ pub struct StoredRoundChange {
 
 /// A receipt that this server saw.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Receipt {
+pub struct ObservedReceipt {
     /// When it saw the first one for the exchange.
     pub seen: Timestamp,
     /// The NRO and the NRR, if they are kept here; else the ledger has them.
@@ -119,7 +119,7 @@ pub struct Receipt {
 
 /// Names an entry by all that votes on it mean: the evidence log after it, and which leaves of that are its own. In two branches the same log may
 /// have come about by other entries, and a vote says only which of an entry's leaves it is for.
-pub fn name(block: &Block) -> Digest {
+pub fn name(block: &VerdictBlock) -> Digest {
     Digest::of_parts(&[block.log_root.as_bytes(), &(block.leaves.len() as u64).to_be_bytes()])
 }
 
@@ -131,7 +131,7 @@ pub struct StateFromEarlierEpochs {
     /// Whether an epoch has kept it by claims.
     pub is_blocked: bool,
     /// The highest round in which this very member has voted on it there.
-    pub voted: Option<Round>,
+    pub voted: Option<VotingRound>,
     /// The certificate of the highest epoch and round.
     pub certificate: Option<QuorumCertificate>,
 }

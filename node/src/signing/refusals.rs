@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 
 use fairpost_proto::ids::{ExchangeId, Timestamp};
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 use parking_lot::Mutex;
 
 use super::metrics;
@@ -42,7 +42,7 @@ impl SignatureKind {
 pub struct RefusalRecord {
     pub asked: SignatureKind,
     pub exchange: ExchangeId,
-    pub round: Round,
+    pub round: VotingRound,
     pub refusal: Refusal,
     pub first: Timestamp,
     pub last: Timestamp,
@@ -58,7 +58,7 @@ impl Refusals {
         &self,
         asked: SignatureKind,
         exchange: &ExchangeId,
-        round: Round,
+        round: VotingRound,
         refusal: &Refusal,
         now: Timestamp,
     ) {
@@ -102,7 +102,7 @@ mod tests {
             ExchangeId::new([number as u8, (number >> 8) as u8].repeat(16).try_into().unwrap())
         };
         let add = |number, refusal: &Refusal, time| {
-            refusals.add(SignatureKind::Share, &id(number), Round::FIRST, refusal, after(time));
+            refusals.add(SignatureKind::Share, &id(number), VotingRound::FIRST, refusal, after(time));
         };
         for number in 0..KEPT {
             add(number, &Refusal::NotCertified, 1);

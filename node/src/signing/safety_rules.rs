@@ -2,26 +2,26 @@
 
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::evidence;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::quorum::Quorum;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 use super::records::SigningState;
-use crate::ledger::Block;
+use crate::ledger::VerdictBlock;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error(
         "this server already voted for the mail outcome {held} in round {round}, so cannot vote for {asked}"
     )]
-    AlreadyVoted { round: Round, held: Digest, asked: Digest },
+    AlreadyVoted { round: VotingRound, held: Digest, asked: Digest },
     #[error(
         "this server cannot sign in round {asked}: it has signed a request for a new voting round ({promised}), \
          which rules that out"
     )]
-    Promised { promised: Round, asked: Round },
+    Promised { promised: VotingRound, asked: VotingRound },
     #[error("the entry's timestamp is {time}, but it arrived at {seen}: more than {skew} apart")]
     NotWitnessed { time: Timestamp, seen: Timestamp, skew: Span },
     #[error(
@@ -43,16 +43,16 @@ pub enum Refusal {
     #[error(
         "{found} members have acknowledged the quorum certificate of round {round}, but {needed} are required"
     )]
-    NotAcknowledged { round: Round, needed: usize, found: usize },
+    NotAcknowledged { round: VotingRound, needed: usize, found: usize },
     #[error(
         "this server already acknowledged the mail outcome {held} in round {round}, so cannot acknowledge {asked}"
     )]
-    AlreadyAcknowledged { round: Round, held: Digest, asked: Digest },
+    AlreadyAcknowledged { round: VotingRound, held: Digest, asked: Digest },
     #[error(
         "round {asked} is the mail's first voting round, which needs neither acknowledgements nor a request for \
          a new voting round"
     )]
-    FirstRound { asked: Round },
+    FirstRound { asked: VotingRound },
     #[error(
         "this server cannot sign a request for a new voting round ({asked}): it must directly follow the mail's last \
          round in the log ({last})"
@@ -60,7 +60,7 @@ pub enum Refusal {
     NotNext {
         /// The exchange's last round in the applied log; none if it has none.
         last: u32,
-        asked: Round,
+        asked: VotingRound,
     },
     #[error(
         "it is too early to request a new voting round: the current one has been open for {waited}, and times \
@@ -73,7 +73,7 @@ pub enum Refusal {
         "this server cannot produce its quorum certificate for voting round {round}: the votes are for another \
          branch of a forked log"
     )]
-    Elsewhere { round: Round },
+    Elsewhere { round: VotingRound },
     #[error(
         "the mail's outcome cannot be decided yet: the mail has not expired, and there is no quorum of votes, timely \
          receipt, withdrawal or refusal"
@@ -152,13 +152,13 @@ pub fn start(own: u64, told: &[u64], quorum: Quorum) -> SigningState {
 
 /// An evidence log, by what a vote says of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LogHead {
+pub struct MerkleTreeHead {
     pub size: u64,
     pub root: Digest,
 }
 
-impl LogHead {
-    pub const fn after(block: &Block) -> Self {
+impl MerkleTreeHead {
+    pub const fn after(block: &VerdictBlock) -> Self {
         Self { size: block.log_size, root: block.log_root }
     }
 }
@@ -166,7 +166,7 @@ impl LogHead {
 /// Whether this server may sign a vote that names the log `asked`, if it has signed no vote on this entry yet; `signed` is
 /// the longest log that it has signed, if any. Two roots of one size would convict it: so in a ledger that came about
 /// anew it waits until the log is longer than any that it has signed. An entry without leaves leaves the log as it was.
-pub fn may_sign_log(signed: Option<LogHead>, asked: LogHead) -> Result<(), Refusal> {
+pub fn may_sign_log(signed: Option<MerkleTreeHead>, asked: MerkleTreeHead) -> Result<(), Refusal> {
     match signed {
         Some(held) if asked != held && asked.size <= held.size => Err(Refusal::NotLonger {
             held: held.size,
@@ -186,11 +186,11 @@ pub struct PriorSignatures {
     /// The leaf whose certificate it acknowledged in that round, by its hash.
     pub acknowledged: Option<Digest>,
     /// The highest round that it promised.
-    pub promised: Option<Round>,
+    pub promised: Option<VotingRound>,
 }
 
 impl PriorSignatures {
-    fn not_promised_above(&self, asked: Round) -> Result<(), Refusal> {
+    fn not_promised_above(&self, asked: VotingRound) -> Result<(), Refusal> {
         match self.promised.filter(|promised| *promised > asked) {
             Some(promised) => Err(Refusal::Promised { promised, asked }),
             None => Ok(()),
@@ -222,7 +222,7 @@ pub fn may_vote(
         Some(held) => return Err(Refusal::AlreadyVoted { round: asked, held, asked: leaf.hash() }),
         None => {}
     }
-    if asked > Round::FIRST {
+    if asked > VotingRound::FIRST {
         return Ok(());
     }
     let time = leaf.time;
@@ -239,8 +239,12 @@ pub fn may_vote(
 /// Whether this server may vote in the round `asked` on an exchange of an earlier epoch. An inherited certificate
 /// counts through statements, so it takes a later round. And judges convict a member by two votes in one round even if
 /// they are of two epochs: `voted` is the highest round in which it has voted before.
-pub fn may_vote_on_inherited(is_certified: bool, voted: Option<Round>, asked: Round) -> Result<(), Refusal> {
-    if is_certified && asked == Round::FIRST || voted >= Some(asked) {
+pub fn may_vote_on_inherited(
+    is_certified: bool,
+    voted: Option<VotingRound>,
+    asked: VotingRound,
+) -> Result<(), Refusal> {
+    if is_certified && asked == VotingRound::FIRST || voted >= Some(asked) {
         Err(Refusal::Inherited)
     } else {
         Ok(())
@@ -251,7 +255,7 @@ pub fn may_vote_on_inherited(is_certified: bool, voted: Option<Round>, asked: Ro
 /// promised no higher one.
 pub fn may_acknowledge(signed: &PriorSignatures, leaf: &Leaf) -> Result<(), Refusal> {
     let asked = leaf.round;
-    if asked == Round::FIRST {
+    if asked == VotingRound::FIRST {
         return Err(Refusal::FirstRound { asked });
     }
     match signed.acknowledged {
@@ -277,13 +281,13 @@ pub struct AcknowledgementCount {
 /// then what it has promised does not matter either.
 pub fn may_share(
     signed: &PriorSignatures,
-    asked: (ExchangeId, Round),
+    asked: (ExchangeId, VotingRound),
     certified: Option<&Leaf>,
     acknowledged: AcknowledgementCount,
 ) -> Result<Verdict, Refusal> {
     let leaf = certified.filter(|leaf| (leaf.exchange, leaf.round) == asked).ok_or(Refusal::NotCertified)?;
     let (round, AcknowledgementCount { needed, found }) = (leaf.round, acknowledged);
-    if round == Round::FIRST {
+    if round == VotingRound::FIRST {
         signed.not_promised_above(round)?;
     } else if found < needed {
         return Err(Refusal::NotAcknowledged { round, needed, found });
@@ -295,7 +299,7 @@ pub fn may_share(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VotingRoundStatus {
     /// Its last round in the applied log; none if it is not there.
-    pub last: Option<Round>,
+    pub last: Option<VotingRound>,
     /// How long ago that round was applied here.
     pub waited: Span,
     /// Whether its token is here, and that round certified: then others come to that token as well.
@@ -321,7 +325,7 @@ impl GroundsForNewRound {
     /// By this evidence, at this time, for an exchange that expires at `expires`; and by whether a certificate is stored, and when a receipt
     /// was first seen.
     pub fn of(
-        level: Level,
+        level: FeatureLevel,
         view: &View,
         expires: Timestamp,
         evidence: &[ClientCommand],
@@ -364,17 +368,17 @@ pub fn receipt_seen(seen: Timestamp, created: Timestamp, skew: Span) -> Timestam
 pub fn may_state(
     signed: &PriorSignatures,
     contested: &VotingRoundStatus,
-    asked: Round,
+    asked: VotingRound,
     patience: Span,
 ) -> Result<(), Refusal> {
-    if asked == Round::FIRST {
+    if asked == VotingRound::FIRST {
         return Err(Refusal::FirstRound { asked });
     }
     if let Some(promised) = signed.promised.filter(|promised| *promised >= asked) {
         return Err(Refusal::Promised { promised, asked });
     }
-    if contested.last.and_then(Round::next) != Some(asked) {
-        return Err(Refusal::NotNext { last: contested.last.map_or(0, Round::get), asked });
+    if contested.last.and_then(VotingRound::next) != Some(asked) {
+        return Err(Refusal::NotNext { last: contested.last.map_or(0, VotingRound::get), asked });
     }
     if contested.token {
         return Err(Refusal::Decided);
@@ -405,7 +409,7 @@ mod tests {
     fn leaf(verdict: Verdict) -> Leaf {
         let evidence = (verdict != Verdict::Expired).then(|| Digest::of(b"evidence"));
         let (exchange, nro) = (ExchangeId::new([1; 32]), Digest::of(b"nro"));
-        Leaf { exchange, round: Round::FIRST, verdict, time: at(1000), nro, evidence }
+        Leaf { exchange, round: VotingRound::FIRST, verdict, time: at(1000), nro, evidence }
     }
 
     fn seen(entry: u64) -> ObservedMailState {
@@ -431,7 +435,7 @@ mod tests {
 
     #[test]
     fn no_log_is_signed_that_is_not_longer_than_the_longest() {
-        let log = |size, root: &[u8]| LogHead { size, root: Digest::of(root) };
+        let log = |size, root: &[u8]| MerkleTreeHead { size, root: Digest::of(root) };
         let held = log(9, b"this");
         assert_eq!(may_sign_log(None, held), Ok(()));
         assert_eq!(may_sign_log(Some(held), held), Ok(()), "an entry without leaves");
@@ -455,7 +459,7 @@ mod tests {
         assert_eq!(
             may_vote(&signed, &seen(1000), &withdrawn, SKEW),
             Err(Refusal::AlreadyVoted {
-                round: Round::FIRST,
+                round: VotingRound::FIRST,
                 held: released.hash(),
                 asked: withdrawn.hash()
             })
@@ -499,8 +503,8 @@ mod tests {
         }
     }
 
-    fn round(number: u32) -> Round {
-        Round::new(number).unwrap()
+    fn round(number: u32) -> VotingRound {
+        VotingRound::new(number).unwrap()
     }
 
     fn later(number: u32) -> Leaf {
@@ -542,7 +546,7 @@ mod tests {
     }
 
     const CONTESTED: VotingRoundStatus = VotingRoundStatus {
-        last: Some(Round::FIRST),
+        last: Some(VotingRound::FIRST),
         waited: Span::from_seconds(1),
         token: false,
         outlook: GroundsForNewRound { certified: false, receipt: true, answered: false, due: false },
@@ -628,9 +632,9 @@ mod tests {
                     }
                     2 if share(&signed, &leaf, NONE).is_ok() => done.push(Done::Shared(number)),
                     3 => {
-                        let last = Round::new(number);
+                        let last = VotingRound::new(number);
                         if state(&signed, &VotingRoundStatus { last, ..CONTESTED }, number + 1).is_ok() {
-                            promised = Round::new(number + 1);
+                            promised = VotingRound::new(number + 1);
                             done.push(Done::Stated(number + 1));
                         }
                     }

@@ -42,7 +42,7 @@ use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
 use fairpost_proto::log_entry::NewRoundJustification;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 use parking_lot::Mutex;
@@ -50,45 +50,45 @@ use rand::RngCore as _;
 
 use super::latest_signatures::{LatestSignatures, NumberedSignature};
 pub use super::records::{
-    ChosenBallot, QuorumCertificateLocation, Receipt, SigningState, StoredRoundChange, name,
+    ChosenBallot, ObservedReceipt, QuorumCertificateLocation, SigningState, StoredRoundChange, name,
 };
-use super::safety_rules::{LogHead, PriorSignatures};
+use super::safety_rules::{MerkleTreeHead, PriorSignatures};
 use super::vote_tally::{self, CountedVote, Tally, VerdictBitmap};
-use crate::host::background::Pacer;
+use crate::host::background_work::BackgroundThrottle;
 use crate::keys::{self, KeySource};
-use crate::ledger::{Block, read_time};
-use crate::store::{self, Column, Database, Durability, Handle, Order, WriteOps};
-pub use previous_epoch::Index;
+use crate::ledger::{VerdictBlock, read_time};
+use crate::store::{self, ColumnFamilySpec, Database, Durability, Handle, Order, WriteOps};
+pub use previous_epoch::MailIndex;
 pub use truncated_forks::TruncatedEntry;
 
-const VOTED: Column = Column::new("voted");
-const BALLOTS: Column = Column::unfiltered("ballots");
-const CERTIFICATES: Column = Column::new("certificates");
+const VOTED: ColumnFamilySpec = ColumnFamilySpec::new("voted");
+const BALLOTS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("ballots");
+const CERTIFICATES: ColumnFamilySpec = ColumnFamilySpec::new("certificates");
 /// By exchange and round: which block's certificates have the leaf's.
-const HELD: Column = Column::unfiltered("held");
-const PROMISED: Column = Column::new("promised");
+const HELD: ColumnFamilySpec = ColumnFamilySpec::unfiltered("held");
+const PROMISED: ColumnFamilySpec = ColumnFamilySpec::new("promised");
 /// By exchange and round: what was stated.
-const STATEMENTS: Column = Column::new("statements");
+const STATEMENTS: ColumnFamilySpec = ColumnFamilySpec::new("statements");
 /// By exchange and round: what this server has acknowledged.
-const ACKNOWLEDGED: Column = Column::new("acknowledged");
+const ACKNOWLEDGED: ColumnFamilySpec = ColumnFamilySpec::new("acknowledged");
 /// By exchange and round: the acknowledgements of a quorum.
-const ACKNOWLEDGEMENTS: Column = Column::new("acknowledgements");
-const RECEIPTS: Column = Column::new("receipts");
+const ACKNOWLEDGEMENTS: ColumnFamilySpec = ColumnFamilySpec::new("acknowledgements");
+const RECEIPTS: ColumnFamilySpec = ColumnFamilySpec::new("receipts");
 /// By member and kind: what a member is blamed for.
-const BLAMED: Column = Column::new("blamed");
+const BLAMED: ColumnFamilySpec = ColumnFamilySpec::new("blamed");
 /// By member: the object with the highest number that it signed.
-const NEWEST: Column = Column::new("newest");
+const NEWEST: ColumnFamilySpec = ColumnFamilySpec::new("newest");
 /// Blocks with certificates, and those of branches that this server has left, by sequence and [`name`].
-const LEFT_BLOCKS: Column = Column::new("left-blocks");
+const LEFT_BLOCKS: ColumnFamilySpec = ColumnFamilySpec::new("left-blocks");
 /// Of branches that this server has left: evidence, by exchange, round and the record's digest.
-const LEFT: Column = Column::new("left");
+const LEFT: ColumnFamilySpec = ColumnFamilySpec::new("left");
 /// What opened later rounds there, or in what may be such a branch, by exchange and round: a command.
-const LEFT_OPENINGS: Column = Column::new("left-openings");
+const LEFT_OPENINGS: ColumnFamilySpec = ColumnFamilySpec::new("left-openings");
 /// By exchange and round: certificates that other members handed over.
-const HANDED: Column = Column::new("handed");
+const HANDED: ColumnFamilySpec = ColumnFamilySpec::new("handed");
 /// The evidence that came with them, by exchange and round.
-const HANDED_EVIDENCE: Column = Column::new("handed-evidence");
-const META: Column = Column::new("meta");
+const HANDED_EVIDENCE: ColumnFamilySpec = ColumnFamilySpec::new("handed-evidence");
+const META: ColumnFamilySpec = ColumnFamilySpec::new("meta");
 
 const ID: &[u8] = b"id";
 const NUMBER: &[u8] = b"number";
@@ -150,7 +150,7 @@ impl StoredRoundChange {
     }
 }
 
-impl Receipt {
+impl ObservedReceipt {
     fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
         reader.array_of("a receipt", 3, "3")?;
@@ -162,7 +162,7 @@ impl Receipt {
     }
 }
 
-pub struct Deadlines {
+pub struct MailDeadlinePage {
     /// By exchange.
     pub found: Vec<(ExchangeId, Timestamp)>,
     /// Where to go on, if there are more.
@@ -179,7 +179,7 @@ pub struct Store {
 }
 
 impl Store {
-    pub const COLUMNS: &[Column] = &[
+    pub const COLUMNS: &[ColumnFamilySpec] = &[
         VOTED,
         BALLOTS,
         CERTIFICATES,
@@ -199,7 +199,7 @@ impl Store {
         META,
     ];
     /// Those with what parties have signed.
-    pub const SIGNED: [Column; 4] = [RECEIPTS, LEFT, LEFT_OPENINGS, HANDED_EVIDENCE];
+    pub const SIGNED: [ColumnFamilySpec; 4] = [RECEIPTS, LEFT, LEFT_OPENINGS, HANDED_EVIDENCE];
 
     /// Opens the store that belongs to `share`, and binds a share that was never used to a new one.
     pub async fn open(
@@ -295,11 +295,12 @@ impl Store {
     }
 
     /// The longest evidence log that this server has signed; none before the first.
-    pub fn log(&self) -> Result<Option<LogHead>, Error> {
+    pub fn log(&self) -> Result<Option<MerkleTreeHead>, Error> {
         let Some(bytes) = self.database.get(META, LOG)? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         reader.array_of("a log", 2, "2")?;
-        let log = LogHead { size: reader.uint()?, root: Digest::new(reader.bytes32("the log's root")?) };
+        let log =
+            MerkleTreeHead { size: reader.uint()?, root: Digest::new(reader.bytes32("the log's root")?) };
         reader.finish()?;
         Ok(Some(log))
     }
@@ -314,7 +315,7 @@ impl Store {
     }
 
     /// What this server has signed about an exchange: its vote and its acknowledgement in this round, and its promise.
-    pub fn signed(&self, exchange: &ExchangeId, round: Round) -> Result<PriorSignatures, Error> {
+    pub fn signed(&self, exchange: &ExchangeId, round: VotingRound) -> Result<PriorSignatures, Error> {
         let voted = self.database.get(VOTED, voted_key(exchange, round))?;
         let promised = self.database.get(PROMISED, exchange.as_bytes())?;
         Ok(PriorSignatures {
@@ -322,7 +323,7 @@ impl Store {
                 .map(|bytes| Digest::from_slice(&bytes).ok_or_else(|| damaged("a vote")))
                 .transpose()?,
             acknowledged: match round {
-                Round::FIRST => None,
+                VotingRound::FIRST => None,
                 round => self.acknowledged(exchange, round)?.map(|(_, leaf)| leaf),
             },
             promised: promised
@@ -332,9 +333,9 @@ impl Store {
     }
 
     /// The highest round in which this server has voted on an exchange, in this epoch.
-    pub fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<Round>, Error> {
+    pub fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<VotingRound>, Error> {
         let last = self.database.prefix(VOTED, exchange.as_bytes(), Order::Descending)?.next().transpose()?;
-        Ok(last.map(|(key, _)| key.get(32..).and_then(parse_round).unwrap_or(Round::FIRST)))
+        Ok(last.map(|(key, _)| key.get(32..).and_then(parse_round).unwrap_or(VotingRound::FIRST)))
     }
 
     /// All exchanges of which this server has promised a round.
@@ -346,12 +347,15 @@ impl Store {
     }
 
     /// The first receipt that this server saw for the exchange.
-    pub fn receipt(&self, exchange: &ExchangeId) -> Result<Option<Receipt>, Error> {
-        self.database.get(RECEIPTS, exchange.as_bytes())?.map(|bytes| Receipt::parse(&bytes)).transpose()
+    pub fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ObservedReceipt>, Error> {
+        self.database
+            .get(RECEIPTS, exchange.as_bytes())?
+            .map(|bytes| ObservedReceipt::parse(&bytes))
+            .transpose()
     }
 
     /// Keeps a receipt, synced; the first one stands.
-    pub async fn put_receipt(&self, exchange: &ExchangeId, receipt: &Receipt) -> Result<(), Error> {
+    pub async fn put_receipt(&self, exchange: &ExchangeId, receipt: &ObservedReceipt) -> Result<(), Error> {
         if self.receipt(exchange)?.is_some() {
             return Ok(());
         }
@@ -372,13 +376,18 @@ impl Store {
 
     /// The deadlines of exchanges of which this store has what parties have signed: what so many records of a column of
     /// [`Self::SIGNED`] say, from this key on.
-    pub fn deadlines(&self, column: Column, from: &[u8], most: usize) -> Result<Deadlines, Error> {
+    pub fn deadlines(
+        &self,
+        column: ColumnFamilySpec,
+        from: &[u8],
+        most: usize,
+    ) -> Result<MailDeadlinePage, Error> {
         let mut records = self.database.range(column, from, None, Order::Ascending)?;
         let mut found = Vec::new();
         for record in records.by_ref().take(most) {
             let (_, value) = record?;
             let nro = if column == RECEIPTS {
-                Receipt::parse(&value)?.signed.map(|(nro, _)| nro)
+                ObservedReceipt::parse(&value)?.signed.map(|(nro, _)| nro)
             } else if column == LEFT_OPENINGS {
                 Some(truncated_forks::read_opening(&value)?.nro)
             } else {
@@ -391,7 +400,7 @@ impl Store {
             }
         }
         let next = records.next().transpose()?.map(|(key, _)| key.into_vec());
-        Ok(Deadlines { found, next })
+        Ok(MailDeadlinePage { found, next })
     }
 
     /// Drops what parties have signed in these exchanges; there is nothing to drop any more of entries before `next`. When a receipt
@@ -399,8 +408,8 @@ impl Store {
     pub async fn drop_signed(&self, exchanges: &[ExchangeId], next: u64) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for exchange in exchanges {
-            if let Some(Receipt { seen, signed: Some(_) }) = self.receipt(exchange)? {
-                put_receipt(&mut ops, exchange, &Receipt { seen, signed: None });
+            if let Some(ObservedReceipt { seen, signed: Some(_) }) = self.receipt(exchange)? {
+                put_receipt(&mut ops, exchange, &ObservedReceipt { seen, signed: None });
             }
             for column in [LEFT, LEFT_OPENINGS, HANDED_EVIDENCE] {
                 for stored in self.database.prefix(column, exchange.as_bytes(), Order::Ascending)? {
@@ -413,7 +422,7 @@ impl Store {
     }
 
     /// Erases from the files what [`Self::drop_signed`] has dropped.
-    pub(crate) async fn erase_dropped(&self, pace: &mut Pacer) -> Result<(), Error> {
+    pub(crate) async fn erase_dropped(&self, pace: &mut BackgroundThrottle) -> Result<(), Error> {
         for column in Self::SIGNED {
             self.database.erase_column(column, pace).await?;
         }
@@ -430,7 +439,7 @@ impl Store {
     }
 
     /// The ballot chosen for just this block.
-    pub fn chosen(&self, block: &Block) -> Result<Option<ChosenBallot>, Error> {
+    pub fn chosen(&self, block: &VerdictBlock) -> Result<Option<ChosenBallot>, Error> {
         let Some(bytes) = self.database.get(BALLOTS, block.sequence.to_be_bytes())? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         let named = match reader.array("a ballot", 4)? {
@@ -468,13 +477,13 @@ impl Store {
     /// receipts that are among those that it does not vote for.
     pub async fn choose(
         &self,
-        choices: &[(Block, VerdictBitmap)],
+        choices: &[(VerdictBlock, VerdictBitmap)],
         receipts: &[(ExchangeId, Timestamp)],
     ) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for (exchange, seen) in receipts {
             if self.receipt(exchange)?.is_none() {
-                put_receipt(&mut ops, exchange, &Receipt { seen: *seen, signed: None });
+                put_receipt(&mut ops, exchange, &ObservedReceipt { seen: *seen, signed: None });
             }
         }
         let (mut number, mut log) = (self.number()?, self.log()?);
@@ -489,7 +498,7 @@ impl Store {
                 .bytes(block.log_root.as_bytes())
                 .finish();
             ops.put(BALLOTS, block.sequence.to_be_bytes(), record);
-            let signed = LogHead::after(block);
+            let signed = MerkleTreeHead::after(block);
             log = log.filter(|log| log.size > signed.size).or(Some(signed));
             for (_, leaf) in block.leaves.iter().enumerate().filter(|(place, _)| leaves.contains(*place)) {
                 ops.put(VOTED, voted_key(&leaf.exchange, leaf.round), leaf.hash().as_bytes().to_vec());
@@ -504,7 +513,7 @@ impl Store {
     }
 
     /// The votes that are stored for an entry: those of certificates, or those that vouch for the log.
-    pub fn certificate(&self, block: &Block) -> Result<Vec<CountedVote>, Error> {
+    pub fn certificate(&self, block: &VerdictBlock) -> Result<Vec<CountedVote>, Error> {
         let votes = self.database.get(CERTIFICATES, certificate_key(block))?;
         votes.map_or_else(|| Ok(Vec::new()), |bytes| read_votes(&bytes, block))
     }
@@ -524,7 +533,11 @@ impl Store {
     }
 
     /// What was stated for an exchange and round.
-    pub fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<StoredRoundChange>, Error> {
+    pub fn stated(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<Option<StoredRoundChange>, Error> {
         let bytes = self.database.get(STATEMENTS, round_key(exchange, round))?;
         bytes.map(|bytes| StoredRoundChange::parse(&bytes)).transpose()
     }
@@ -534,7 +547,7 @@ impl Store {
     pub async fn state(
         &self,
         exchange: &ExchangeId,
-        round: Round,
+        round: VotingRound,
         stated: StoredRoundChange,
         openings: &[NewRoundJustification],
     ) -> Result<StoredRoundChange, Error> {
@@ -550,7 +563,11 @@ impl Store {
     }
 
     /// What this server has acknowledged for an exchange and round: the number and the leaf's hash.
-    pub fn acknowledged(&self, exchange: &ExchangeId, round: Round) -> Result<Option<(u64, Digest)>, Error> {
+    pub fn acknowledged(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<Option<(u64, Digest)>, Error> {
         let Some(bytes) = self.database.get(ACKNOWLEDGED, round_key(exchange, round))? else {
             return Ok(None);
         };
@@ -577,7 +594,7 @@ impl Store {
     pub fn acknowledgements(
         &self,
         exchange: &ExchangeId,
-        round: Round,
+        round: VotingRound,
     ) -> Result<Vec<Cose<CertificateAcknowledgement>>, Error> {
         let Some(bytes) = self.database.get(ACKNOWLEDGEMENTS, round_key(exchange, round))? else {
             return Ok(Vec::new());
@@ -596,7 +613,7 @@ impl Store {
     /// Writes, synced and as a whole, for each of these exchanges and rounds the acknowledgements of a quorum.
     pub async fn put_acknowledgements(
         &self,
-        quorums: &[(ExchangeId, Round, Vec<Cose<CertificateAcknowledgement>>)],
+        quorums: &[(ExchangeId, VotingRound, Vec<Cose<CertificateAcknowledgement>>)],
     ) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for (exchange, round, acknowledgements) in quorums {
@@ -651,7 +668,7 @@ pub(super) fn write_votes(tally: &Tally) -> Vec<u8> {
 }
 
 /// The votes on this block, from what is stored. They were checked before.
-pub(super) fn read_votes(bytes: &[u8], block: &Block) -> Result<Vec<CountedVote>, Error> {
+pub(super) fn read_votes(bytes: &[u8], block: &VerdictBlock) -> Result<Vec<CountedVote>, Error> {
     let mut reader = Reader::new(bytes);
     // Of each member at most two.
     let count = reader.array("the votes", 128)?;
@@ -667,11 +684,11 @@ pub(super) fn read_votes(bytes: &[u8], block: &Block) -> Result<Vec<CountedVote>
     Ok(votes)
 }
 
-fn certificate_key(block: &Block) -> Vec<u8> {
+fn certificate_key(block: &VerdictBlock) -> Vec<u8> {
     [&block.sequence.to_be_bytes()[..], name(block).as_bytes()].concat()
 }
 
-fn put_receipt(ops: &mut WriteOps, exchange: &ExchangeId, receipt: &Receipt) {
+fn put_receipt(ops: &mut WriteOps, exchange: &ExchangeId, receipt: &ObservedReceipt) {
     let (nro, nrr) = match &receipt.signed {
         Some((nro, nrr)) => (Some(nro.as_slice()), Some(nrr.as_slice())),
         None => (None, None),
@@ -682,12 +699,12 @@ fn put_receipt(ops: &mut WriteOps, exchange: &ExchangeId, receipt: &Receipt) {
 }
 
 /// Most exchanges have one round, and its vote lies under their id alone.
-fn voted_key(exchange: &ExchangeId, round: Round) -> Vec<u8> {
-    if round == Round::FIRST { exchange.as_bytes().to_vec() } else { round_key(exchange, round) }
+fn voted_key(exchange: &ExchangeId, round: VotingRound) -> Vec<u8> {
+    if round == VotingRound::FIRST { exchange.as_bytes().to_vec() } else { round_key(exchange, round) }
 }
 
 /// The rounds of an exchange, in their order.
-fn round_key(exchange: &ExchangeId, round: Round) -> Vec<u8> {
+fn round_key(exchange: &ExchangeId, round: VotingRound) -> Vec<u8> {
     [&exchange.as_bytes()[..], &round.get().to_be_bytes()].concat()
 }
 
@@ -702,6 +719,6 @@ fn damaged(what: &str) -> Error {
     Error::Damaged(format!("{what} does not parse"))
 }
 
-fn parse_round(bytes: &[u8]) -> Option<Round> {
-    Round::new(u32::from_be_bytes(bytes.try_into().ok()?))
+fn parse_round(bytes: &[u8]) -> Option<VotingRound> {
+    VotingRound::new(u32::from_be_bytes(bytes.try_into().ok()?))
 }

@@ -5,9 +5,9 @@
 //! - A vote counts only with its author's signature, for this entry, cluster and view, and for the leaves whose tree
 //!   has the signed ballot root ([`Tally::add`]).
 //! - There is one vote per member and entry, except for an empty one in a branch that its author truncated. A second
-//!   vote with a different ballot or log is reported together with the first ([`Problem::Equivocation`]), and not
-//!   counted in addition. The empty vote still counts towards a checkpoint of the log that it names ([`Tally::shown`];
-//!   `who_signs_a_longer_log_as_well_takes_nothing_from_what_vouches_for_this_one`).
+//!   vote with a different ballot or log is reported together with the first ([`InvalidVoteReason::Equivocation`]), and
+//!   not counted in addition. The empty vote still counts towards a checkpoint of the log that it names
+//!   ([`Tally::shown`]; `who_signs_a_longer_log_as_well_takes_nothing_from_what_vouches_for_this_one`).
 //! - An acknowledgement counts once per author, only with its signature, in this view, and for a later round's leaf in
 //!   this entry ([`Tally::acknowledge`]).
 
@@ -18,11 +18,11 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::merkle::{self, InclusionProof};
 use fairpost_proto::misconduct::VerdictVote;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 
-use crate::ledger::{Block, ExchangeStatus};
+use crate::ledger::{DecidedMailStatus, VerdictBlock};
 pub use crate::messages::ReceivedVote;
 use crate::messages::signer::{self, SignerError};
 
@@ -78,13 +78,13 @@ impl VerdictBitmap {
 }
 
 /// The root of a ballot with these leaves (RFC 9162 §2.1.1).
-pub fn root(block: &Block, leaves: &VerdictBitmap) -> Digest {
+pub fn root(block: &VerdictBlock, leaves: &VerdictBitmap) -> Digest {
     let chosen = block.leaves.iter().enumerate().filter(|(place, _)| leaves.contains(*place));
     merkle::root(&chosen.map(|(_, leaf)| leaf.hash()).collect::<Vec<_>>())
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum Problem {
+pub enum InvalidVoteReason {
     #[error(transparent)]
     Signer(#[from] SignerError),
     #[error("the member's vote is for log entry {found}, but was received for entry {expected}")]
@@ -98,12 +98,12 @@ pub enum Problem {
         "a member acknowledged a mail outcome that the log entry does not propose (outcome {found}, voting round \
          {round})"
     )]
-    NoLeaf { round: Round, found: Digest },
+    NoLeaf { round: VotingRound, found: Digest },
     #[error("{}", contradiction(both))]
     Equivocation { both: Box<[Signed<Vote>; 2]> },
 }
 
-impl Problem {
+impl InvalidVoteReason {
     /// Whether it is of another cluster or view: no honest member sends it, and nobody looked at its signature.
     pub fn is_foreign(&self) -> bool {
         matches!(self, Self::Signer(problem) if !matches!(problem, SignerError::Signature(_)))
@@ -146,7 +146,7 @@ pub struct CountedVote {
 /// The votes on one entry, by the member's index.
 #[derive(Clone, Debug)]
 pub struct Tally {
-    block: Block,
+    block: VerdictBlock,
     /// The leaves' hashes, in order.
     hashes: Vec<Digest>,
     votes: BTreeMap<u16, CountedVote>,
@@ -163,7 +163,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    pub fn new(block: Block) -> Self {
+    pub fn new(block: VerdictBlock) -> Self {
         let stored = VerdictBitmap::none(block.leaves.len());
         let (superseded, confirmed) = (stored.clone(), stored.clone());
         let hashes = block.leaves.iter().map(Leaf::hash).collect();
@@ -171,12 +171,12 @@ impl Tally {
         Self { block, hashes, votes, replaced, stored, superseded, acknowledged, confirmed }
     }
 
-    pub const fn block(&self) -> &Block {
+    pub const fn block(&self) -> &VerdictBlock {
         &self.block
     }
 
     /// The place of the leaf by which an exchange stands so; none if it is not here, where the exchange has it.
-    pub fn place_of(&self, exchange: &ExchangeStatus) -> Option<usize> {
+    pub fn place_of(&self, exchange: &DecidedMailStatus) -> Option<usize> {
         let place = exchange.place as usize;
         let leaf = self.block.leaves.get(place).filter(|_| self.block.sequence == exchange.sequence)?;
         let found = (leaf.exchange, leaf.round, leaf.verdict);
@@ -184,12 +184,12 @@ impl Tally {
     }
 
     /// Counts a vote; `false` if it was there already.
-    pub fn add(&mut self, view: &View, counted: CountedVote) -> Result<bool, Problem> {
+    pub fn add(&mut self, view: &View, counted: CountedVote) -> Result<bool, InvalidVoteReason> {
         let (index, member) = signer::author(view, &counted.vote)?;
         let vote = counted.vote.payload();
         let (expected, found) = (self.block.sequence, vote.sequence);
         if expected != found {
-            return Err(Problem::Sequence { expected, found });
+            return Err(InvalidVoteReason::Sequence { expected, found });
         }
         if self.votes.get(&index).is_some_and(|held| held.vote.bytes() == counted.vote.bytes()) {
             return Ok(false);
@@ -204,11 +204,13 @@ impl Tally {
             if same || was_left(vote, first) {
                 return Ok(false);
             }
-            return Err(Problem::Equivocation { both: Box::new([held.vote.clone(), counted.vote]) });
+            return Err(InvalidVoteReason::Equivocation {
+                both: Box::new([held.vote.clone(), counted.vote]),
+            });
         }
         let (expected, found) = (vote.ballot, self.root(&counted.leaves));
         if expected != found {
-            return Err(Problem::Ballot { expected, found });
+            return Err(InvalidVoteReason::Ballot { expected, found });
         }
         self.put(index, counted);
         Ok(true)
@@ -308,7 +310,7 @@ impl Tally {
     /// The leaf at `place`, if all that a share for it takes is stored: its certificate, and in a later round the
     /// acknowledgements of a quorum.
     pub fn releasable(&self, place: usize) -> Option<&Leaf> {
-        self.stored(place).filter(|leaf| leaf.round == Round::FIRST || self.confirmed.contains(place))
+        self.stored(place).filter(|leaf| leaf.round == VotingRound::FIRST || self.confirmed.contains(place))
     }
 
     /// The leaves that lack something, and are their exchange's last.
@@ -322,7 +324,9 @@ impl Tally {
     pub fn waiting(&self) -> impl Iterator<Item = (usize, &Leaf)> {
         let leaves = self.block.leaves.iter().enumerate();
         leaves.filter(|(place, leaf)| {
-            leaf.round > Round::FIRST && self.stored.contains(*place) && !self.confirmed.contains(*place)
+            leaf.round > VotingRound::FIRST
+                && self.stored.contains(*place)
+                && !self.confirmed.contains(*place)
         })
     }
 
@@ -341,7 +345,7 @@ impl Tally {
         &mut self,
         view: &View,
         signed: Signed<CertificateAcknowledgement>,
-    ) -> Result<Option<usize>, Problem> {
+    ) -> Result<Option<usize>, InvalidVoteReason> {
         let (index, member) = signer::author(view, &signed)?;
         let acknowledgement = signed.payload();
         let (exchange, round, found) =
@@ -350,7 +354,7 @@ impl Tally {
         let place = leaves.find_map(|(place, (leaf, hash))| {
             (leaf.exchange == exchange && leaf.round == round && *hash == found).then_some(place)
         });
-        let place = place.ok_or(Problem::NoLeaf { round, found })?;
+        let place = place.ok_or(InvalidVoteReason::NoLeaf { round, found })?;
         if self.acknowledged.get(&place).is_some_and(|held| held.contains_key(&index)) {
             return Ok(None);
         }

@@ -34,10 +34,10 @@ use bytes::Bytes;
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, Nro};
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command, NewRoundJustification};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::voting_round::RoundChangeStatement;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -45,7 +45,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::sleep_until;
 use tracing::{debug, info};
 
-use super::collect_shares::Collector;
+use super::collect_shares::SignatureShareCollector;
 use super::{metrics, round_validation};
 use crate::host::shutdown::halted;
 use crate::host::ticker;
@@ -87,7 +87,7 @@ pub trait LeaderAccess: Send + Sync + 'static {
 pub struct Options {
     pub witness: signing::Handle,
     /// Makes the token where that is possible after all.
-    pub collector: Collector,
+    pub collector: SignatureShareCollector,
     pub members: Arc<dyn Members>,
     pub lead: Arc<dyn LeaderAccess>,
 }
@@ -112,16 +112,16 @@ pub struct Service {
     turns: RoundScheduler,
 }
 
-pub struct ContestedMails(mpsc::Receiver<ExchangeId>);
+pub struct ContestedMailQueue(mpsc::Receiver<ExchangeId>);
 
 /// Where exchanges are told of, and where the task hears of them.
-pub fn reports() -> (Handle, ContestedMails) {
+pub fn reports() -> (Handle, ContestedMailQueue) {
     let (sender, receiver) = mpsc::channel(QUEUE);
-    (Handle(sender), ContestedMails(receiver))
+    (Handle(sender), ContestedMailQueue(receiver))
 }
 
 impl Service {
-    pub fn new(options: Options, reports: ContestedMails) -> Self {
+    pub fn new(options: Options, reports: ContestedMailQueue) -> Self {
         Self { options, stuck: reports.0, told: HashMap::new(), turns: RoundScheduler::default() }
     }
 
@@ -187,7 +187,7 @@ impl Service {
 
 /// How long a round gets before a member that waits for `wait` in the first two has the next one opened. The others always do as much later than
 /// the leader.
-fn time(wait: Duration, round: Round) -> Duration {
+fn time(wait: Duration, round: VotingRound) -> Duration {
     let doublings = round.get().saturating_sub(2).min(DOUBLINGS);
     let leader = Duration::from_secs(1 << doublings).min(LONGEST);
     wait + leader.saturating_sub(LEADER)
@@ -283,7 +283,7 @@ impl CollectedRoundChanges {
         &mut self,
         view: &View,
         exchange: ExchangeId,
-        round: Round,
+        round: VotingRound,
         answer: RoundChangeReply,
     ) -> Result<(), voting_round::Error> {
         voting_round::holds(view, exchange, round, &answer.statement)?;
@@ -307,10 +307,10 @@ type Ranking<'a> = dyn Fn(&Signed<RoundChangeStatement>) -> (std::cmp::Reverse<u
 /// Which of them are taken matters: a receipt that only a few saw, or a clock that is behind or ahead, must not stand in for one
 /// that decides.
 pub fn assemble(
-    level: Level,
+    level: FeatureLevel,
     view: &View,
     exchange: ExchangeId,
-    last: Round,
+    last: VotingRound,
     collected: &CollectedRoundChanges,
     now: Timestamp,
 ) -> Option<(NewRoundJustification, Leaf)> {
@@ -379,7 +379,7 @@ pub fn assemble(
 /// The set with each NRO that there is, and the evidence over that which holds at the time of the leaf that it makes: anybody may have
 /// sent some that does not. Where a certificate decides, with the evidence that it names.
 fn openings(
-    level: Level,
+    level: FeatureLevel,
     view: &View,
     exchange: ExchangeId,
     set: &[&Signed<RoundChangeStatement>],
@@ -446,7 +446,7 @@ mod tests {
             verdicts.iter().map(|verdict| world.command(1, *verdict)).collect();
         for statement in statements {
             let answer = RoundChangeReply { statement, evidence: evidence.clone() };
-            collected.add(&world.view, exchange, Round::new(2).unwrap(), answer).unwrap();
+            collected.add(&world.view, exchange, VotingRound::new(2).unwrap(), answer).unwrap();
         }
         collected
     }
@@ -458,11 +458,19 @@ mod tests {
 
     fn assembled_at(world: &World, collected: &CollectedRoundChanges, seconds: u64) -> Option<Leaf> {
         let (exchange, now) = (world.exchange(1), after(seconds));
-        let found = assemble(Level::NEWEST, &world.view, exchange, Round::FIRST, collected, now);
+        let found = assemble(FeatureLevel::NEWEST, &world.view, exchange, VotingRound::FIRST, collected, now);
         found.map(|(opening, leaf)| {
             let nro = voting_round::nro(&opening).unwrap();
             assert_eq!(
-                voting_round::open(Level::NEWEST, &world.view, &nro, Round::FIRST, &opening, now).unwrap(),
+                voting_round::open(
+                    FeatureLevel::NEWEST,
+                    &world.view,
+                    &nro,
+                    VotingRound::FIRST,
+                    &opening,
+                    now
+                )
+                .unwrap(),
                 leaf
             );
             leaf
@@ -492,7 +500,7 @@ mod tests {
         };
         let all: Vec<_> = (0..4).map(statement).collect();
         let found = assembled(&world, &collected(&world, all.clone(), &Verdict::ALL)).unwrap();
-        assert_eq!(found, Leaf { round: Round::new(2).unwrap(), ..released });
+        assert_eq!(found, Leaf { round: VotingRound::new(2).unwrap(), ..released });
         // Nobody has its evidence: then statements without it make another leaf.
         let found = assembled(&world, &collected(&world, all.clone(), &[Verdict::Expired])).unwrap();
         assert_eq!(found.verdict, Verdict::Expired);
@@ -506,7 +514,7 @@ mod tests {
     #[test]
     fn false_evidence_that_comes_first_spoils_nothing() {
         let world = World::new();
-        let (exchange, round) = (world.exchange(1), Round::new(2).unwrap());
+        let (exchange, round) = (world.exchange(1), VotingRound::new(2).unwrap());
         for verdict in [Verdict::Released, Verdict::Withdrawn, Verdict::Refused] {
             let real = world.command(1, verdict);
             let lie = ClientCommand { evidence: world.command(2, verdict).evidence, ..real.clone() };
@@ -554,7 +562,7 @@ mod tests {
         let mut collected = CollectedRoundChanges::default();
         let statement = world.statement(0, (1, 3), after(10), |_| {});
         let answer = RoundChangeReply { statement, evidence: vec![world.command(1, Verdict::Withdrawn)] };
-        let refused = collected.add(&world.view, exchange, Round::new(2).unwrap(), answer).unwrap_err();
+        let refused = collected.add(&world.view, exchange, VotingRound::new(2).unwrap(), answer).unwrap_err();
         assert!(matches!(refused, voting_round::Error::Round { .. }), "{refused}");
         assert!(collected.statements.is_empty() && collected.evidence.is_empty());
     }
@@ -574,7 +582,7 @@ mod tests {
                 statement: world.statement(member, (1, 2), after(10), |_| {}),
                 evidence: (0..10_000).map(demand).collect(),
             };
-            collected.add(&world.view, exchange, Round::new(2).unwrap(), answer).unwrap();
+            collected.add(&world.view, exchange, VotingRound::new(2).unwrap(), answer).unwrap();
         }
         assert_eq!(collected.evidence.len(), 2 * EVIDENCE);
     }
@@ -586,7 +594,14 @@ mod tests {
         let refusal = [world.command(1, Verdict::Refused)];
         let outlook = |known: &[ClientCommand], clock| {
             let found = (false, Some(after(12)));
-            GroundsForNewRound::of(Level::NEWEST, &world.view, after(LIFETIME), known, found, after(clock))
+            GroundsForNewRound::of(
+                FeatureLevel::NEWEST,
+                &world.view,
+                after(LIFETIME),
+                known,
+                found,
+                after(clock),
+            )
         };
         assert!(outlook(&refusal, 14).receipt, "while the refusal holds");
         assert!(outlook(&[], 20).receipt, "without a refusal");
@@ -625,11 +640,11 @@ mod tests {
                 let may_state_at = |clock: u64| {
                     let receipt = seen.map(after);
                     let outlook =
-                        GroundsForNewRound::of(Level::NEWEST, &world.view, after(LIFETIME), &known, (false, receipt), after(clock));
+                        GroundsForNewRound::of(FeatureLevel::NEWEST, &world.view, after(LIFETIME), &known, (false, receipt), after(clock));
                     let second = Span::from_seconds(1);
                     let contested =
-                        VotingRoundStatus { last: Some(Round::FIRST), waited: second, token: false, outlook };
-                    may_state(&HasSigned::default(), &contested, Round::new(2).unwrap(), second).is_ok()
+                        VotingRoundStatus { last: Some(VotingRound::FIRST), waited: second, token: false, outlook };
+                    may_state(&HasSigned::default(), &contested, VotingRound::new(2).unwrap(), second).is_ok()
                 };
                 let clock = if may_state_at(clock) { clock } else { clock.max(DUE) };
                 prop_assert!(may_state_at(clock));

@@ -9,8 +9,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime;
 
-use crate::ledger::{Block, LedgerPosition, Progress};
-use crate::store::StagingGeneration;
+use crate::ledger::{LedgerPosition, Progress, VerdictBlock};
+use crate::store::PartialReplacementLedger;
 
 /// How long it is kept, on a disk that may have little room.
 const KEPT: Duration = Duration::from_secs(600);
@@ -19,8 +19,8 @@ const KEPT: Duration = Duration::from_secs(600);
 pub(super) struct PartialLedger {
     /// Where it ends; none if it is empty.
     pub(super) progress: Option<Progress>,
-    pub(super) staging: StagingGeneration,
-    pub(super) last: Option<Block>,
+    pub(super) staging: PartialReplacementLedger,
+    pub(super) last: Option<VerdictBlock>,
 }
 
 impl PartialLedger {

@@ -26,7 +26,7 @@ use bytes::Bytes;
 use crate::consensus::LogStore;
 use crate::consensus::state_machine_trait::Error;
 use crate::signing::store::Store;
-use crate::store::{Ledger, Records};
+use crate::store::{Ledger, LedgerReadView};
 
 /// Tells up to where snapshots go.
 #[derive(Clone)]
@@ -44,7 +44,7 @@ impl SnapshotBoundary {
     }
 
     /// Those of the ledger's records that go into a snapshot.
-    pub(super) fn cut(&self, ledger: &Ledger, records: Records) -> Result<Records, Error> {
+    pub(super) fn cut(&self, ledger: &Ledger, records: LedgerReadView) -> Result<LedgerReadView, Error> {
         let vouched = self.witness.checkpoint().max(ledger.taken());
         let end = vouched.max(self.furthest.load(Ordering::SeqCst));
         let place = if end < records.sequence() { self.place(ledger, end)? } else { None };

@@ -6,13 +6,13 @@
 //!    and it must not contradict the local ledger.
 //! 2. Records that the sender omits because this server already has them are taken from the local ledger, or from an
 //!    interrupted snapshot ([`PartialSnapshot`]).
-//! 3. All further records are verified by [`Rebuild`], compared with the local ledger where they overlap, and staged.
-//!    So no more is written than a quorum has signed. Entries applied locally in the meantime are compared before the
-//!    switch ([`ReadyGeneration::check`]).
+//! 3. All further records are verified by [`LedgerRebuilder`], compared with the local ledger where they overlap, and
+//!    staged. So no more is written than a quorum has signed. Entries applied locally in the meantime are compared
+//!    before the switch ([`CompleteReplacementLedger::check`]).
 //! 4. A quorum signs only the log's size and root, not the Raft position, the grouping of leaves into entries, or the
 //!    last header. So more than `f` members, including an honest one, must have committed that position with the same
-//!    history ([`ClaimedPosition`]). Otherwise this server might overestimate its log and block all elections, or be
-//!    unable to prove its certificates or continue from the last entry.
+//!    history ([`UnverifiedSnapshotPosition`]). Otherwise this server might overestimate its log and block all
+//!    elections, or be unable to prove its certificates or continue from the last entry.
 //! 5. The quorum's votes are stored with the ledger, for members that fetch a snapshot from this server before the next
 //!    checkpoint.
 //!
@@ -37,7 +37,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::ids::{ExchangeId, Span, Timestamp};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use metrics::{counter, describe_counter};
 use tokio::runtime;
 use tokio::time::Instant;
@@ -46,11 +46,12 @@ use super::partial_snapshot::{PartialLedger, PartialSnapshot};
 use crate::consensus::state_machine_trait::{self, AppliedPosition, SnapshotRecords};
 use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::ledger::{
-    self, Block, ClaimedPosition, Exchange, LedgerPosition, LogRoot, Progress, Rebuild, State, VerifiedBlock,
+    self, DecidedMailRecord, LedgerPosition, LedgerRebuilder, LedgerState, MerkleRootAtEntry, Progress,
+    UnverifiedSnapshotPosition, VerdictBlock, VerifiedBlock,
 };
 use crate::members::Members;
 use crate::signing::{ReceivedVote, checkpoint};
-use crate::store::{self, Ledger, ReadyGeneration, StagingGeneration};
+use crate::store::{self, CompleteReplacementLedger, Ledger, PartialReplacementLedger};
 
 pub(super) const BLOCK: u8 = 1;
 pub(super) const EXCHANGE: u8 = 2;
@@ -83,7 +84,7 @@ pub enum Error {
     Ahead { expected: Timestamp, found: Timestamp },
     #[error("{found} members confirmed the snapshot's Merkle root {root:?} within {} s, but {expected} are \
         required", SIGNATURES_TIME.as_secs())]
-    NotVouched { root: LogRoot, expected: usize, found: usize },
+    NotVouched { root: MerkleRootAtEntry, expected: usize, found: usize },
     #[error(
         "only {found} other members have committed entry {index} with the same history as the snapshot, but {expected} \
          are required"
@@ -92,10 +93,10 @@ pub enum Error {
     #[error("the snapshot's last block is from entry {found}, but it claims to end at entry {expected}")]
     Beyond { expected: u64, found: u64 },
     #[error("the snapshot has voting round {found} of mail {exchange} out of order, after {} \
-        rounds", last.map_or(0, Round::get))]
-    Round { exchange: ExchangeId, last: Option<Round>, found: Round },
+        rounds", last.map_or(0, VotingRound::get))]
+    Round { exchange: ExchangeId, last: Option<VotingRound>, found: VotingRound },
     #[error("fork detected: the snapshot has the log {found:?}, but this server has {expected:?}")]
-    Fork { expected: LogRoot, found: LogRoot },
+    Fork { expected: MerkleRootAtEntry, found: MerkleRootAtEntry },
     #[error(
         "the snapshot resumes after {found:?}, but this server is at {expected:?}: the transfer must restart"
     )]
@@ -110,7 +111,7 @@ pub(super) struct Options<'a> {
     pub(super) vouchers: &'a dyn Members,
     pub(super) reported: &'a LogThrottle<&'static str>,
     pub(super) unfinished: &'a PartialSnapshot,
-    pub(super) agreed: Option<&'a ClaimedPosition>,
+    pub(super) agreed: Option<&'a UnverifiedSnapshotPosition>,
     pub(super) now: Timestamp,
 }
 
@@ -119,7 +120,7 @@ pub(super) async fn take(
     options: &Options<'_>,
     applied: AppliedPosition,
     records: SnapshotRecords,
-) -> Result<ReadyGeneration, Error> {
+) -> Result<CompleteReplacementLedger, Error> {
     let taken = verify(options, applied, records).await;
     if let Err(Error::Fork { expected, found }) = &taken {
         throttled!(
@@ -135,7 +136,7 @@ async fn verify(
     options: &Options<'_>,
     applied: AppliedPosition,
     mut records: SnapshotRecords,
-) -> Result<ReadyGeneration, Error> {
+) -> Result<CompleteReplacementLedger, Error> {
     let (view, ledger) = (options.view, options.ledger);
     let first = records.next().await?;
     let expected = options.now;
@@ -147,7 +148,8 @@ async fn verify(
     }
     let own = ledger.state();
     if aim.sequence < own.sequence {
-        let expected = LogRoot { sequence: own.sequence, size: own.log.size(), root: own.log.root() };
+        let expected =
+            MerkleRootAtEntry { sequence: own.sequence, size: own.log.size(), root: own.log.root() };
         return Err(Error::Fork { expected, found: aim });
     }
     // A ledger before its first entry is nobody's claim.
@@ -225,7 +227,7 @@ async fn begin(options: &Options<'_>, second: Option<&[u8]>) -> Result<PartialLe
 }
 
 /// Waits until a quorum has signed this log; gives its votes, among others.
-async fn checkpoint(options: &Options<'_>, root: LogRoot) -> Result<Vec<ReceivedVote>, Error> {
+async fn checkpoint(options: &Options<'_>, root: MerkleRootAtEntry) -> Result<Vec<ReceivedVote>, Error> {
     let (until, expected) = (Instant::now() + SIGNATURES_TIME, options.view.quorum().q());
     loop {
         let votes = options.vouchers.votes(root.sequence).await;
@@ -241,9 +243,13 @@ async fn checkpoint(options: &Options<'_>, root: LogRoot) -> Result<Vec<Received
 }
 
 /// Waits until so many members have come as far, to the very same, that one of them is honest.
-async fn committed(options: &Options<'_>, applied: &AppliedPosition, state: &State) -> Result<(), Error> {
+async fn committed(
+    options: &Options<'_>,
+    applied: &AppliedPosition,
+    state: &LedgerState,
+) -> Result<(), Error> {
     let Some(position) = applied.position.clone() else { return Ok(()) };
-    let claim = ClaimedPosition { position, sequence: state.sequence, history: state.history };
+    let claim = UnverifiedSnapshotPosition { position, sequence: state.sequence, history: state.history };
     if options.agreed == Some(&claim) {
         return Ok(());
     }
@@ -263,20 +269,20 @@ async fn committed(options: &Options<'_>, applied: &AppliedPosition, state: &Sta
 /// A record that holds, by all that came before it.
 pub(crate) enum VerifiedRecord {
     Block(VerifiedBlock),
-    Exchange(Exchange),
+    Exchange(DecidedMailRecord),
 }
 
 /// The records of a snapshot, one by one: what can be said of them without a disk.
 pub(crate) struct SnapshotReader {
-    rebuild: Rebuild,
+    rebuild: LedgerRebuilder,
     records: u64,
 }
 
 impl SnapshotReader {
-    /// Begins with the first record; as [`Rebuild::toward`].
+    /// Begins with the first record; as [`LedgerRebuilder::toward`].
     pub(crate) fn begin(first: Option<&[u8]>, retention: Span, latest: Timestamp) -> Result<Self, Error> {
         let rebuild = match first.and_then(<[u8]>::split_first) {
-            Some((&STATE, state)) => Rebuild::toward(state, retention, latest).map_err(Error::Record),
+            Some((&STATE, state)) => LedgerRebuilder::toward(state, retention, latest).map_err(Error::Record),
             other => Err(Error::Kind { expected: "the state", found: other.map(|(kind, _)| *kind) }),
         };
         Ok(Self { rebuild: rebuild.map_err(|problem| problem.in_record(1))?, records: 1 })
@@ -305,7 +311,7 @@ impl SnapshotReader {
     }
 
     /// Says that nothing more comes.
-    pub(crate) fn finish(self) -> Result<State, Error> {
+    pub(crate) fn finish(self) -> Result<LedgerState, Error> {
         let records = self.records;
         self.rebuild.finish().map_err(|problem| Error::Record(problem).in_record(records))
     }
@@ -320,11 +326,11 @@ impl Error {
 /// A snapshot half taken in.
 struct Intake {
     reading: SnapshotReader,
-    staging: StagingGeneration,
+    staging: PartialReplacementLedger,
     /// The last entry in the own ledger when this began.
     own: u64,
     ledger: Ledger,
-    last: Option<Block>,
+    last: Option<VerdictBlock>,
 }
 
 impl Intake {
@@ -340,12 +346,12 @@ impl Intake {
     async fn record(&mut self, record: &Bytes) -> Result<(), Error> {
         match self.reading.next(record)? {
             VerifiedRecord::Block(verified) => {
-                let found = LogRoot::from(&verified.block);
+                let found = MerkleRootAtEntry::from(&verified.block);
                 if found.sequence <= self.own
                     && let Some(own) = self.ledger.block(found.sequence)?
-                    && LogRoot::from(&own) != found
+                    && MerkleRootAtEntry::from(&own) != found
                 {
-                    return Err(Error::Fork { expected: LogRoot::from(&own), found });
+                    return Err(Error::Fork { expected: MerkleRootAtEntry::from(&own), found });
                 }
                 self.staging.put_block(&verified).await?;
                 self.last = Some(verified.block);
@@ -354,7 +360,7 @@ impl Intake {
             VerifiedRecord::Exchange(exchange) => {
                 let Leaf { exchange: id, round: found, .. } = exchange.leaf;
                 let last = self.staging.round(&id)?;
-                if last.map_or(Some(Round::FIRST), Round::next) != Some(found) {
+                if last.map_or(Some(VotingRound::FIRST), VotingRound::next) != Some(found) {
                     return Err(Error::Round { exchange: id, last, found });
                 }
                 Ok(self.staging.put_exchange(&exchange).await?)

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use rocksdb::ReadOptions;
 
-use crate::host::background;
+use crate::host::background_work;
 
 thread_local! {
     static FILLS_CACHE: Cell<bool> = const { Cell::new(true) };
@@ -25,6 +25,6 @@ pub fn without_caching<T>(read: impl FnOnce() -> T) -> T {
 
 pub(super) fn read_options() -> ReadOptions {
     let mut options = ReadOptions::default();
-    options.fill_cache(FILLS_CACHE.get() && !background::is_current_thread());
+    options.fill_cache(FILLS_CACHE.get() && !background_work::is_current_thread());
     options
 }

@@ -20,9 +20,9 @@
 use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::cose;
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
-use crate::ledger::{Error, Exchange, ExchangeStatus, read_place, read_time};
+use crate::ledger::{DecidedMailRecord, DecidedMailStatus, Error, read_place, read_time};
 
 /// No message has more parts than bytes. Records of before may have a part for every few bytes; those of now have far fewer, by
 /// [`SHORTEST`].
@@ -42,7 +42,7 @@ pub(crate) struct CompactMailRecord<'e> {
 }
 
 /// The record of an exchange.
-pub(crate) fn pack(exchange: &Exchange) -> CompactMailRecord<'_> {
+pub(crate) fn pack(exchange: &DecidedMailRecord) -> CompactMailRecord<'_> {
     let (leaf, mut certificates) = (&exchange.leaf, Vec::new());
     let mut writer = Writer::new();
     writer.array(if exchange.dropped.is_some() { 8 } else { 7 });
@@ -103,11 +103,11 @@ fn split(message: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
 }
 
 /// What the record of the exchange with this id says without its evidence.
-pub(super) fn standing(exchange: ExchangeId, record: &[u8]) -> Result<ExchangeStatus, Error> {
+pub(super) fn standing(exchange: ExchangeId, record: &[u8]) -> Result<DecidedMailStatus, Error> {
     let mut reader = Reader::new(record);
     let _parts = reader.array("an exchange", 8)?;
     let (round, verdict, _time, sequence, place) = read_head(&mut reader)?;
-    Ok(ExchangeStatus { exchange, verdict, sequence, place, round })
+    Ok(DecidedMailStatus { exchange, verdict, sequence, place, round })
 }
 
 /// The exchange with this id, from its record; `certificate` gives what was taken out.
@@ -115,7 +115,7 @@ pub(super) fn unpack<E: From<Error>>(
     id: ExchangeId,
     record: &[u8],
     certificate: &mut dyn FnMut(&Digest) -> Result<Vec<u8>, E>,
-) -> Result<Exchange, E> {
+) -> Result<DecidedMailRecord, E> {
     let mut reader = Reader::new(record);
     let count = reader.array("an exchange", 8).map_err(Error::from)?;
     let head = read_head(&mut reader).map_err(Error::from)?;
@@ -123,13 +123,13 @@ pub(super) fn unpack<E: From<Error>>(
     let exchange = if count == 8 {
         let (nro, evidence, dropped) = read_dropped(&mut reader).map_err(Error::from)?;
         let leaf = Leaf { exchange: id, round, verdict, time, nro, evidence };
-        Exchange { leaf, sequence, place, nro: Vec::new(), evidence: None, dropped: Some(dropped) }
+        DecidedMailRecord { leaf, sequence, place, nro: Vec::new(), evidence: None, dropped: Some(dropped) }
     } else {
         let nro = read_parts(&mut reader, certificate)?;
         let evidence = if reader.null() { None } else { Some(read_parts(&mut reader, certificate)?) };
         let (nro_digest, evidence_digest) = (Digest::of(&nro), evidence.as_deref().map(Digest::of));
         let leaf = Leaf { exchange: id, round, verdict, time, nro: nro_digest, evidence: evidence_digest };
-        Exchange { leaf, sequence, place, nro, evidence, dropped: None }
+        DecidedMailRecord { leaf, sequence, place, nro, evidence, dropped: None }
     };
     reader.finish().map_err(Error::from)?;
     Ok(exchange)
@@ -153,11 +153,11 @@ pub(super) fn certificates(record: &[u8], found: &mut dyn FnMut(&Digest)) -> Res
     Ok(())
 }
 
-type Head = (Round, Verdict, fairpost_proto::ids::Timestamp, u64, u32);
+type Head = (VotingRound, Verdict, fairpost_proto::ids::Timestamp, u64, u32);
 
 fn read_head(reader: &mut Reader<'_>) -> Result<Head, cbor::Error> {
     let number = reader.uint()?;
-    let round = u32::try_from(number).ok().and_then(Round::new).ok_or(cbor::Error::Value {
+    let round = u32::try_from(number).ok().and_then(VotingRound::new).ok_or(cbor::Error::Value {
         what: "the round",
         expected: "1 to 4294967295",
         found: number.to_string(),
@@ -210,27 +210,27 @@ mod tests {
     use super::*;
     use crate::testing::{World, after};
 
-    fn back(exchange: &Exchange) -> Exchange {
+    fn back(exchange: &DecidedMailRecord) -> DecidedMailRecord {
         let packed = pack(exchange);
         let held: HashMap<Digest, Vec<u8>> =
             packed.certificates.iter().map(|(digest, der)| (*digest, der.to_vec())).collect();
         let id = exchange.leaf.exchange;
-        assert_eq!(standing(id, &packed.record).unwrap(), ExchangeStatus::from(exchange));
+        assert_eq!(standing(id, &packed.record).unwrap(), DecidedMailStatus::from(exchange));
         let mut find = |digest: &Digest| Ok::<_, Error>(held[digest].clone());
         unpack(id, &packed.record, &mut find).unwrap()
     }
 
-    fn exchange(nro: Vec<u8>, evidence: Option<Vec<u8>>) -> Exchange {
+    fn exchange(nro: Vec<u8>, evidence: Option<Vec<u8>>) -> DecidedMailRecord {
         let verdict = if evidence.is_some() { Verdict::Refused } else { Verdict::Expired };
         let leaf = Leaf {
             exchange: ExchangeId::new([7; 32]),
-            round: Round::FIRST,
+            round: VotingRound::FIRST,
             verdict,
             time: Timestamp::from_millis(1234).unwrap(),
             nro: Digest::of(&nro),
             evidence: evidence.as_deref().map(Digest::of),
         };
-        Exchange { leaf, sequence: 9, place: 3, nro, evidence, dropped: None }
+        DecidedMailRecord { leaf, sequence: 9, place: 3, nro, evidence, dropped: None }
     }
 
     #[test]

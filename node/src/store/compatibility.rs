@@ -1,10 +1,10 @@
 //! Checks that released versions can open what this version has written.
 
-use super::{Column, Ledger};
+use super::{ColumnFamilySpec, Ledger};
 use crate::consensus::LogStore;
 use crate::signing::store::Store as WitnessStore;
 
-fn names(columns: &[Column]) -> String {
+fn names(columns: &[ColumnFamilySpec]) -> String {
     let mut names: Vec<&str> = columns.iter().map(|column| column.name()).collect();
     names.sort_unstable();
     names.join(" ")

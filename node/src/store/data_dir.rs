@@ -9,7 +9,7 @@ use fairpost_proto::ids::ClusterId;
 use serde::{Deserialize, Serialize};
 use tracing::info;
 
-use super::{Column, Database, DatabaseKind, Error, MemoryBudget};
+use super::{ColumnFamilySpec, Database, DatabaseKind, Error, MemoryBudget};
 
 /// Held, locked, as long as the folder is in use.
 const LOCK: &str = "lock";
@@ -109,7 +109,7 @@ impl DataDir {
     pub fn database(
         &self,
         store: DatabaseKind,
-        columns: &[Column],
+        columns: &[ColumnFamilySpec],
         memory: &MemoryBudget,
     ) -> Result<Database, Error> {
         Database::open(&self.path.join(store.name()), columns, memory)

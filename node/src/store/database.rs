@@ -13,14 +13,14 @@ use rocksdb::{
 
 use super::caching::{read_options, without_caching};
 use super::write_batch::WriteOp;
-use super::{Durability, Error, Sink, WriteOps, torn_writes};
-use crate::host::background::Pacer;
+use super::{Durability, Error, WriteBatchSink, WriteOps, torn_writes};
+use crate::host::background_work::BackgroundThrottle;
 
 pub type KeyValue = (Box<[u8]>, Box<[u8]>);
 
 /// A named part of a database, with keys of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Column {
+pub struct ColumnFamilySpec {
     name: &'static str,
     filters: Filters,
 }
@@ -33,7 +33,7 @@ enum Filters {
     FilesAndMemtable,
 }
 
-impl Column {
+impl ColumnFamilySpec {
     pub const fn new(name: &'static str) -> Self {
         Self { name, filters: Filters::Files }
     }
@@ -106,7 +106,7 @@ pub struct Database(Arc<Inner>);
 struct Inner {
     path: PathBuf,
     db: DB,
-    columns: Vec<Column>,
+    columns: Vec<ColumnFamilySpec>,
     /// What each batch begins with.
     stamp: torn_writes::RecordMarker,
 }
@@ -126,7 +126,7 @@ impl Database {
     /// # Errors
     ///
     /// [`Error::InUse`], [`Error::NotWritable`], [`Error::DiskFull`], [`Error::Corrupt`] or [`Error::Failed`].
-    pub fn open(path: &Path, columns: &[Column], memory: &MemoryBudget) -> Result<Self, Error> {
+    pub fn open(path: &Path, columns: &[ColumnFamilySpec], memory: &MemoryBudget) -> Result<Self, Error> {
         let stamp = torn_writes::stamp(path)?;
         // RocksDB would pass over it in silence.
         if let Some(reason) = torn_writes::hole(path, stamp).map_err(|error| Error::io(path, &error))? {
@@ -147,7 +147,7 @@ impl Database {
     /// As [`Database::open`].
     pub(super) fn open_up_to_damage(
         path: &Path,
-        columns: &[Column],
+        columns: &[ColumnFamilySpec],
         memory: &MemoryBudget,
     ) -> Result<Self, Error> {
         torn_writes::mark(path).map_err(|error| Error::io(path, &error))?;
@@ -157,14 +157,15 @@ impl Database {
     fn open_with(
         recovery: DBRecoveryMode,
         path: &Path,
-        columns: &[Column],
+        columns: &[ColumnFamilySpec],
         memory: &MemoryBudget,
     ) -> Result<Self, Error> {
         let mut options = options(memory, Filters::Files);
         options.set_wal_recovery_mode(recovery);
         // RocksDB demands its own "default" column; it stays empty.
         let named = columns.to_vec();
-        let columns = columns.iter().copied().chain([Column::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME)]);
+        let columns =
+            columns.iter().copied().chain([ColumnFamilySpec::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME)]);
         let columns = columns
             .map(|column| ColumnFamilyDescriptor::new(column.name, self::options(memory, column.filters)));
         let db =
@@ -185,7 +186,7 @@ impl Database {
     /// # Errors
     ///
     /// If the disk fails, or what is read does not match its checksum.
-    pub fn get(&self, column: Column, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
+    pub fn get(&self, column: ColumnFamilySpec, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
         self.0
             .db
             .get_cf_opt(self.0.column(column)?, key, &read_options())
@@ -197,7 +198,11 @@ impl Database {
     /// # Errors
     ///
     /// If the disk fails, or what is read does not match its checksum.
-    pub fn get_once(&self, column: Column, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
+    pub fn get_once(
+        &self,
+        column: ColumnFamilySpec,
+        key: impl AsRef<[u8]>,
+    ) -> Result<Option<Vec<u8>>, Error> {
         without_caching(|| self.get(column, key))
     }
 
@@ -208,7 +213,7 @@ impl Database {
     /// If the disk fails, or what is read does not match its checksum.
     pub fn get_front(
         &self,
-        column: Column,
+        column: ColumnFamilySpec,
         key: impl AsRef<[u8]>,
         most: usize,
     ) -> Result<Option<Vec<u8>>, Error> {
@@ -224,21 +229,24 @@ impl Database {
     /// If there is no such column. Reading on can fail with each entry.
     pub fn range(
         &self,
-        column: Column,
+        column: ColumnFamilySpec,
         from: &[u8],
         to: Option<&[u8]>,
         order: Order,
-    ) -> Result<Entries<'_>, Error> {
+    ) -> Result<KeyValueIterator<'_>, Error> {
         let db = &self.0;
         let read = bounded(from, to);
-        Ok(Entries { db, inner: db.db.iterator_cf_opt(db.column(column)?, read, mode(order)) })
+        Ok(KeyValueIterator { db, inner: db.db.iterator_cf_opt(db.column(column)?, read, mode(order)) })
     }
 
     /// The entries from `from` on, ascending, for whoever reads many of them once.
-    pub(super) fn scan(&self, column: Column, from: &[u8]) -> Result<Entries<'_>, Error> {
+    pub(super) fn scan(&self, column: ColumnFamilySpec, from: &[u8]) -> Result<KeyValueIterator<'_>, Error> {
         let (db, mut read) = (&self.0, bounded(from, None));
         read.fill_cache(false);
-        Ok(Entries { db, inner: db.db.iterator_cf_opt(db.column(column)?, read, IteratorMode::Start) })
+        Ok(KeyValueIterator {
+            db,
+            inner: db.db.iterator_cf_opt(db.column(column)?, read, IteratorMode::Start),
+        })
     }
 
     /// The entries whose keys begin with `prefix`.
@@ -246,9 +254,17 @@ impl Database {
     /// # Errors
     ///
     /// If there is no such column. Reading on can fail with each entry.
-    pub fn prefix(&self, column: Column, prefix: &[u8], order: Order) -> Result<Entries<'_>, Error> {
+    pub fn prefix(
+        &self,
+        column: ColumnFamilySpec,
+        prefix: &[u8],
+        order: Order,
+    ) -> Result<KeyValueIterator<'_>, Error> {
         let db = &self.0;
-        Ok(Entries { db, inner: db.db.iterator_cf_opt(db.column(column)?, begins(prefix), mode(order)) })
+        Ok(KeyValueIterator {
+            db,
+            inner: db.db.iterator_cf_opt(db.column(column)?, begins(prefix), mode(order)),
+        })
     }
 
     /// The entry with the largest key.
@@ -256,7 +272,7 @@ impl Database {
     /// # Errors
     ///
     /// If there is no such column, or the disk fails.
-    pub fn last(&self, column: Column) -> Result<Option<KeyValue>, Error> {
+    pub fn last(&self, column: ColumnFamilySpec) -> Result<Option<KeyValue>, Error> {
         self.range(column, &[], None, Order::Descending)?.next().transpose()
     }
 
@@ -266,7 +282,7 @@ impl Database {
     /// # Errors
     ///
     /// If there is no such column, or the disk fails.
-    pub fn reclaim(&self, column: Column, last: &[u8]) -> Result<(), Error> {
+    pub fn reclaim(&self, column: ColumnFamilySpec, last: &[u8]) -> Result<(), Error> {
         self.flush_all()?;
         let (db, column) = (&self.0.db, self.0.column(column)?);
         // Files that hold nothing else go at once, also those that end with `last`; what shares a file with entries that stay is rewritten.
@@ -283,7 +299,7 @@ impl Database {
     /// If there is no such column, or the disk fails.
     pub fn erase_old_versions(
         &self,
-        column: Column,
+        column: ColumnFamilySpec,
         from: Option<&[u8]>,
         to: Option<&[u8]>,
     ) -> Result<(), Error> {
@@ -300,7 +316,11 @@ impl Database {
     /// # Errors
     ///
     /// If there is no such column, or the disk fails.
-    pub(crate) async fn erase_column(&self, column: Column, pace: &mut Pacer) -> Result<(), Error> {
+    pub(crate) async fn erase_column(
+        &self,
+        column: ColumnFamilySpec,
+        pace: &mut BackgroundThrottle,
+    ) -> Result<(), Error> {
         const SLICE_BYTES: u64 = 256 << 20;
         const PREFIXES: u64 = 1 << 16;
         let bytes = self.0.db.property_int_value_cf(self.0.column(column)?, "rocksdb.total-sst-files-size");
@@ -331,7 +351,7 @@ impl Database {
 
     /// Has the write-ahead log deleted. It is shared, so it goes only when every column is flushed.
     fn flush_all(&self) -> Result<(), Error> {
-        let flush = |column: &Column| {
+        let flush = |column: &ColumnFamilySpec| {
             self.0.db.flush_cf(self.0.column(*column)?).map_err(|error| self.0.error(&error))
         };
         self.0.columns.iter().try_for_each(flush)
@@ -372,7 +392,7 @@ impl ReadSnapshot<'_> {
     /// # Errors
     ///
     /// As [`Database::get`].
-    pub fn get(&self, column: Column, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
+    pub fn get(&self, column: ColumnFamilySpec, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
         self.snapshot.get_cf(self.db.column(column)?, key).map_err(|error| self.db.error(&error))
     }
 
@@ -383,14 +403,14 @@ impl ReadSnapshot<'_> {
     /// As [`Database::range`].
     pub fn range(
         &self,
-        column: Column,
+        column: ColumnFamilySpec,
         from: &[u8],
         to: Option<&[u8]>,
         order: Order,
-    ) -> Result<Entries<'_>, Error> {
+    ) -> Result<KeyValueIterator<'_>, Error> {
         let column = self.db.column(column)?;
         let inner = self.snapshot.iterator_cf_opt(column, bounded(from, to), mode(order));
-        Ok(Entries { db: self.db, inner })
+        Ok(KeyValueIterator { db: self.db, inner })
     }
 
     /// The entries of this view whose keys begin with `prefix`.
@@ -398,10 +418,15 @@ impl ReadSnapshot<'_> {
     /// # Errors
     ///
     /// As [`Database::prefix`].
-    pub fn prefix(&self, column: Column, prefix: &[u8], order: Order) -> Result<Entries<'_>, Error> {
+    pub fn prefix(
+        &self,
+        column: ColumnFamilySpec,
+        prefix: &[u8],
+        order: Order,
+    ) -> Result<KeyValueIterator<'_>, Error> {
         let column = self.db.column(column)?;
         let inner = self.snapshot.iterator_cf_opt(column, begins(prefix), mode(order));
-        Ok(Entries { db: self.db, inner })
+        Ok(KeyValueIterator { db: self.db, inner })
     }
 }
 
@@ -412,12 +437,12 @@ impl fmt::Debug for ReadSnapshot<'_> {
 }
 
 /// Entries of one column, read one by one.
-pub struct Entries<'a> {
+pub struct KeyValueIterator<'a> {
     db: &'a Inner,
     inner: DBIterator<'a>,
 }
 
-impl Iterator for Entries<'_> {
+impl Iterator for KeyValueIterator<'_> {
     type Item = Result<KeyValue, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -425,14 +450,14 @@ impl Iterator for Entries<'_> {
     }
 }
 
-impl fmt::Debug for Entries<'_> {
+impl fmt::Debug for KeyValueIterator<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Entries").field(&self.db.path).finish()
+        f.debug_tuple("KeyValueIterator").field(&self.db.path).finish()
     }
 }
 
 impl Inner {
-    fn column(&self, column: Column) -> Result<&ColumnFamily, Error> {
+    fn column(&self, column: ColumnFamilySpec) -> Result<&ColumnFamily, Error> {
         let missing = || Error::NoColumn { path: self.path.clone(), column: column.name() };
         self.db.cf_handle(column.name()).ok_or_else(missing)
     }
@@ -442,7 +467,7 @@ impl Inner {
     }
 }
 
-impl Sink for Database {
+impl WriteBatchSink for Database {
     fn write(
         &mut self,
         ops: &mut dyn Iterator<Item = &WriteOps>,
@@ -536,8 +561,8 @@ mod tests {
 
     use super::*;
 
-    const A: Column = Column::new("a");
-    const B: Column = Column::new("b");
+    const A: ColumnFamilySpec = ColumnFamilySpec::new("a");
+    const B: ColumnFamilySpec = ColumnFamilySpec::new("b");
 
     fn open(path: &Path) -> Result<Database, Error> {
         Database::open(path, &[A, B], &MemoryBudget::new(8 << 20))
@@ -549,7 +574,7 @@ mod tests {
         db.clone().write(&mut [&ops].into_iter(), Durability::Synced)
     }
 
-    fn keys(entries: Entries<'_>) -> Vec<Vec<u8>> {
+    fn keys(entries: KeyValueIterator<'_>) -> Vec<Vec<u8>> {
         entries.map(|entry| entry.unwrap().0.into_vec()).collect()
     }
 
@@ -580,7 +605,8 @@ mod tests {
         assert!(scanned < 1 << 20, "{scanned} bytes");
         let in_background = grown(&|key| {
             let db = db.clone();
-            let read = crate::host::background::spawn_for(0, move || db.get(A, key.to_be_bytes()).unwrap());
+            let read =
+                crate::host::background_work::spawn_for(0, move || db.get(A, key.to_be_bytes()).unwrap());
             tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(read).unwrap()
         });
         assert!(in_background < 1 << 20, "{in_background} bytes");
@@ -638,7 +664,7 @@ mod tests {
     fn a_batch_for_an_unknown_column_changes_nothing() {
         let dir = tempfile::tempdir().unwrap();
         let db = open(&dir.path().join("db")).unwrap();
-        let unknown = Column::new("c");
+        let unknown = ColumnFamilySpec::new("c");
         let written = write(&db, |ops| _ = ops.put(A, b"k", vec![1]).put(unknown, b"k", vec![1]));
         assert_eq!(written, Err(Error::NoColumn { path: db.path().to_owned(), column: "c" }));
         assert_eq!(db.get(A, b"k").unwrap(), None);

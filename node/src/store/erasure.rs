@@ -19,19 +19,21 @@ use std::collections::HashSet;
 use fairpost_proto::ids::{Digest, Timestamp};
 
 use super::ledger::{CERTIFICATES, EARLIER, EXCHANGES, META, parse};
-use super::{Column, Database, Durability, Error, Ledger, WriteMode, WriteOps, compact_mail_record};
-use crate::ledger::Exchange;
+use super::{
+    ColumnFamilySpec, Database, Durability, Error, Ledger, WriteMode, WriteOps, compact_mail_record,
+};
+use crate::ledger::DecidedMailRecord;
 
 /// How many certificates one scan of the records decides about: about 35 MB of memory.
 const CANDIDATES: usize = 900_000;
 /// How many records are read, or certificates deleted, in one step.
 const STEP: usize = 16_384;
-/// The key of [`Erasure`].
+/// The key of [`CompletedErasure`].
 const ERASED: &[u8] = b"erased";
 
 /// The last erasure that was completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Erasure {
+pub struct CompletedErasure {
     /// When it began, by this node's clock.
     pub began: Timestamp,
     /// The first entry whose signed bytes were kept at that time; 0 if something else was dropped since.
@@ -39,16 +41,19 @@ pub struct Erasure {
 }
 
 impl Ledger {
-    pub fn erasure(&self) -> Result<Erasure, Error> {
+    pub fn erasure(&self) -> Result<CompletedErasure, Error> {
         let stored = self.generation().database.get(META, ERASED)?.unwrap_or_default();
         let (began, kept_from) = match stored.as_chunks().0 {
             [began, kept_from] => (u64::from_be_bytes(*began), u64::from_be_bytes(*kept_from)),
             _ => (0, 1),
         };
-        Ok(Erasure { began: Timestamp::from_millis(began).unwrap_or(Timestamp::EPOCH), kept_from })
+        Ok(CompletedErasure { began: Timestamp::from_millis(began).unwrap_or(Timestamp::EPOCH), kept_from })
     }
 
-    pub async fn put_erasure(&self, Erasure { began, kept_from }: Erasure) -> Result<(), Error> {
+    pub async fn put_erasure(
+        &self,
+        CompletedErasure { began, kept_from }: CompletedErasure,
+    ) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         ops.put(META, ERASED, [began.millis().to_be_bytes(), kept_from.to_be_bytes()].concat());
         self.write(ops, Durability::Synced).await
@@ -77,7 +82,7 @@ impl Ledger {
     }
 
     /// A commit writes no certificate that is stored already, so a sweep must keep these. To be called while paused.
-    pub(super) fn keep_certificates_of(&self, exchanges: &[Exchange]) {
+    pub(super) fn keep_certificates_of(&self, exchanges: &[DecidedMailRecord]) {
         let mut unused = self.unused();
         if !unused.is_empty() {
             for (digest, _) in
@@ -150,7 +155,11 @@ impl Ledger {
 }
 
 /// The certificates of one step's records, and the key of the next record.
-fn used(database: &Database, column: Column, from: &[u8]) -> Result<(Vec<Digest>, Option<Vec<u8>>), Error> {
+fn used(
+    database: &Database,
+    column: ColumnFamilySpec,
+    from: &[u8],
+) -> Result<(Vec<Digest>, Option<Vec<u8>>), Error> {
     let (mut records, mut used) = (database.scan(column, from)?, Vec::new());
     for record in records.by_ref().take(STEP) {
         parse(database, compact_mail_record::certificates(&record?.1, &mut |digest| used.push(*digest)))?;
@@ -168,13 +177,13 @@ mod tests {
 
     use super::*;
     use crate::ledger::apply;
-    use crate::store::{DataDir, DataDirOwner, LedgerLocation, MemoryBudget};
+    use crate::store::{DataDir, DataDirOwner, LedgerOpenOptions, MemoryBudget};
     use crate::testing::{World, after};
 
     fn open(world: &World, folder: &tempfile::TempDir) -> Ledger {
         let identity = DataDirOwner { node: "alpha".into(), cluster: world.view.cluster() };
         let folder = Arc::new(DataDir::open(folder.path(), &identity).unwrap());
-        Ledger::open(LedgerLocation::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}")))
+        Ledger::open(LedgerOpenOptions::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}")))
             .unwrap()
     }
 

@@ -34,22 +34,24 @@ use fairpost_proto::cbor::{self, Reader};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::{Entry, LeafRecord, RawLeafRecord, Record, VerdictRecord};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
-use fairpost_proto::merkle::Frontier;
+use fairpost_proto::merkle::MerkleFrontier;
 use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
-use super::{Column, Database, Durability, Error, IdPage, MemoryBudget, Order, Sink as _, WriteOps};
+use super::{
+    ColumnFamilySpec, Database, Durability, Error, IdPage, MemoryBudget, Order, WriteBatchSink as _, WriteOps,
+};
 pub use import::AppendMode;
 
-const ENTRIES: Column = Column::unfiltered("entries");
-const KEPT: Column = Column::unfiltered("kept");
-const FRONTIERS: Column = Column::unfiltered("frontiers");
-const RECORDS: Column = Column::unfiltered("records");
-const INDEX: Column = Column::new("index");
-const EPOCHS: Column = Column::unfiltered("epochs");
+const ENTRIES: ColumnFamilySpec = ColumnFamilySpec::unfiltered("entries");
+const KEPT: ColumnFamilySpec = ColumnFamilySpec::unfiltered("kept");
+const FRONTIERS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("frontiers");
+const RECORDS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("records");
+const INDEX: ColumnFamilySpec = ColumnFamilySpec::new("index");
+const EPOCHS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("epochs");
 
 /// A frontier has up to a kilobyte, so only some are stored, and the others computed from the leaves since.
 const FRONTIER_EVERY: u64 = 256;
@@ -121,7 +123,7 @@ impl StoredVerdictRecord {
 /// How much of an epoch is here.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Completeness {
+pub enum EpochCompleteness {
     /// No import has come to its end.
     #[default]
     Unfinished,
@@ -133,7 +135,7 @@ pub enum Completeness {
 /// What the store has of one epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EpochState {
-    pub completeness: Completeness,
+    pub completeness: EpochCompleteness,
     /// The member of the epoch whose ledger the log comes from; none without a log.
     pub origin: Option<String>,
     /// Sequence of the last entry.
@@ -155,7 +157,7 @@ pub struct EpochState {
 
 impl EpochState {
     pub fn log_root(&self) -> Digest {
-        if self.log_size == 0 { Frontier::new().root() } else { Digest::new(self.log_root) }
+        if self.log_size == 0 { MerkleFrontier::new().root() } else { Digest::new(self.log_root) }
     }
 }
 
@@ -293,15 +295,15 @@ impl History {
     }
 
     /// The log's right edge after this entry; none if the log is shorter.
-    pub fn frontier(&self, epoch: u32, sequence: u64) -> Result<Option<Frontier>, Error> {
+    pub fn frontier(&self, epoch: u32, sequence: u64) -> Result<Option<MerkleFrontier>, Error> {
         let stored = sequence - sequence % FRONTIER_EVERY;
-        let mut frontier = Frontier::new();
+        let mut frontier = MerkleFrontier::new();
         if stored > 0 {
             let Some(bytes) = self.0.database.get(FRONTIERS, key(epoch, stored))? else { return Ok(None) };
             let (size, nodes) =
                 bytes.split_first_chunk().ok_or_else(|| self.corrupt("a truncated Merkle tree frontier"))?;
             let nodes = nodes.as_chunks().0.iter().copied().map(Digest::new).collect();
-            let parsed = Frontier::from_parts(u64::from_be_bytes(*size), nodes);
+            let parsed = MerkleFrontier::from_parts(u64::from_be_bytes(*size), nodes);
             frontier = parsed.map_err(|error| self.corrupt(error))?;
         }
         for sequence in stored + 1..=sequence {
@@ -329,7 +331,7 @@ impl History {
     }
 
     /// Notes that an import has brought all of the epoch, or all of a backup of it.
-    pub fn finish(&self, epoch: u32, completeness: Completeness) -> Result<(), Error> {
+    pub fn finish(&self, epoch: u32, completeness: EpochCompleteness) -> Result<(), Error> {
         self.update(epoch, |state, _| {
             state.completeness = state.completeness.max(completeness);
             Ok(())

@@ -5,7 +5,7 @@ use std::io;
 use fairpost_proto::ids::ExchangeId;
 
 use super::ledger::EXCHANGES;
-use super::{Column, Database, Error, Ledger};
+use super::{ColumnFamilySpec, Database, Error, Ledger};
 use crate::ledger::votes_at_epoch_end::SortedIds;
 
 /// Ascending ids.
@@ -55,7 +55,12 @@ impl IdPage {
 
 impl Database {
     /// The exchanges whose ids follow `prefix` in this column's keys, from `from` on.
-    pub fn exchange_ids(&self, column: Column, prefix: &[u8], from: &ExchangeId) -> Result<IdPage, Error> {
+    pub fn exchange_ids(
+        &self,
+        column: ColumnFamilySpec,
+        prefix: &[u8],
+        from: &ExchangeId,
+    ) -> Result<IdPage, Error> {
         let keys = self.scan(column, &[prefix, from.as_bytes()].concat())?;
         let ids = keys.map_while(|entry| match entry {
             Ok((key, _)) => key.strip_prefix(prefix)?.get(..32).and_then(ExchangeId::from_slice).map(Ok),

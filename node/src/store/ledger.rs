@@ -18,35 +18,35 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use fairpost_proto::cluster_view::View;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
-use fairpost_proto::merkle::{Frontier, Nodes};
+use fairpost_proto::merkle::{MerkleFrontier, MerkleNodeSource};
 use fairpost_proto::threshold_signing::Token;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use parking_lot::RwLock;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
 use super::ledger_replacement::Generation;
 use super::revocations::{self, RevokedCertificates};
 use super::{
-    Column, Database, Durability, Error, LedgerLocation, Order, StagingGeneration, WriteMode, WriteOps,
-    compact_mail_record,
+    ColumnFamilySpec, Database, Durability, Error, LedgerOpenOptions, Order, PartialReplacementLedger,
+    WriteMode, WriteOps, compact_mail_record,
 };
-use crate::host::background::Pacer;
+use crate::host::background_work::BackgroundThrottle;
 use crate::ledger::{
-    AppliedEntry, Block, DecidedMails, EpochOwnership, Exchange, ExchangeStatus, LedgerPosition, Progress,
-    State,
+    AppliedEntry, DecidedMailRecord, DecidedMailStatus, DecidedMails, EpochOwnership, LedgerPosition,
+    LedgerState, Progress, VerdictBlock,
 };
 
 /// Each exchange as its last round has it.
-pub(super) const EXCHANGES: Column = Column::searched_often("exchanges");
+pub(super) const EXCHANGES: ColumnFamilySpec = ColumnFamilySpec::searched_often("exchanges");
 /// Exchanges as earlier rounds had them, by exchange and round.
-pub(super) const EARLIER: Column = Column::new("earlier");
-pub(super) const CERTIFICATES: Column = Column::new("certificates");
-pub(super) const BLOCKS: Column = Column::unfiltered("blocks");
-const NODES: Column = Column::unfiltered("nodes");
-pub(super) const TOKENS: Column = Column::new("tokens");
-pub(super) const META: Column = Column::new("meta");
+pub(super) const EARLIER: ColumnFamilySpec = ColumnFamilySpec::new("earlier");
+pub(super) const CERTIFICATES: ColumnFamilySpec = ColumnFamilySpec::new("certificates");
+pub(super) const BLOCKS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("blocks");
+const NODES: ColumnFamilySpec = ColumnFamilySpec::unfiltered("nodes");
+pub(super) const TOKENS: ColumnFamilySpec = ColumnFamilySpec::new("tokens");
+pub(super) const META: ColumnFamilySpec = ColumnFamilySpec::new("meta");
 
 pub(super) const STATE: &[u8] = b"state";
 pub(super) const POSITION: &[u8] = b"position";
@@ -80,9 +80,9 @@ impl VerifiedVerdictSignature {
 pub struct Ledger(Arc<Inner>);
 
 struct Inner {
-    home: LedgerLocation,
+    home: LedgerOpenOptions,
     current: ArcSwap<Generation>,
-    state: RwLock<State>,
+    state: RwLock<LedgerState>,
     sequence: watch::Sender<u64>,
     /// Snapshots that are being read: meanwhile nothing that they may still read is dropped.
     read: Arc<AtomicUsize>,
@@ -104,10 +104,10 @@ struct Inner {
 }
 
 impl Ledger {
-    pub const COLUMNS: &[Column] = &[EXCHANGES, EARLIER, CERTIFICATES, BLOCKS, NODES, TOKENS, META];
+    pub const COLUMNS: &[ColumnFamilySpec] = &[EXCHANGES, EARLIER, CERTIFICATES, BLOCKS, NODES, TOKENS, META];
 
     /// Opens the ledger of this folder, and reads where it stands.
-    pub fn open(home: LedgerLocation) -> Result<Self, Error> {
+    pub fn open(home: LedgerOpenOptions) -> Result<Self, Error> {
         let current = home.current()?;
         let state = stored_state(&current.database)?;
         check_end(&current.database, &state)?;
@@ -144,7 +144,7 @@ impl Ledger {
 
     /// The state as it is stored, for the same tests.
     #[cfg(test)]
-    pub(crate) fn stored_state(&self) -> Result<State, Error> {
+    pub(crate) fn stored_state(&self) -> Result<LedgerState, Error> {
         stored_state(&self.generation().database)
     }
 
@@ -158,7 +158,7 @@ impl Ledger {
         &self.0.tenure
     }
 
-    pub(super) fn home(&self) -> &LedgerLocation {
+    pub(super) fn home(&self) -> &LedgerOpenOptions {
         &self.0.home
     }
 
@@ -176,16 +176,17 @@ impl Ledger {
     }
 
     /// Begins with another database, beside this one. There is one at a time: it waits until the last one is gone.
-    pub async fn stage(&self) -> Result<StagingGeneration, Error> {
+    pub async fn stage(&self) -> Result<PartialReplacementLedger, Error> {
         let turn = Arc::clone(&self.0.staging).lock_owned().await;
-        StagingGeneration::new(self.clone(), turn)
+        PartialReplacementLedger::new(self.clone(), turn)
     }
 
     /// The same, with all that is here already; gives where that ends. It costs next to nothing: they share their files.
-    pub async fn stage_copy(&self) -> Result<(StagingGeneration, Option<Progress>), Error> {
+    pub async fn stage_copy(&self) -> Result<(PartialReplacementLedger, Option<Progress>), Error> {
         let turn = Arc::clone(&self.0.staging).lock_owned().await;
         let ledger = self.clone();
-        let copied = tokio::task::spawn_blocking(move || StagingGeneration::copy_of(ledger, turn)).await;
+        let copied =
+            tokio::task::spawn_blocking(move || PartialReplacementLedger::copy_of(ledger, turn)).await;
         copied.unwrap_or(Err(Error::Panicked { store: super::DatabaseKind::Ledger.name() }))
     }
 
@@ -195,7 +196,7 @@ impl Ledger {
     }
 
     /// Puts another generation in the place of this one, which it gives.
-    pub(super) fn replace(&self, generation: Generation, state: State) -> Arc<Generation> {
+    pub(super) fn replace(&self, generation: Generation, state: LedgerState) -> Arc<Generation> {
         let sequence = state.sequence;
         let old = {
             let mut held = self.0.state.write();
@@ -210,7 +211,7 @@ impl Ledger {
     }
 
     /// The ledger stands here now, in the same database.
-    pub(super) fn stands_at(&self, state: State) {
+    pub(super) fn stands_at(&self, state: LedgerState) {
         let sequence = state.sequence;
         self.0.revoked.undo(&self.generation().database);
         *self.0.state.write() = state;
@@ -219,12 +220,12 @@ impl Ledger {
         self.0.sequence.send_replace(sequence);
     }
 
-    pub fn state(&self) -> State {
+    pub fn state(&self) -> LedgerState {
         self.0.state.read().clone()
     }
 
     /// By which rules the next entry is judged.
-    pub fn level(&self, view: &View) -> Level {
+    pub fn level(&self, view: &View) -> FeatureLevel {
         self.0.state.read().level(view)
     }
 
@@ -249,9 +250,9 @@ impl Ledger {
     }
 
     /// Paces background work by this ledger's verdicts.
-    pub(crate) fn pace(&self) -> Pacer {
+    pub(crate) fn pace(&self) -> BackgroundThrottle {
         let ledger = self.clone();
-        Pacer::new(move || ledger.state().log.size())
+        BackgroundThrottle::new(move || ledger.state().log.size())
     }
 
     /// Sequence of the last entry that this node has from a snapshot; 0 if there is none. It never applied those.
@@ -265,19 +266,19 @@ impl Ledger {
         self.0.edition.load(Ordering::SeqCst)
     }
 
-    /// The votes of a quorum on that entry, as [`StagingGeneration::put_checkpoint_votes`] was given them; none if it
-    /// was given none.
+    /// The votes of a quorum on that entry, as [`PartialReplacementLedger::put_checkpoint_votes`] was given them; none
+    /// if it was given none.
     pub fn checkpoint_votes(&self) -> Result<Option<Vec<u8>>, Error> {
         self.generation().database.get(META, VOUCHERS)
     }
 
     /// The exchange as its last round has it, if it is decided.
-    pub fn exchange(&self, id: &ExchangeId) -> Result<Option<Exchange>, Error> {
+    pub fn exchange(&self, id: &ExchangeId) -> Result<Option<DecidedMailRecord>, Error> {
         exchange(&self.generation().database, id)
     }
 
     /// The exchange with its evidence, as it stood then.
-    pub fn with_evidence(&self, stood: &ExchangeStatus) -> Result<Exchange, Error> {
+    pub fn with_evidence(&self, stood: &DecidedMailStatus) -> Result<DecidedMailRecord, Error> {
         let current = self.generation();
         let missing = || Error::Corrupt {
             path: current.database.path().to_owned(),
@@ -288,11 +289,11 @@ impl Ledger {
     }
 
     /// The exchange as each of its rounds had it, the first one first. Most have one.
-    pub fn rounds(&self, id: &ExchangeId) -> Result<Vec<Exchange>, Error> {
+    pub fn rounds(&self, id: &ExchangeId) -> Result<Vec<DecidedMailRecord>, Error> {
         let current = self.generation();
         let Some(last) = exchange(&current.database, id)? else { return Ok(Vec::new()) };
         let mut rounds = Vec::new();
-        if last.leaf.round > Round::FIRST {
+        if last.leaf.round > VotingRound::FIRST {
             for stored in current.database.prefix(EARLIER, id.as_bytes(), Order::Ascending)? {
                 rounds.extend(read(&current.database, EARLIER, &stored?.0, id)?);
             }
@@ -302,12 +303,12 @@ impl Ledger {
     }
 
     /// What the entry with this sequence added.
-    pub fn block(&self, sequence: u64) -> Result<Option<Block>, Error> {
+    pub fn block(&self, sequence: u64) -> Result<Option<VerdictBlock>, Error> {
         block(&self.generation().database, sequence)
     }
 
     /// The same, for whoever reads many of them once.
-    pub fn block_once(&self, sequence: u64) -> Result<Option<Block>, Error> {
+    pub fn block_once(&self, sequence: u64) -> Result<Option<VerdictBlock>, Error> {
         let current = self.generation();
         parse_block(&current.database, current.database.get_once(BLOCKS, sequence.to_be_bytes())?)
     }
@@ -416,7 +417,7 @@ impl Ledger {
     }
 
     /// All that the rest can be rebuilt from, as it is now, to be read later.
-    pub fn records(&self) -> Result<Records, Error> {
+    pub fn records(&self) -> Result<LedgerReadView, Error> {
         self.0.read.fetch_add(1, Ordering::SeqCst);
         let (generation, read) = (self.generation(), Reading(Arc::clone(&self.0.read)));
         let (state, position, membership) = {
@@ -424,10 +425,10 @@ impl Ledger {
             (view.get(META, STATE)?, view.get(META, POSITION)?, view.get(META, MEMBERSHIP)?)
         };
         let state = match state {
-            Some(bytes) => parse(&generation.database, State::parse(&bytes))?,
-            None => State::empty(),
+            Some(bytes) => parse(&generation.database, LedgerState::parse(&bytes))?,
+            None => LedgerState::empty(),
         };
-        Ok(Records { generation, state, position, membership, _read: read })
+        Ok(LedgerReadView { generation, state, position, membership, _read: read })
     }
 }
 
@@ -474,7 +475,7 @@ impl Ledger {
         let (mut ops, mut seen) = (WriteOps::new(), 0);
         let from = kept_from(database)?;
         for stored in database.range(BLOCKS, &from.to_be_bytes(), None, Order::Ascending)? {
-            let block = parse(database, Block::parse(&stored?.1))?;
+            let block = parse(database, VerdictBlock::parse(&stored?.1))?;
             if block.leaves.iter().map(|leaf| leaf.time).fold(block.time, Timestamp::max).plus(retention)
                 > now
             {
@@ -514,9 +515,9 @@ impl Drop for Reading {
     }
 }
 
-pub struct Records {
+pub struct LedgerReadView {
     generation: Arc<Generation>,
-    state: State,
+    state: LedgerState,
     /// Up to where Raft's log was applied, in the consensus layer's own encoding.
     pub position: Option<Vec<u8>>,
     /// The last membership that it set.
@@ -524,7 +525,7 @@ pub struct Records {
     _read: Reading,
 }
 
-impl Records {
+impl LedgerReadView {
     /// Sequence of the last entry that they have.
     pub const fn sequence(&self) -> u64 {
         self.state.sequence
@@ -554,7 +555,7 @@ impl Records {
         sink(Record::State(&self.state.to_bytes()))?;
         let held = match held {
             Some(held) if self.begins_with(&held)? => held,
-            _ => LedgerPosition { sequence: 0, exchanges: 0, history: State::empty().history },
+            _ => LedgerPosition { sequence: 0, exchanges: 0, history: LedgerState::empty().history },
         };
         if held.sequence > 0 {
             sink(Record::Held(&held.to_bytes()))?;
@@ -562,7 +563,7 @@ impl Records {
         let (first, end) = (held.sequence.to_be_bytes(), self.state.sequence.saturating_add(1).to_be_bytes());
         for stored in database.range(BLOCKS, &first, Some(&end), Order::Ascending)? {
             let bytes = stored?.1;
-            let block = parse(database, Block::parse(&bytes))?;
+            let block = parse(database, VerdictBlock::parse(&bytes))?;
             let there = if block.sequence == held.sequence { held.exchanges as usize } else { 0 };
             if block.sequence > held.sequence {
                 sink(Record::Block(&bytes))?;
@@ -602,7 +603,7 @@ pub enum Record<'b> {
 impl DecidedMails for Ledger {
     type Error = Error;
 
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<ExchangeStatus>, Error> {
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailStatus>, Error> {
         standing(&self.generation().database, exchange)
     }
 
@@ -615,7 +616,7 @@ impl DecidedMails for Ledger {
     }
 }
 
-impl Nodes for Ledger {
+impl MerkleNodeSource for Ledger {
     fn node(&self, level: u8, index: u64) -> Option<Digest> {
         Tree(&self.generation().database).node(level, index)
     }
@@ -624,7 +625,7 @@ impl Nodes for Ledger {
 /// The evidence log's nodes in a database.
 struct Tree<'d>(&'d Database);
 
-impl Nodes for Tree<'_> {
+impl MerkleNodeSource for Tree<'_> {
     fn node(&self, level: u8, index: u64) -> Option<Digest> {
         let bytes = self.0.get(NODES, node_key(level, index)).ok()??;
         Digest::from_slice(&bytes)
@@ -632,29 +633,35 @@ impl Nodes for Tree<'_> {
 }
 
 /// Where the ledger stood after the entry `to`.
-pub(super) fn state_at(database: &Database, to: u64) -> Result<State, Error> {
+pub(super) fn state_at(database: &Database, to: u64) -> Result<LedgerState, Error> {
     if to == 0 {
-        return Ok(State::empty());
+        return Ok(LedgerState::empty());
     }
     let corrupt = |reason: String| Error::Corrupt { path: database.path().to_owned(), reason };
     let missing = || corrupt(format!("block {to} is missing"));
-    let Block { head, history, time, log_size, raised, .. } = block(database, to)?.ok_or_else(missing)?;
-    let log = Frontier::at(&Tree(database), log_size).map_err(|error| corrupt(error.to_string()))?;
-    Ok(State { sequence: to, head, history, time, log, raised })
+    let VerdictBlock { head, history, time, log_size, raised, .. } =
+        block(database, to)?.ok_or_else(missing)?;
+    let log = MerkleFrontier::at(&Tree(database), log_size).map_err(|error| corrupt(error.to_string()))?;
+    Ok(LedgerState { sequence: to, head, history, time, log, raised })
 }
 
 /// How the exchange stands, if it is decided.
-pub(super) fn standing(database: &Database, id: &ExchangeId) -> Result<Option<ExchangeStatus>, Error> {
+pub(super) fn standing(database: &Database, id: &ExchangeId) -> Result<Option<DecidedMailStatus>, Error> {
     let bytes = database.get(EXCHANGES, id.as_bytes())?;
     bytes.map(|bytes| parse(database, compact_mail_record::standing(*id, &bytes))).transpose()
 }
 
-pub(super) fn exchange(database: &Database, id: &ExchangeId) -> Result<Option<Exchange>, Error> {
+pub(super) fn exchange(database: &Database, id: &ExchangeId) -> Result<Option<DecidedMailRecord>, Error> {
     read(database, EXCHANGES, id.as_bytes(), id)
 }
 
 /// The record under this key, with its certificates.
-fn read(database: &Database, column: Column, key: &[u8], id: &ExchangeId) -> Result<Option<Exchange>, Error> {
+fn read(
+    database: &Database,
+    column: ColumnFamilySpec,
+    key: &[u8],
+    id: &ExchangeId,
+) -> Result<Option<DecidedMailRecord>, Error> {
     let attempt = || database.get(column, key)?.map(|record| unpack(database, id, &record)).transpose();
     // Retention may drop the record, and then its certificates, between the two reads.
     attempt().or_else(|_| attempt())
@@ -664,8 +671,8 @@ fn read(database: &Database, column: Column, key: &[u8], id: &ExchangeId) -> Res
 pub(super) fn of_round(
     database: &Database,
     id: &ExchangeId,
-    round: Round,
-) -> Result<Option<(Exchange, Column)>, Error> {
+    round: VotingRound,
+) -> Result<Option<(DecidedMailRecord, ColumnFamilySpec)>, Error> {
     let last = exchange(database, id)?.map(|exchange| (exchange, EXCHANGES));
     if let Some((exchange, _)) = &last
         && exchange.leaf.round != round
@@ -675,7 +682,7 @@ pub(super) fn of_round(
     Ok(last)
 }
 
-fn unpack(database: &Database, id: &ExchangeId, record: &[u8]) -> Result<Exchange, Error> {
+fn unpack(database: &Database, id: &ExchangeId, record: &[u8]) -> Result<DecidedMailRecord, Error> {
     let mut certificate = |digest: &Digest| {
         let missing = || Error::Corrupt {
             path: database.path().to_owned(),
@@ -715,7 +722,7 @@ fn put_applied(ops: &mut WriteOps, database: &Database, applied: &AppliedEntry) 
     applied.exchanges.iter().try_for_each(|exchange| put_exchange(ops, database, exchange))
 }
 
-pub(super) fn put_block(ops: &mut WriteOps, block: &Block) {
+pub(super) fn put_block(ops: &mut WriteOps, block: &VerdictBlock) {
     ops.put(BLOCKS, block.sequence.to_be_bytes(), block.to_bytes());
     revocations::put(ops, &block.revocations, block.time);
 }
@@ -731,10 +738,10 @@ pub(super) fn put_nodes(ops: &mut WriteOps, nodes: &[(u8, u64, Digest)]) {
 pub(super) fn put_exchange(
     ops: &mut WriteOps,
     database: &Database,
-    exchange: &Exchange,
+    exchange: &DecidedMailRecord,
 ) -> Result<(), Error> {
     let Leaf { exchange: id, round, .. } = exchange.leaf;
-    if round > Round::FIRST
+    if round > VotingRound::FIRST
         && let Some(record) = database.get(EXCHANGES, id.as_bytes())?
     {
         let before = parse(database, compact_mail_record::standing(id, &record))?;
@@ -747,8 +754,8 @@ pub(super) fn put_exchange(
 pub(super) fn put_record(
     ops: &mut WriteOps,
     database: &Database,
-    column: Column,
-    exchange: &Exchange,
+    column: ColumnFamilySpec,
+    exchange: &DecidedMailRecord,
 ) -> Result<(), Error> {
     let Leaf { exchange: id, round, .. } = exchange.leaf;
     let key = if column == EARLIER { round_key(&id, round) } else { id.as_bytes().to_vec() };
@@ -762,10 +769,10 @@ pub(super) fn put_record(
     Ok(())
 }
 
-fn stored_state(database: &Database) -> Result<State, Error> {
+fn stored_state(database: &Database) -> Result<LedgerState, Error> {
     match database.get(META, STATE)? {
-        Some(bytes) => parse(database, State::parse(&bytes)),
-        None => Ok(State::empty()),
+        Some(bytes) => parse(database, LedgerState::parse(&bytes)),
+        None => Ok(LedgerState::empty()),
     }
 }
 
@@ -777,7 +784,7 @@ pub(super) fn progress(database: &Database) -> Result<Option<Progress>, Error> {
 }
 
 /// That the ledger stands where its blocks end. Those of a snapshot are written first, and where it stands last.
-fn check_end(database: &Database, state: &State) -> Result<(), Error> {
+fn check_end(database: &Database, state: &LedgerState) -> Result<(), Error> {
     let last = database.last(BLOCKS)?.and_then(|(key, _)| <[u8; 8]>::try_from(&*key).ok());
     let (stands, last) = (state.sequence, last.map_or(0, u64::from_be_bytes));
     if stands == last {
@@ -791,7 +798,7 @@ fn node_key(level: u8, index: u64) -> Vec<u8> {
     [&[level][..], &index.to_be_bytes()].concat()
 }
 
-fn round_key(exchange: &ExchangeId, round: Round) -> Vec<u8> {
+fn round_key(exchange: &ExchangeId, round: VotingRound) -> Vec<u8> {
     [&exchange.as_bytes()[..], &round.get().to_be_bytes()].concat()
 }
 
@@ -800,12 +807,12 @@ fn token_key(exchange: &ExchangeId, verdict: Verdict) -> Vec<u8> {
 }
 
 /// What the entry with this sequence added.
-pub(super) fn block(database: &Database, sequence: u64) -> Result<Option<Block>, Error> {
+pub(super) fn block(database: &Database, sequence: u64) -> Result<Option<VerdictBlock>, Error> {
     parse_block(database, database.get(BLOCKS, sequence.to_be_bytes())?)
 }
 
-fn parse_block(database: &Database, bytes: Option<Vec<u8>>) -> Result<Option<Block>, Error> {
-    bytes.map(|bytes| parse(database, Block::parse(&bytes))).transpose()
+fn parse_block(database: &Database, bytes: Option<Vec<u8>>) -> Result<Option<VerdictBlock>, Error> {
+    bytes.map(|bytes| parse(database, VerdictBlock::parse(&bytes))).transpose()
 }
 
 pub(super) fn parse<T>(database: &Database, record: Result<T, crate::ledger::Error>) -> Result<T, Error> {

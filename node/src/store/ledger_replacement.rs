@@ -9,10 +9,10 @@
 //! # Guarantees
 //!
 //! - After a crash at any moment, the ledger is entirely the old one or entirely the new one
-//!   ([`StagingGeneration::install`]; test
+//!   ([`PartialReplacementLedger::install`]; test
 //!   `a_node_killed_while_it_takes_a_snapshot_starts_with_the_old_ledger_or_the_new_one`).
 //! - A snapshot is installed only if it agrees with the entries applied during its transfer
-//!   ([`ReadyGeneration::check`];
+//!   ([`CompleteReplacementLedger::check`];
 //!   `a_snapshot_that_has_something_else_than_came_meanwhile_does_not_take_the_ledgers_place`).
 //! - Other generations are removed at start-up, and when their last reader is gone ([`Generation`]).
 
@@ -24,7 +24,7 @@ use std::thread::JoinHandle;
 
 use bytes::Bytes;
 use fairpost_proto::ids::ExchangeId;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 use tracing::warn;
@@ -34,23 +34,23 @@ use super::ledger::{
     put_nodes,
 };
 use super::{
-    Column, DataDir, Database, DatabaseKind, Durability, Error, Handle, Ledger, MemoryBudget, Order,
-    WriteOps, Writer,
+    ColumnFamilySpec, DataDir, Database, DatabaseKind, Durability, Error, Handle, Ledger, MemoryBudget,
+    Order, WriteOps, Writer,
 };
-use crate::ledger::{Exchange, Progress, State, VerifiedBlock};
+use crate::ledger::{DecidedMailRecord, LedgerState, Progress, VerifiedBlock};
 
 /// How many bytes of a snapshot are written at once.
 const BATCH_BYTES: usize = 2 << 20;
 
 /// Where generations are opened.
 #[derive(Clone)]
-pub struct LedgerLocation {
+pub struct LedgerOpenOptions {
     folder: Arc<DataDir>,
     memory: MemoryBudget,
     on_fatal: Arc<dyn Fn(&Error) + Send + Sync>,
 }
 
-impl LedgerLocation {
+impl LedgerOpenOptions {
     /// In this folder, with this memory; `on_fatal` hears of a database that can't be written.
     pub fn new(
         folder: Arc<DataDir>,
@@ -127,13 +127,13 @@ impl Drop for Leftover {
     }
 }
 
-/// A generation on its way. Dropped before `StagingGeneration::install`, it is removed.
-pub struct StagingGeneration {
+/// A generation on its way. Dropped before `PartialReplacementLedger::install`, it is removed.
+pub struct PartialReplacementLedger {
     ledger: Ledger,
     generation: Generation,
     ops: WriteOps,
     /// The exchanges in `ops`, and their last rounds.
-    fresh: HashMap<ExchangeId, Round>,
+    fresh: HashMap<ExchangeId, VotingRound>,
     /// The ledger's last entry when this began.
     began: u64,
     /// Whether it began with all that the ledger had.
@@ -142,7 +142,7 @@ pub struct StagingGeneration {
     turn: OwnedMutexGuard<()>,
 }
 
-impl StagingGeneration {
+impl PartialReplacementLedger {
     pub(super) fn new(ledger: Ledger, turn: OwnedMutexGuard<()>) -> Result<Self, Error> {
         Self::make(ledger, turn, false)
     }
@@ -172,7 +172,7 @@ impl StagingGeneration {
     }
 
     /// The last round of this exchange that was put.
-    pub fn round(&self, exchange: &ExchangeId) -> Result<Option<Round>, Error> {
+    pub fn round(&self, exchange: &ExchangeId) -> Result<Option<VotingRound>, Error> {
         match self.fresh.get(exchange) {
             Some(round) => Ok(Some(*round)),
             None => {
@@ -189,7 +189,7 @@ impl StagingGeneration {
     }
 
     /// Puts an exchange as one of its rounds had it: the first one first.
-    pub async fn put_exchange(&mut self, exchange: &Exchange) -> Result<(), Error> {
+    pub async fn put_exchange(&mut self, exchange: &DecidedMailRecord) -> Result<(), Error> {
         let Leaf { exchange: id, round, .. } = exchange.leaf;
         if self.fresh.contains_key(&id) {
             // What takes another's place must be able to find it.
@@ -212,8 +212,8 @@ impl StagingGeneration {
         mut self,
         position: Option<Bytes>,
         membership: Option<Bytes>,
-        state: State,
-    ) -> Result<ReadyGeneration, Error> {
+        state: LedgerState,
+    ) -> Result<CompleteReplacementLedger, Error> {
         let from = Arc::clone(&self.ledger.generation());
         let mut next: Option<Vec<u8>> = (!self.copied).then(Vec::new);
         while let Some(start) = next {
@@ -232,11 +232,22 @@ impl StagingGeneration {
         self.ops.put(META, TAKEN, state.sequence.to_be_bytes().to_vec());
         self.generation.writer.write(std::mem::take(&mut self.ops), Durability::Synced).await?;
         let Self { ledger, generation, began, turn, .. } = self;
-        Ok(ReadyGeneration { ledger, generation, state, checked: AtomicU64::new(began), _turn: turn })
+        Ok(CompleteReplacementLedger {
+            ledger,
+            generation,
+            state,
+            checked: AtomicU64::new(began),
+            _turn: turn,
+        })
     }
 
     /// Takes entries of another database along, up to a batch; gives the key that comes next.
-    fn copy(&mut self, from: &Database, column: Column, start: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    fn copy(
+        &mut self,
+        from: &Database,
+        column: ColumnFamilySpec,
+        start: &[u8],
+    ) -> Result<Option<Vec<u8>>, Error> {
         for entry in from.range(column, start, None, Order::Ascending)? {
             let (key, value) = entry?;
             if self.ops.size() >= BATCH_BYTES {
@@ -257,17 +268,17 @@ impl StagingGeneration {
     }
 }
 
-/// A generation that is whole and synced. Dropped before [`ReadyGeneration::install`], it is removed.
-pub struct ReadyGeneration {
+/// A generation that is whole and synced. Dropped before [`CompleteReplacementLedger::install`], it is removed.
+pub struct CompleteReplacementLedger {
     ledger: Ledger,
     generation: Generation,
-    state: State,
+    state: LedgerState,
     /// The ledger's last entry that was compared, or was there when this began.
     checked: AtomicU64,
     _turn: OwnedMutexGuard<()>,
 }
 
-impl ReadyGeneration {
+impl CompleteReplacementLedger {
     /// Checks that it has the same leaves in the same places as all entries that the ledger got since this began. What was there before is
     /// compared by whoever puts the blocks, and what was found the same is not compared again.
     ///
@@ -324,17 +335,17 @@ mod tests {
     use crate::store::DataDirOwner;
     use crate::store::ledger::BLOCKS;
 
-    fn home(path: &std::path::Path) -> LedgerLocation {
+    fn home(path: &std::path::Path) -> LedgerOpenOptions {
         let identity = DataDirOwner { node: "alpha".into(), cluster: ClusterId::new([1; 32]) };
         let folder = Arc::new(DataDir::open(path, &identity).unwrap());
-        LedgerLocation::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}"))
+        LedgerOpenOptions::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}"))
     }
 
     #[tokio::test]
     async fn a_snapshot_that_can_not_take_the_ledgers_place_is_removed() {
         let dir = tempfile::tempdir().unwrap();
         let ledger = Ledger::open(home(dir.path())).unwrap();
-        let ready = ledger.stage().await.unwrap().finish(None, None, State::empty()).await.unwrap();
+        let ready = ledger.stage().await.unwrap().finish(None, None, LedgerState::empty()).await.unwrap();
         assert!(dir.path().join("ledger-2").exists());
         // What stands where the new file is written.
         std::fs::create_dir(dir.path().join("ledger.json.new")).unwrap();

@@ -33,7 +33,6 @@
 //!   ([`Ledger::has_room`]).
 //! - Block cache and write buffers are bounded, whatever the size of the data ([`MemoryBudget`]).
 
-mod archive;
 mod caching;
 mod compact_mail_record;
 #[cfg(test)]
@@ -47,30 +46,33 @@ mod history;
 mod id_pagination;
 mod ledger;
 mod ledger_replacement;
+mod legacy_archive;
 pub mod metrics;
 mod provable_verdicts_watermark;
 mod revocations;
 mod search;
 mod torn_writes;
-mod undo;
+mod undo_ledger_entries;
 mod write_batch;
 mod writer;
 
-pub use archive::Archive;
 pub use caching::without_caching;
 #[cfg(test)]
 pub(crate) use compact_mail_record::pack;
 pub use data_dir::{DataDir, DataDirOwner};
-pub use database::{Column, Database, Entries, KeyValue, MemoryBudget, Order, ReadSnapshot};
+pub use database::{
+    ColumnFamilySpec, Database, KeyValue, KeyValueIterator, MemoryBudget, Order, ReadSnapshot,
+};
 pub use disk_reserve::{DiskReserve, DiskSpace, WriteMode};
-pub use erasure::Erasure;
+pub use erasure::CompletedErasure;
 pub use error::Error;
-pub use history::{AppendMode, Completeness, EpochState, History, LoggedEntry, StoredVerdictRecord};
+pub use history::{AppendMode, EpochCompleteness, EpochState, History, LoggedEntry, StoredVerdictRecord};
 pub use id_pagination::IdPage;
-pub use ledger::{Ledger, Record, Records, RetentionProgress, VerifiedVerdictSignature};
-pub use ledger_replacement::{LedgerLocation, ReadyGeneration, StagingGeneration};
+pub use ledger::{Ledger, LedgerReadView, Record, RetentionProgress, VerifiedVerdictSignature};
+pub use ledger_replacement::{CompleteReplacementLedger, LedgerOpenOptions, PartialReplacementLedger};
+pub use legacy_archive::LegacyArchive;
 pub use write_batch::WriteOps;
-pub(crate) use writer::Sink;
+pub(crate) use writer::WriteBatchSink;
 pub use writer::{Durability, Handle, Writer};
 
 /// Which of a node's three databases.

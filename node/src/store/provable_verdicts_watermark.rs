@@ -55,7 +55,7 @@ mod tests {
 
     use super::*;
     use crate::ledger::apply;
-    use crate::store::{DataDir, DataDirOwner, LedgerLocation, MemoryBudget};
+    use crate::store::{DataDir, DataDirOwner, LedgerOpenOptions, MemoryBudget};
     use crate::testing::{World, after};
 
     /// The ledger gets an entry that decides this exchange.
@@ -72,9 +72,10 @@ mod tests {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
         let owner = DataDirOwner { node: "n1".into(), cluster: world.view.cluster() };
         let folder = Arc::new(DataDir::open(folder.path(), &owner).unwrap());
-        let ledger =
-            Ledger::open(LedgerLocation::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}")))
-                .unwrap();
+        let ledger = Ledger::open(LedgerOpenOptions::new(folder, MemoryBudget::new(8 << 20), |error| {
+            panic!("{error}")
+        }))
+        .unwrap();
         for number in 1..=3 {
             order(&ledger, &world, number).await;
         }

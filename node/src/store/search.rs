@@ -1,15 +1,19 @@
 //! Searches the ledger's entries by content.
 
 use fairpost_proto::ids::{Digest, ExchangeId};
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 
 use super::ledger::of_round;
 use super::{Error, Ledger};
-use crate::ledger::{Block, Exchange, State};
+use crate::ledger::{DecidedMailRecord, LedgerState, VerdictBlock};
 
 impl Ledger {
     /// The exchange as this round had it.
-    pub fn exchange_in(&self, id: &ExchangeId, round: Round) -> Result<Option<Exchange>, Error> {
+    pub fn exchange_in(
+        &self,
+        id: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<Option<DecidedMailRecord>, Error> {
         Ok(of_round(&self.generation().database, id, round)?.map(|(exchange, _)| exchange))
     }
 
@@ -20,7 +24,7 @@ impl Ledger {
     pub fn had(&self, index: u64, sequence: u64, history: &Digest) -> Result<bool, Error> {
         let found = match self.block(sequence)? {
             Some(block) => (block.index <= index).then_some(block.history),
-            None => (sequence == 0).then(|| State::empty().history),
+            None => (sequence == 0).then(|| LedgerState::empty().history),
         };
         let next = self.block(sequence.saturating_add(1))?;
         Ok(found.as_ref() == Some(history) && next.is_none_or(|next| next.index > index))
@@ -28,7 +32,7 @@ impl Ledger {
 
     /// Sequence of the first entry of which `reached` is true, where it stays true from some entry on; one above the last if
     /// there is none. Looks at as many entries as their number has bits.
-    pub fn first_entry(&self, reached: impl Fn(&Block) -> bool) -> Result<u64, Error> {
+    pub fn first_entry(&self, reached: impl Fn(&VerdictBlock) -> bool) -> Result<u64, Error> {
         let (mut from, mut to) = (1, self.state().sequence.saturating_add(1));
         while from < to {
             let middle = from.midpoint(to);

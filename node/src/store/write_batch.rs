@@ -1,6 +1,6 @@
 use bytes::Bytes;
 
-use super::Column;
+use super::ColumnFamilySpec;
 
 /// Changes to one database that are made together or not at all, in the order in which they were added.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,17 +12,17 @@ pub struct WriteOps {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum WriteOp {
     Put {
-        column: Column,
+        column: ColumnFamilySpec,
         key: Vec<u8>,
         value: Bytes,
     },
     Delete {
-        column: Column,
+        column: ColumnFamilySpec,
         key: Vec<u8>,
     },
     /// Removes all keys from the first, inclusive, to the last, exclusive.
     DeleteRange {
-        column: Column,
+        column: ColumnFamilySpec,
         from: Vec<u8>,
         to: Vec<u8>,
     },
@@ -36,13 +36,18 @@ impl WriteOps {
         Self::default()
     }
 
-    pub fn put(&mut self, column: Column, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> &mut Self {
+    pub fn put(
+        &mut self,
+        column: ColumnFamilySpec,
+        key: impl AsRef<[u8]>,
+        value: impl Into<Bytes>,
+    ) -> &mut Self {
         let (key, value) = (key.as_ref().to_vec(), value.into());
         let bytes = key.len().saturating_add(value.len());
         self.add(WriteOp::Put { column, key, value }, bytes)
     }
 
-    pub fn delete(&mut self, column: Column, key: impl AsRef<[u8]>) -> &mut Self {
+    pub fn delete(&mut self, column: ColumnFamilySpec, key: impl AsRef<[u8]>) -> &mut Self {
         let key = key.as_ref().to_vec();
         let bytes = key.len();
         self.add(WriteOp::Delete { column, key }, bytes)
@@ -51,7 +56,7 @@ impl WriteOps {
     /// Removes all keys from `from`, inclusive, to `to`, exclusive.
     pub fn delete_range(
         &mut self,
-        column: Column,
+        column: ColumnFamilySpec,
         from: impl AsRef<[u8]>,
         to: impl AsRef<[u8]>,
     ) -> &mut Self {

@@ -41,7 +41,7 @@ pub enum Durability {
 }
 
 /// Where a writer's batches go: a database, or in tests a disk that is slow or broken.
-pub(crate) trait Sink: Send + 'static {
+pub(crate) trait WriteBatchSink: Send + 'static {
     /// Makes all changes together, in order, and syncs them if `durability` says so.
     fn write(
         &mut self,
@@ -78,7 +78,7 @@ impl Writer {
 
     /// As [`Writer::start`], into any sink.
     pub(crate) fn start_with(
-        mut sink: impl Sink,
+        mut sink: impl WriteBatchSink,
         store: DatabaseKind,
         on_fatal: impl FnOnce(&Error) + Send + 'static,
     ) -> std::io::Result<(Handle, JoinHandle<Result<(), Error>>)> {
@@ -188,7 +188,7 @@ struct Write {
 }
 
 fn run(
-    sink: &mut impl Sink,
+    sink: &mut impl WriteBatchSink,
     queue: &mut mpsc::Receiver<Item>,
     store: DatabaseKind,
     failed: &OnceLock<Error>,
@@ -246,9 +246,9 @@ mod tests {
     use parking_lot::Mutex;
 
     use super::*;
-    use crate::store::Column;
+    use crate::store::ColumnFamilySpec;
 
-    const A: Column = Column::new("a");
+    const A: ColumnFamilySpec = ColumnFamilySpec::new("a");
 
     #[derive(Clone, Debug, PartialEq)]
     enum Event {
@@ -263,7 +263,7 @@ mod tests {
         events: Arc<Mutex<Vec<Event>>>,
     }
 
-    impl Sink for Disk {
+    impl WriteBatchSink for Disk {
         fn write(
             &mut self,
             ops: &mut dyn Iterator<Item = &WriteOps>,

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use fairpost_api::v1::{NodeStatus, ShareState};
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Timestamp;
 
 use super::Acknowledgements;
@@ -37,7 +37,7 @@ impl LocalStatus {
         let before = self.history.state(self.contact.view.epoch().checked_sub(1)?);
         self.hand_over
             .last_deadline_before()
-            .filter(|_| before.completeness != crate::store::Completeness::Complete)
+            .filter(|_| before.completeness != crate::store::EpochCompleteness::Complete)
     }
 
     pub fn status(&self) -> Result<NodeStatus, signing::Error> {
@@ -88,7 +88,7 @@ impl LocalStatus {
             disk_full_in_seconds: self.contact.space.full_in().map(|time| time.as_secs()),
             acknowledged: self.acknowledgements.all(clock::now()),
             level: state.level(&self.contact.view).get().into(),
-            newest_level: Level::NEWEST.get().into(),
+            newest_level: FeatureLevel::NEWEST.get().into(),
             era: raft.era,
             epoch_before_until_millis: self.epoch_before_until().map(Timestamp::millis),
             next_epoch,

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::warn;
 
-use crate::ledger::Block;
+use crate::ledger::VerdictBlock;
 use crate::store::{self, Ledger};
 
 /// The kinds, in the order in which they are counted and shown.
@@ -49,7 +49,7 @@ struct Counted {
 }
 
 impl Counted {
-    fn add(&mut self, block: &Block, new: bool) {
+    fn add(&mut self, block: &VerdictBlock, new: bool) {
         let minute = self.minutes.entry(block.time.millis() / MINUTE).or_default();
         for leaf in &block.leaves {
             let kind = KINDS.iter().position(|(verdict, _)| *verdict == leaf.verdict);
@@ -127,7 +127,7 @@ impl Service {
             let ledger = self.ledger.clone();
             let blocks = move || {
                 let blocks = (from..=to).filter_map(|sequence| ledger.block_once(sequence).transpose());
-                blocks.collect::<Result<Vec<Block>, store::Error>>()
+                blocks.collect::<Result<Vec<VerdictBlock>, store::Error>>()
             };
             // The process ends if it can't be joined.
             let Ok(blocks) = tokio::task::spawn_blocking(blocks).await else { return Ok(()) };
@@ -147,12 +147,15 @@ mod tests {
     use crate::testing::{World, after};
 
     /// The block of an entry with these verdicts, which can be moved to any minute.
-    fn block(verdicts: &[Verdict]) -> impl Fn(u64) -> Block {
+    fn block(verdicts: &[Verdict]) -> impl Fn(u64) -> VerdictBlock {
         let (world, mut ledger) = (World::new(), Memory::new());
         ledger.order(&world, after(10), &[world.command(1, Verdict::Released)]);
         let leaves = verdicts.iter().map(|verdict| world.leaf(1, *verdict, after(10))).collect();
-        let block = Block { leaves, ..ledger.blocks.remove(0) };
-        move |minute| Block { time: Timestamp::from_millis(minute * MINUTE + 1).unwrap(), ..block.clone() }
+        let block = VerdictBlock { leaves, ..ledger.blocks.remove(0) };
+        move |minute| VerdictBlock {
+            time: Timestamp::from_millis(minute * MINUTE + 1).unwrap(),
+            ..block.clone()
+        }
     }
 
     #[test]

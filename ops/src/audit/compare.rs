@@ -8,7 +8,7 @@ use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
 use super::log_reader::AuditedEntry;
-use super::votes::{Votes, holds};
+use super::vote_equivocation::{Votes, holds};
 
 /// How many places where logs part are shown.
 const SHOWN: usize = 20;

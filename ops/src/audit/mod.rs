@@ -30,8 +30,8 @@
 //! # Guarantees
 //!
 //! Adding logs never removes a conviction: a Byzantine server can't hide anything by what it writes into its own log
-//! (`votes.rs`; test `no_log_hides_whom_others_convict`). The time spent on a log is linear in its size, whatever it
-//! contains (test `many_leaves_for_one_exchange_hold_no_audit_up`).
+//! (`vote_equivocation.rs`; test `no_log_hides_whom_others_convict`). The time spent on a log is linear in its size,
+//! whatever it contains (test `many_leaves_for_one_exchange_hold_no_audit_up`).
 
 mod compare;
 mod conflicting_verdicts;
@@ -39,7 +39,7 @@ mod fetch;
 mod log_reader;
 mod render;
 mod report;
-mod votes;
+mod vote_equivocation;
 
 use std::collections::BTreeMap;
 use std::fs::File;

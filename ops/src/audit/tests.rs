@@ -10,9 +10,9 @@ use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::{Ballot, Entry, Header, LeafRecord, VerdictRecord, Writer};
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Timestamp, Verdict};
-use fairpost_proto::merkle::{self, Frontier};
+use fairpost_proto::merkle::{self, MerkleFrontier};
 use fairpost_proto::threshold_signing::{Message, Token};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
 
 use super::*;
@@ -25,7 +25,7 @@ type Range = (u8, u8, u8);
 fn leaf(history: u8, index: u8) -> Leaf {
     Leaf {
         exchange: ExchangeId::new([index; 32]),
-        round: Round::FIRST,
+        round: VotingRound::FIRST,
         verdict: Verdict::Expired,
         time: Timestamp::from_seconds(u64::from(index)).unwrap(),
         nro: Digest::of(&[history]),
@@ -34,21 +34,21 @@ fn leaf(history: u8, index: u8) -> Leaf {
 }
 
 /// An entry that adds these leaves to the log.
-fn entry(log: &mut Frontier, sequence: u64, leaves: Vec<Leaf>) -> Entry {
+fn entry(log: &mut MerkleFrontier, sequence: u64, leaves: Vec<Leaf>) -> Entry {
     leaves.iter().for_each(|leaf| drop(log.push(leaf.hash())));
     let time = leaves.first().map_or(Timestamp::EPOCH, |leaf| leaf.time);
     Entry { sequence, time, log_size: log.size(), log_root: log.root(), leaves, votes: vec![] }
 }
 
 /// The file of a log that goes on from `log` with these entries, without tokens.
-fn written(trust: &Trust, log: Frontier, entries: &[Entry]) -> Vec<u8> {
+fn written(trust: &Trust, log: MerkleFrontier, entries: &[Entry]) -> Vec<u8> {
     written_with(trust, log, entries, |_| None)
 }
 
 /// The same with these tokens. What persons signed was dropped as soon as it could be.
 fn written_with(
     trust: &Trust,
-    log: Frontier,
+    log: MerkleFrontier,
     entries: &[Entry],
     token: impl Fn(&Leaf) -> Option<Token>,
 ) -> Vec<u8> {
@@ -80,7 +80,7 @@ fn written_with(
 
 /// The file, with an entry for each leaf.
 fn file(trust: &Trust, (history, from, until): Range) -> Vec<u8> {
-    let mut log = Frontier::new();
+    let mut log = MerkleFrontier::new();
     (0..from).for_each(|index| drop(log.push(leaf(history, index).hash())));
     let before = log.clone();
     let add = |index: u8| entry(&mut log, u64::from(index) + 1, vec![leaf(history, index)]);
@@ -182,14 +182,15 @@ fn a_file_that_cannot_be_read_is_no_finding() {
 fn no_log_hides_whom_others_convict() {
     let (trust, key) = (trust("post"), identity(1));
     // n1 has told two nodes of two histories.
-    let [one, other, third] = [0, 1, 2].map(|history| entry(&mut Frontier::new(), 1, vec![leaf(history, 0)]));
+    let [one, other, third] =
+        [0, 1, 2].map(|history| entry(&mut MerkleFrontier::new(), 1, vec![leaf(history, 0)]));
     let logs = [&one, &other].map(|entry| with(entry, vote(&trust, entry), &key));
     let truth = vote(&trust, &one);
     let elsewhere = Digest::of(b"elsewhere");
     // More votes than are kept, for sizes that there never were, all before the first entry.
     let flood = (0..9000).map(|number| {
         let vote = Vote { log_size: u64::MAX - number, sequence: 0, ..truth };
-        with(&entry(&mut Frontier::new(), 0, vec![]), vote, &key)
+        with(&entry(&mut MerkleFrontier::new(), 0, vec![]), vote, &key)
     });
     let own: [(&str, Vec<Entry>); 6] = [
         ("nothing", vec![]),
@@ -204,7 +205,8 @@ fn no_log_hides_whom_others_convict() {
     ];
     for (what, entries) in own {
         let files = [entries.as_slice(), &logs[..1], &logs[1..]];
-        let report = audited_files(&trust, files.map(|entries| written(&trust, Frontier::new(), entries)));
+        let report =
+            audited_files(&trust, files.map(|entries| written(&trust, MerkleFrontier::new(), entries)));
         assert_eq!(convicted(&report), [("n1", "leaves"), ("n1", "roots")], "{what}: {}", table(&report));
     }
 }
@@ -217,8 +219,8 @@ fn tokens_that_nobody_made_hide_no_two_that_a_quorum_made() {
         Leaf { verdict, evidence, ..leaf(0, index) }
     };
     let log = |leaves: Vec<Leaf>, token: &dyn Fn(&Leaf) -> Token| {
-        let entry = entry(&mut Frontier::new(), 1, leaves);
-        written_with(&trust, Frontier::new(), &[entry], |leaf| Some(token(leaf)))
+        let entry = entry(&mut MerkleFrontier::new(), 1, leaves);
+        written_with(&trust, MerkleFrontier::new(), &[entry], |leaf| Some(token(leaf)))
     };
     let verdicts = [Verdict::Expired, Verdict::Refused];
     // The cluster's word on something else, for either verdict on many exchanges: the last one is that which has two.
@@ -242,8 +244,8 @@ fn two_tokens_are_found_across_kinds_of_files() {
         let (cluster, verdict, exchange) = (trust.cluster(), leaf.verdict, leaf.exchange);
         token(&shares, &Message::Verdict { cluster, verdict, exchange })
     };
-    let entries = [entry(&mut Frontier::new(), 1, vec![leaf(0, 7)])];
-    let log = written_with(&trust, Frontier::new(), &entries, |leaf| Some(made(leaf)));
+    let entries = [entry(&mut MerkleFrontier::new(), 1, vec![leaf(0, 7)])];
+    let log = written_with(&trust, MerkleFrontier::new(), &entries, |leaf| Some(made(leaf)));
     let leaf = Leaf { verdict: Verdict::Refused, evidence: Some(Digest::of(b"refusal")), ..leaf(0, 7) };
     let (dropped, token) =
         (Some(leaf.time.plus(trust.view().parameters().retention)), made(&leaf).to_bytes());
@@ -265,7 +267,7 @@ fn two_tokens_are_found_across_kinds_of_files() {
 #[test]
 fn many_leaves_for_one_exchange_hold_no_audit_up() {
     let trust = trust("post");
-    let mut log = Frontier::new();
+    let mut log = MerkleFrontier::new();
     let entries = (1..=10_u64).map(|sequence| {
         let time = |place: u64| Timestamp::from_millis(sequence * 1000 + place).unwrap();
         let leaves = (0..1000).map(|place| Leaf { time: time(place), ..leaf(0, 7) }).collect();
@@ -273,7 +275,7 @@ fn many_leaves_for_one_exchange_hold_no_audit_up() {
         with(&entry, vote(&trust, &entry), &identity(1))
     });
     let entries: Vec<Entry> = entries.collect();
-    let files = [written(&trust, Frontier::new(), &entries), file(&trust, (0, 0, 10))];
+    let files = [written(&trust, MerkleFrontier::new(), &entries), file(&trust, (0, 0, 10))];
     // It takes a second or so. Where each leaf is compared with each other one, it takes hours.
     let (done, report) = mpsc::channel();
     thread::spawn(move || done.send(audited_files(&trust, files)));

@@ -2,7 +2,7 @@
 
 use fairpost_proto::evidence_log::Record;
 use fairpost_proto::ids::{Span, Timestamp};
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 
 use super::Error;
 use super::segments::LogSegment;
@@ -44,7 +44,8 @@ impl LeafCoverage {
                     }
                     let flags = entry.leaves.iter().enumerate().map(|(place, leaf)| {
                         let votes = entry.votes.iter().filter(|ballot| ballot.has(place)).count();
-                        flag(votes >= self.quorum, VOTES) | flag(leaf.round == Round::FIRST, FIRST_ROUND)
+                        flag(votes >= self.quorum, VOTES)
+                            | flag(leaf.round == VotingRound::FIRST, FIRST_ROUND)
                     });
                     entry_flags = flags.collect::<Vec<_>>().into_iter();
                 }

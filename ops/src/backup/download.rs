@@ -18,7 +18,7 @@ use crate::operator::now;
 
 /// A file that was added.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NewFile {
+pub struct DownloadedFile {
     pub path: PathBuf,
     /// Its size in bytes.
     pub bytes: u64,
@@ -39,7 +39,7 @@ pub(super) struct EpochFiles<'a> {
     records: Vec<PathBuf>,
     /// Of all parts, once they have been read.
     coverage: Option<LeafCoverage>,
-    pub(super) new: Vec<NewFile>,
+    pub(super) new: Vec<DownloadedFile>,
 }
 
 fn io(path: &Path) -> impl Fn(io::Error) -> Error + use<> {
@@ -222,7 +222,7 @@ impl<'a> EpochFiles<'a> {
         fs::rename(next, path).map_err(io(path))?;
         File::open(self.folder).and_then(|folder| folder.sync_all()).map_err(io(self.folder))?;
         let bytes = fs::metadata(path).map_err(io(path))?.len();
-        self.new.push(NewFile { path: path.to_owned(), bytes, node, leaves });
+        self.new.push(DownloadedFile { path: path.to_owned(), bytes, node, leaves });
         Ok(())
     }
 

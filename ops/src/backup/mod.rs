@@ -43,7 +43,7 @@ use fairpost_proto::ids::ClusterId;
 
 use crate::{evidence, settings};
 
-pub use download::NewFile;
+pub use download::DownloadedFile;
 pub use render::{listed, saved_lines, table};
 pub(crate) use restore::take_folder;
 pub use restore::{RestoreSummary, restore};

@@ -9,7 +9,7 @@ use fairpost_node::config::Config;
 use fairpost_node::history_replication::completeness;
 use fairpost_node::reconfiguration::joining::{self, JoinStage};
 use fairpost_node::store::{
-    AppendMode, Completeness, DataDir, DataDirOwner, History, LoggedEntry, MemoryBudget,
+    AppendMode, DataDir, DataDirOwner, EpochCompleteness, History, LoggedEntry, MemoryBudget,
 };
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::evidence_log::{Entry, Record};
@@ -76,7 +76,7 @@ pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<R
     for (view, path) in &files {
         put_records(&history, view, path)?;
         if verdict_records::Reader::open(path)?.header.replaces_log {
-            epochs.insert(view.epoch(), Completeness::Complete);
+            epochs.insert(view.epoch(), EpochCompleteness::Complete);
         }
     }
     for (epoch, completeness) in epochs {

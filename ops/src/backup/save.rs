@@ -8,7 +8,7 @@ use fairpost_api::v1::Holding;
 use fairpost_proto::cluster_view::Member;
 
 use super::Error;
-use super::download::{EpochFiles, NewFile};
+use super::download::{DownloadedFile, EpochFiles};
 use super::segments::{TRUST, check_cluster};
 use super::summary::{EpochSize, Summary};
 use crate::cluster::Cluster;
@@ -23,7 +23,7 @@ pub struct SavedEpoch {
     /// How many verdict records.
     pub records: u64,
     /// The files that this run has added.
-    pub new: Vec<NewFile>,
+    pub new: Vec<DownloadedFile>,
     /// What is still missing of it.
     pub gap: Option<IncompleteEpoch>,
 }

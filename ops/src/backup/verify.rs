@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use fairpost_proto::merkle::Frontier;
+use fairpost_proto::merkle::MerkleFrontier;
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
 use super::segments::{LogSegment, file_name, parts};
 use super::summary::Summary;
 use super::{Error, verdict_records};
-use crate::evidence::{self, IncompleteEpoch, Limits, Progress, StoredEpochSize};
+use crate::evidence::{self, IncompleteEpoch, MemoryLimits, Progress, StoredEpochSize};
 
 /// The version of the JSON form.
 const VERSION: u32 = 1;
@@ -118,7 +118,7 @@ fn verify_log(
     progress: Progress<'_>,
 ) -> Result<(), Error> {
     // For each size at which a part begins: the logs of that size in the parts so far.
-    let mut starts: BTreeMap<u64, Vec<Frontier>> =
+    let mut starts: BTreeMap<u64, Vec<MerkleFrontier>> =
         parts.iter().map(|part| (part.from(), Vec::new())).collect();
     let mut longest: Option<String> = None;
     for part in parts {
@@ -135,7 +135,7 @@ fn verify_log(
             )),
             Some(before) => Some(format!("the file does not continue the log in {before}")),
         };
-        let mut observe = |log: &Frontier| {
+        let mut observe = |log: &MerkleFrontier| {
             if let Some(logs) = starts.get_mut(&log.size()).filter(|logs| !logs.contains(log)) {
                 logs.push(log.clone());
             }
@@ -143,7 +143,7 @@ fn verify_log(
         let progress = |done, all| progress(&file, done, all);
         let report = evidence::open(&part.path)
             .and_then(|input| {
-                evidence::verify_observed(input, trust, Limits::DEFAULT, &progress, &mut observe)
+                evidence::verify_observed(input, trust, MemoryLimits::DEFAULT, &progress, &mut observe)
             })
             .map_err(|source| Error::Io { path: part.path.clone(), source })?;
         let problem = report.first_problem().or(gap);

@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 
 use fairpost::client::retry_delay;
 use fairpost::identity::{self, Identity};
-use fairpost_api::tls::{ChannelOptions, Pin, Target, TargetError, channel, client_config, connect_error};
+use fairpost_api::tls::{
+    ChannelOptions, ExpectedPeer, Target, TargetError, channel, client_config, connect_error,
+};
 use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_api::v1::{Outcome, PartyRequest, ProofParts, State};
 use fairpost_proto::cluster_view::View;
@@ -151,7 +153,7 @@ impl ServerConnections {
                 .address
                 .parse()
                 .map_err(|source| Error::Address { member: member.name.clone(), source })?;
-            let tls = client_config(Pin::Identity(member.identity), None)?;
+            let tls = client_config(ExpectedPeer::Identity(member.identity), None)?;
             let options = ChannelOptions { request_timeout: Some(PATIENCE), ..ChannelOptions::default() };
             let clients = (0..connections.max(1))
                 .map(|_| ExchangeClient::new(channel(&target, tls.clone(), options)))

@@ -10,7 +10,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use fairpost_api::tls::{CredentialsError, Pin, Target, TargetError, client_config};
+use fairpost_api::tls::{CredentialsError, ExpectedPeer, Target, TargetError, client_config};
 use fairpost_node::config::Config;
 use fairpost_proto::cluster_view::{Member, View};
 use fairpost_proto::{armor, tls_binding};
@@ -74,7 +74,8 @@ pub fn ask(view: &View, name: &str, patience: Duration) -> Result<String, ShowEr
     let member = named(view, name)?;
     let target: Target =
         member.address.parse().map_err(|source| ShowError::Address { name: name.to_owned(), source })?;
-    let config = client_config(Pin::Identity(member.identity), None).map_err(CredentialsError::Key)?;
+    let config =
+        client_config(ExpectedPeer::Identity(member.identity), None).map_err(CredentialsError::Key)?;
     let (answer, answered) = mpsc::channel();
     let address = target.to_string();
     // To look a name up can't be broken off. Nobody waits for this thread when the time is over.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use clap::{Args, Parser};
-use fairpost_node::keys::public_file;
+use fairpost_node::keys::non_secret_file;
 use fairpost_ops::operator::{self, Operator};
 use fairpost_ops::reconfiguration::{self, ApplyError, ConfigEdit, Options, Plan, Summary, Thresholds};
 use fairpost_ops::{cluster, evidence, settings};
@@ -253,7 +253,7 @@ fn fetch(path: &Path) -> anyhow::Result<String> {
 
 fn write_trust(path: &Path, trust: &Trust) -> anyhow::Result<()> {
     let text = armor::encode(armor::TRUST, &trust.to_bytes());
-    public_file::write(path, text.as_bytes()).map_err(|error| anyhow!("{}: {error}", path.display()))
+    non_secret_file::write(path, text.as_bytes()).map_err(|error| anyhow!("{}: {error}", path.display()))
 }
 
 fn cancel(files: &ClusterFileArgs, file: &Path) -> anyhow::Result<ExitCode> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use clap::{Args, Parser};
-use fairpost_node::keys::public_file;
+use fairpost_node::keys::non_secret_file;
 use fairpost_ops::key_ceremony::{self, Error, GeneratedKey, Options, ProgressLine};
 use fairpost_ops::operator::{Operator, read_key};
 use fairpost_ops::reconfiguration::ConfigEdit;
@@ -154,7 +154,7 @@ fn write_trust(path: &Path, made: &GeneratedKey) -> anyhow::Result<()> {
         return Ok(());
     }
     let text = armor::encode(armor::TRUST, &made.trust.to_bytes());
-    public_file::write(path, text.as_bytes()).map_err(|error| anyhow!("{}: {error}", path.display()))
+    non_secret_file::write(path, text.as_bytes()).map_err(|error| anyhow!("{}: {error}", path.display()))
 }
 
 fn words(made: &GeneratedKey, trust: &Path) -> String {

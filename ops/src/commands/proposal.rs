@@ -7,7 +7,7 @@ use clap::{Args, Parser};
 use fairpost_ops::cluster_proposal::{self, Error, Options};
 use fairpost_ops::operator;
 use fairpost_proto::cluster_view::Parameters;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Span;
 
 use crate::RunCommand;
@@ -98,12 +98,12 @@ pub(crate) struct ParameterArgs {
     /// The feature level, which selects the rules for validating user certificates. Older versions can join a cluster
     /// at level 1 [default: the highest].
     #[arg(long, value_name = "LEVEL", value_parser = level)]
-    level: Option<Level>,
+    level: Option<FeatureLevel>,
 }
 
-fn level(text: &str) -> Result<Level, String> {
-    let known = || format!("expected {} to {}", Level::FIRST, Level::NEWEST);
-    text.parse().ok().and_then(Level::new).ok_or_else(known)
+fn level(text: &str) -> Result<FeatureLevel, String> {
+    let known = || format!("expected {} to {}", FeatureLevel::FIRST, FeatureLevel::NEWEST);
+    text.parse().ok().and_then(FeatureLevel::new).ok_or_else(known)
 }
 
 impl RunCommand for Proposal {
@@ -137,7 +137,7 @@ impl ParameterArgs {
             grace: self.grace_ms.map_or(default.grace, Span::from_millis),
             shortest_lifetime: self.shortest_lifetime_s.map_or(default.shortest_lifetime, Span::from_seconds),
             longest_lifetime: self.longest_lifetime_s.map_or(default.longest_lifetime, Span::from_seconds),
-            feature_level: self.level.unwrap_or(Level::NEWEST).get(),
+            feature_level: self.level.unwrap_or(FeatureLevel::NEWEST).get(),
             retention: self.retention_s.map_or(default.retention, Span::from_seconds),
         }
     }

@@ -96,7 +96,10 @@ impl RunCommand for Upgrade {
     }
 }
 
-fn next(report: &Report, without: &[String]) -> Result<fairpost_proto::feature_level::Level, ExitError> {
+fn next(
+    report: &Report,
+    without: &[String],
+) -> Result<fairpost_proto::feature_level::FeatureLevel, ExitError> {
     if report.level.is_none() {
         return Err(ExitError::new(TEMPORARY_FAILURE, "no server answered"));
     }

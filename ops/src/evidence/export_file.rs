@@ -338,8 +338,8 @@ fn fits(begun: &Begun, trust: &Trust, options: &Options, part: &Path) -> Result<
 mod tests {
     use fairpost_proto::evidence_log::Entry;
     use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
-    use fairpost_proto::merkle::Frontier;
-    use fairpost_proto::verdict_leaf::{Leaf, Round};
+    use fairpost_proto::merkle::MerkleFrontier;
+    use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
     use super::*;
     use crate::misbehavior::tests::trust;
@@ -356,7 +356,7 @@ mod tests {
             view: trust.view().digest(),
             node: "n1".into(),
             sequence: 0,
-            log: Frontier::new(),
+            log: MerkleFrontier::new(),
             until: 3,
             size: 0,
         };
@@ -365,7 +365,8 @@ mod tests {
     }
 
     fn entry(sequence: u64, leaves: Vec<Leaf>) -> Vec<u8> {
-        let (time, log_size, log_root) = (Timestamp::EPOCH, leaves.len() as u64, Frontier::new().root());
+        let (time, log_size, log_root) =
+            (Timestamp::EPOCH, leaves.len() as u64, MerkleFrontier::new().root());
         Entry { sequence, time, log_size, log_root, leaves, votes: vec![] }.to_bytes()
     }
 
@@ -373,7 +374,7 @@ mod tests {
     fn a_log_that_is_not_what_its_header_promises_is_refused_and_nothing_of_it_stays() {
         let leaf = Leaf {
             exchange: ExchangeId::new([7; 32]),
-            round: Round::FIRST,
+            round: VotingRound::FIRST,
             verdict: Verdict::Expired,
             time: Timestamp::EPOCH,
             nro: Digest::of(b"nro"),

@@ -9,7 +9,7 @@
 
 mod export;
 mod export_file;
-pub(crate) mod parallel;
+pub(crate) mod parallel_jobs;
 mod past_epoch_replicas;
 mod render;
 mod report;
@@ -30,5 +30,5 @@ pub use trust_file::newer_trust;
 pub(crate) use trust_file::{TRUST, keep as keep_trust};
 #[cfg(test)]
 pub(crate) use verify::tests;
-pub(crate) use verify::{Limits, verify_observed};
+pub(crate) use verify::{MemoryLimits, verify_observed};
 pub use verify::{open, verify};

@@ -1,6 +1,6 @@
 //! The report of a log's verification.
 
-use fairpost_proto::evidence_log::{Check, Finding, Findings, VerificationResult};
+use fairpost_proto::evidence_log::{CheckKind, Finding, Findings, VerificationResult};
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
@@ -197,22 +197,22 @@ impl Log {
 fn checked(verified: &VerificationResult) -> Vec<CheckCount> {
     let counts = &verified.counts;
     let rows = [
-        (Check::Order, counts.entries, "entries and their timestamps are in order"),
-        (Check::Tree, counts.leaves, "leaves hash to the sizes and roots in the entries"),
-        (Check::Votes, counts.votes, "votes are signed by members, for exactly these leaves"),
+        (CheckKind::Order, counts.entries, "entries and their timestamps are in order"),
+        (CheckKind::Tree, counts.leaves, "leaves hash to the sizes and roots in the entries"),
+        (CheckKind::Votes, counts.votes, "votes are signed by members, for exactly these leaves"),
         (
-            Check::Statements,
+            CheckKind::Statements,
             counts.nros + counts.evidence,
             "signed statements were valid when they were logged",
         ),
         (
-            Check::Acknowledgements,
+            CheckKind::Acknowledgements,
             counts.acknowledgements,
             "acknowledgements of later rounds are signed by members",
         ),
-        (Check::Token, counts.tokens, "tokens are the cluster's signatures on their verdicts"),
-        (Check::Once, counts.exchanges, "exchanges are decided once"),
-        (Check::End, 1, "trailer matches the preceding records"),
+        (CheckKind::Token, counts.tokens, "tokens are the cluster's signatures on their verdicts"),
+        (CheckKind::Once, counts.exchanges, "exchanges are decided once"),
+        (CheckKind::End, 1, "trailer matches the preceding records"),
     ];
     let rows = rows.map(|(check, count, what)| {
         let findings = verified.findings.first.iter().filter(|finding| finding.check == check).count();

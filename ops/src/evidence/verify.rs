@@ -8,11 +8,11 @@ use fairpost_proto::evidence_log::{
     EncodedToken, Error, FileTrailer, Header, PendingSignatures, Reader, Record, Verifier,
 };
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::merkle::Frontier;
+use fairpost_proto::merkle::MerkleFrontier;
 use fairpost_proto::trust::Trust;
 use rand::rngs::OsRng;
 
-use super::parallel;
+use super::parallel_jobs;
 use super::report::Report;
 use super::spill_to_disk::Spill;
 use crate::operator::now;
@@ -22,14 +22,14 @@ const BUFFER: usize = 256 * 1024;
 
 /// What bounds the memory of a verification.
 #[derive(Clone, Copy)]
-pub(crate) struct Limits {
+pub(crate) struct MemoryLimits {
     /// A section ends with the entry that takes it past so many bytes.
     pub(crate) section: u64,
     /// So many leaves are remembered in memory, and more in a temporary file.
     pub(crate) leaves: usize,
 }
 
-impl Limits {
+impl MemoryLimits {
     /// About 500 exchanges, whose tokens are one batch; and 12 MB.
     pub(crate) const DEFAULT: Self = Self { section: 1 << 20, leaves: 1 << 18 };
 }
@@ -53,16 +53,16 @@ pub fn open(path: &Path) -> io::Result<Box<dyn Read>> {
 ///
 /// If it can't be read. All that is wrong with what was read is in the report.
 pub fn verify(input: impl Read, trust: &Trust, progress: &dyn Fn(u64, u64)) -> io::Result<Report> {
-    verify_observed(input, trust, Limits::DEFAULT, progress, &mut |_| ())
+    verify_observed(input, trust, MemoryLimits::DEFAULT, progress, &mut |_| ())
 }
 
 /// As [`verify`]; `observe` is called with the log as it is after the header and after each entry.
 pub(crate) fn verify_observed(
     input: impl Read,
     trust: &Trust,
-    limits: Limits,
+    limits: MemoryLimits,
     progress: &dyn Fn(u64, u64),
-    observe: &mut dyn FnMut(&Frontier),
+    observe: &mut dyn FnMut(&MerkleFrontier),
 ) -> io::Result<Report> {
     let mut reader = Reader::new(input);
     let header = match reader.header() {
@@ -83,7 +83,7 @@ pub(crate) fn verify_observed(
     let (time, bytes) = (Timestamp::EPOCH, limits.section);
     let mut sections = Sections { reader, header, time, bytes, observe, end: None, is_done: false };
     let mut spill = Spill::new(limits.leaves);
-    let read = parallel::in_order(
+    let read = parallel_jobs::in_order(
         sections.by_ref(),
         |section| section.verify(trust),
         |(section, failure)| {
@@ -144,7 +144,7 @@ struct Sections<'o, R> {
     header: Header,
     time: Timestamp,
     bytes: u64,
-    observe: &'o mut dyn FnMut(&Frontier),
+    observe: &'o mut dyn FnMut(&MerkleFrontier),
     end: Option<FileTrailer>,
     is_done: bool,
 }
@@ -255,9 +255,11 @@ pub(crate) mod tests {
         }
         assert!(sequential(&logs[0], &trust).valid);
         for (place, log) in logs.iter().enumerate() {
-            for limits in
-                [Limits::DEFAULT, Limits { section: 1, leaves: 0 }, Limits { section: 1, leaves: 3 }]
-            {
+            for limits in [
+                MemoryLimits::DEFAULT,
+                MemoryLimits { section: 1, leaves: 0 },
+                MemoryLimits { section: 1, leaves: 3 },
+            ] {
                 let report =
                     verify_observed(log.as_slice(), &trust, limits, &|_, _| (), &mut |_| ()).unwrap();
                 assert_eq!(report, sequential(log, &trust), "log {place}");

@@ -34,7 +34,7 @@ use fairpost_node::config::{self, Config};
 use fairpost_node::keys;
 use fairpost_proto::armor;
 use fairpost_proto::cert_chain::{self, Anchor};
-use fairpost_proto::cluster_proposal::{self, Draft, Proposal};
+use fairpost_proto::cluster_proposal::{self, Proposal, ProposedClusterConfig};
 use fairpost_proto::cluster_view::Parameters;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::node_identity_card;
@@ -281,7 +281,7 @@ fn make(
         };
         members.push(node::write(files, &folder, &new, now)?);
     }
-    let draft = Draft {
+    let draft = ProposedClusterConfig {
         members,
         faults: quorum.f(),
         operators: vec![key.verifying_key()],

@@ -2,13 +2,13 @@
 
 use fairpost_api::v1::{ReshareRequest, ShareState};
 use fairpost_proto::cluster_view::Member;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::key_ceremony::ResharingTranscript;
 use tonic::Code;
 
 use super::apply::{Error, Plan};
 use super::servers::{CONNECT_TIMEOUT, connect, statuses, timed};
-use super::{cost, replica_check};
+use super::{cost_estimate, replica_check};
 use crate::cluster;
 use crate::operator::{self, Operator};
 
@@ -19,7 +19,8 @@ use crate::operator::{self, Operator};
 /// If the change was not agreed to, or can't follow.
 pub async fn check(plan: &Plan<'_>, operator: &Operator) -> Result<(Vec<String>, bool), Error> {
     let change = plan.change.agreed(plan.trust)?;
-    let level = Level::new(cluster::level(plan.trust.view(), CONNECT_TIMEOUT).await).unwrap_or(Level::NEWEST);
+    let level = FeatureLevel::new(cluster::level(plan.trust.view(), CONNECT_TIMEOUT).await)
+        .unwrap_or(FeatureLevel::NEWEST);
     change.check_now(plan.trust, level, operator::now())?;
     let (view, next) = (plan.trust.view(), change.next());
     let old = connect(if change.loss().is_some() { &[] } else { view.members() }, view.epoch(), operator)?;
@@ -39,7 +40,7 @@ pub async fn check(plan: &Plan<'_>, operator: &Operator) -> Result<(Vec<String>,
     let mut ready = there >= needed;
     lines
         .push(format!("{there} current servers are available, and {needed} must sign the new configuration"));
-    lines.extend(cost::describe(view, change, &answers));
+    lines.extend(cost_estimate::describe(view, change, &answers));
     if let Some(reason) = Box::pin(replica_check::objection(plan, operator)).await {
         lines.push(reason);
         ready = false;

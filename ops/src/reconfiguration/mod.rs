@@ -1,7 +1,7 @@
 //! Reconfiguration: creating, approving and applying changes to the members, parameters or key shares.
 
 mod apply;
-mod cost;
+mod cost_estimate;
 mod dry_run;
 mod edit;
 mod next_config_signing;
@@ -14,7 +14,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use ed25519_dalek::SigningKey;
-use fairpost_node::keys::public_file;
+use fairpost_node::keys::non_secret_file;
 use fairpost_proto::armor;
 use fairpost_proto::config_change::{self, ApprovedChange, Change};
 use fairpost_proto::ids::Timestamp;
@@ -144,7 +144,7 @@ pub fn approve(path: &Path, trust: &Trust, operator: &SigningKey) -> Result<Appr
     let mut approved = read(path)?;
     approved.approve(trust, operator)?;
     let io = |source| Error::Io { path: path.to_owned(), source };
-    public_file::write(path, text(&approved).as_bytes()).map_err(io)?;
+    non_secret_file::write(path, text(&approved).as_bytes()).map_err(io)?;
     Ok(approved)
 }
 

@@ -10,7 +10,7 @@ use fairpost_proto::cluster_view::View;
 use fairpost_proto::config_change::{self, ApprovedChange};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::key_ceremony::NewShares;
 use fairpost_proto::threshold_signing::{SignatureShare, combine};
@@ -68,7 +68,7 @@ pub(super) async fn end(
         return Ok(begun);
     }
     // Somebody has signed long ago, and the others have decided more since.
-    if plan.change.change().next().draft().parameters.feature_level >= Level::FOURTH.get() {
+    if plan.change.change().next().draft().parameters.feature_level >= FeatureLevel::FOURTH.get() {
         let from = sign_next_config::next_start(operator::now(), plan.trust.view().parameters().skew);
         said = ask(plan.trust.view(), &all, EndEpochRequest { from_millis: from.millis(), ..request }).await;
         if let Some(begun) = next_config_signatures::agreed(plan.trust, &said.words)? {

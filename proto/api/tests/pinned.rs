@@ -13,8 +13,8 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use ed25519_dalek::SigningKey;
 use fairpost_api::tls::{
-    self, ChannelOptions, ConnectError, ConnectInfo, Credentials, Incoming, IncomingOptions, IsKnownPeer,
-    PeerCertificate, Pin, Target, client_config, connect_error, server_config,
+    self, ChannelOptions, ConnectError, ConnectInfo, Credentials, ExpectedPeer, Incoming, IncomingOptions,
+    IsKnownPeer, PeerCertificate, Target, client_config, connect_error, server_config,
 };
 use fairpost_api::v1::cluster_client::ClusterClient;
 use fairpost_api::v1::cluster_server::{Cluster, ClusterServer};
@@ -22,7 +22,7 @@ use fairpost_api::v1::{GetNodeRequest, GetNodeResponse, GetTrustRequest, GetTrus
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, KeyId, Timestamp};
-use fairpost_proto::tls_binding::{self, Binding};
+use fairpost_proto::tls_binding::{self, TlsKeyBinding};
 use rcgen::{CertificateParams, CustomExtension, KeyPair, PublicKeyData as _};
 use rustls::crypto::ring;
 use rustls::server::ResolvesServerCert;
@@ -50,8 +50,8 @@ fn id(seed: u8) -> KeyId {
     key_id(&identity(seed).verifying_key())
 }
 
-fn pin(seed: u8) -> Pin {
-    Pin::Identity(identity(seed).verifying_key())
+fn pin(seed: u8) -> ExpectedPeer {
+    ExpectedPeer::Identity(identity(seed).verifying_key())
 }
 
 fn credentials(seed: u8) -> Credentials {
@@ -114,7 +114,7 @@ impl Server {
 }
 
 /// A certificate for a fresh key, with the binding that `bind` makes for it, if any; and that key.
-fn certified(bind: impl FnOnce(KeyId) -> Option<Signed<Binding>>) -> CertifiedKey {
+fn certified(bind: impl FnOnce(KeyId) -> Option<Signed<TlsKeyBinding>>) -> CertifiedKey {
     let key = KeyPair::generate().unwrap();
     let mut parameters = CertificateParams::default();
     if let Some(binding) = bind(KeyId::new(*Digest::of(&key.subject_public_key_info()).as_bytes())) {
@@ -127,8 +127,8 @@ fn certified(bind: impl FnOnce(KeyId) -> Option<Signed<Binding>>) -> CertifiedKe
 }
 
 /// A binding that names the member and that somebody else signed.
-fn forged(tls_key: KeyId) -> Option<Signed<Binding>> {
-    Some(Signed::sign(Binding { tls_key, created: Timestamp::EPOCH }, id(MEMBER), &identity(OTHER)))
+fn forged(tls_key: KeyId) -> Option<Signed<TlsKeyBinding>> {
+    Some(Signed::sign(TlsKeyBinding { tls_key, created: Timestamp::EPOCH }, id(MEMBER), &identity(OTHER)))
 }
 
 /// The member's certificate, in the hands of somebody without its key.
@@ -161,8 +161,8 @@ fn refusal(status: &Status) -> &tls::Error {
 #[tokio::test]
 async fn a_client_reaches_the_identity_that_it_pinned() {
     let server = Server::of(MEMBER).await;
-    let any = Pin::AnyOf([OTHER, MEMBER].map(|seed| identity(seed).verifying_key()).to_vec());
-    for pin in [pin(MEMBER), any, Pin::FirstContact] {
+    let any = ExpectedPeer::AnyOf([OTHER, MEMBER].map(|seed| identity(seed).verifying_key()).to_vec());
+    for pin in [pin(MEMBER), any, ExpectedPeer::FirstContact] {
         assert_eq!(server.call(client_config(pin, None).unwrap()).await.unwrap(), "node-1");
     }
 }
@@ -170,7 +170,7 @@ async fn a_client_reaches_the_identity_that_it_pinned() {
 #[tokio::test]
 async fn a_client_refuses_another_identity() {
     let mut server = Server::of(OTHER).await;
-    for pin in [pin(MEMBER), Pin::AnyOf(vec![identity(MEMBER).verifying_key()])] {
+    for pin in [pin(MEMBER), ExpectedPeer::AnyOf(vec![identity(MEMBER).verifying_key()])] {
         let status = server.call(client_config(pin, None).unwrap()).await.unwrap_err();
         assert_eq!(status.code(), Code::Unavailable);
         let tls::Error::OtherIdentity { expected, found } = refusal(&status) else { panic!("{status:?}") };
@@ -178,7 +178,7 @@ async fn a_client_refuses_another_identity() {
         let told = format!("belongs to identity key {}, expected {}", id(OTHER), id(MEMBER));
         assert!(status.message().contains(&told), "{}", status.message());
     }
-    let nobody = server.call(client_config(Pin::AnyOf(vec![]), None).unwrap()).await.unwrap_err();
+    let nobody = server.call(client_config(ExpectedPeer::AnyOf(vec![]), None).unwrap()).await.unwrap_err();
     assert!(matches!(refusal(&nobody), tls::Error::OtherIdentity { .. }));
     assert!(server.callers.try_recv().is_err(), "nothing was said to it");
 }
@@ -193,7 +193,7 @@ async fn a_client_refuses_a_forged_binding() {
 #[tokio::test]
 async fn a_client_refuses_a_server_without_a_binding() {
     let server = Server::start(server_with(certified(|_| None)), IncomingOptions::default()).await;
-    for pin in [pin(MEMBER), Pin::FirstContact] {
+    for pin in [pin(MEMBER), ExpectedPeer::FirstContact] {
         let status = server.call(client_config(pin, None).unwrap()).await.unwrap_err();
         assert!(matches!(refusal(&status), tls::Error::Bindings { found: 0 }), "{status:?}");
     }

@@ -5,8 +5,8 @@ use std::sync::OnceLock;
 
 use super::certificate::{Certificate, Role};
 use super::fields::Fields;
-use super::{Error, Key, legacy_validation, signature};
-use crate::feature_level::Level;
+use super::{Ed25519PublicKey, Error, legacy_validation, signature};
+use crate::feature_level::FeatureLevel;
 use crate::ids::Timestamp;
 
 /// The certificate of a CA that is trusted because a view names it.
@@ -27,7 +27,7 @@ impl Anchor {
     /// Parses an anchor's certificate: DER, at most [`super::Chain::MAX_BYTES`] bytes. In errors, its place is 0.
     pub fn parse(der: Vec<u8>) -> Result<Self, Error> {
         let certificate = Certificate::parse(&der, 0)?;
-        certificate.check_role(Level::NEWEST, 0, Role::Issuer)?;
+        certificate.check_role(FeatureLevel::NEWEST, 0, Role::Issuer)?;
         let subject = certificate.subject_text();
         let malformed = |problem: super::der::Error| Error::Der { place: 0, problem: problem.to_string() };
         let fields = Fields::read(&der).map_err(malformed)?;
@@ -62,8 +62,8 @@ impl Anchor {
 
     /// The lowest level at which a cluster accepts this anchor. Servers that don't support that level reject a view
     /// with it.
-    pub fn level(&self) -> Level {
-        if self.first().is_some() { Level::FIRST } else { Level::SECOND }
+    pub fn level(&self) -> FeatureLevel {
+        if self.first().is_some() { FeatureLevel::FIRST } else { FeatureLevel::SECOND }
     }
 
     /// Whether its key signed this certificate, DER.
@@ -75,8 +75,8 @@ impl Anchor {
     }
 
     /// Its key, if that is Ed25519.
-    pub fn ed25519_key(&self) -> Option<Key> {
-        Key::from_spki(Fields::read(&self.der).ok()?.spki).ok()
+    pub fn ed25519_key(&self) -> Option<Ed25519PublicKey> {
+        Ed25519PublicKey::from_spki(Fields::read(&self.der).ok()?.spki).ok()
     }
 
     pub(super) const fn certificate(&self) -> &Certificate {
@@ -86,7 +86,7 @@ impl Anchor {
     /// What the first level reads of it, if it takes it.
     pub(super) fn first(&self) -> Option<&legacy_validation::Anchor> {
         let read = || {
-            self.certificate.check_role(Level::FIRST, 0, Role::Issuer).ok()?;
+            self.certificate.check_role(FeatureLevel::FIRST, 0, Role::Issuer).ok()?;
             legacy_validation::Anchor::parse(&self.der).ok()
         };
         self.first.get_or_init(read).as_ref()

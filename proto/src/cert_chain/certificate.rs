@@ -12,7 +12,7 @@ use super::der::{self, OBJECT_IDENTIFIER, sequence};
 use super::fields::{BASIC_CONSTRAINTS, Fields, KEY_USAGE, PURPOSES};
 use super::{Chain, Error, names};
 use crate::excerpt;
-use crate::feature_level::Level;
+use crate::feature_level::FeatureLevel;
 use crate::ids::Timestamp;
 
 /// id-kp-emailProtection (RFC 5280 §4.2.1.12), as the content of an OBJECT IDENTIFIER.
@@ -82,9 +82,9 @@ impl Certificate {
     }
 
     /// That it is for this address.
-    pub(super) fn check_address(&self, level: Level, expected: &str) -> Result<(), Error> {
+    pub(super) fn check_address(&self, level: FeatureLevel, expected: &str) -> Result<(), Error> {
         let is_expected = |address: &String| match level {
-            Level::FIRST => address == expected,
+            FeatureLevel::FIRST => address == expected,
             _ => address.eq_ignore_ascii_case(expected),
         };
         if self.addresses.iter().any(is_expected) {
@@ -106,7 +106,7 @@ impl Certificate {
     }
 
     /// That it may be used in this role.
-    pub(super) fn check_role(&self, level: Level, place: usize, role: Role) -> Result<(), Error> {
+    pub(super) fn check_role(&self, level: FeatureLevel, place: usize, role: Role) -> Result<(), Error> {
         let is_authority = self.constraints.as_ref().is_some_and(|constraints| constraints.ca);
         let (is_for_role, expected) = match role {
             Role::Signer if is_authority => {
@@ -122,7 +122,7 @@ impl Certificate {
             Role::Issuer => (self.key_usage.map(|usage| usage.key_cert_sign()), "keyCertSign"),
         };
         // A key without KeyUsage is for everything (RFC 5280 §4.2.1.3).
-        let is_for_all = role == Role::Issuer || level > Level::FIRST;
+        let is_for_all = role == Role::Issuer || level > FeatureLevel::FIRST;
         if !is_for_role.unwrap_or(is_for_all) {
             let found = match self.key_usage {
                 Some(usage) => format!("{:?}", usage.0.into_iter().collect::<Vec<_>>()),
@@ -131,7 +131,7 @@ impl Certificate {
             return Err(Error::KeyUsage { place, expected, found });
         }
         let is_for_mail = |purpose: &Vec<u8>| {
-            *purpose == EMAIL_PROTECTION || (level > Level::FIRST && *purpose == ANY_PURPOSE)
+            *purpose == EMAIL_PROTECTION || (level > FeatureLevel::FIRST && *purpose == ANY_PURPOSE)
         };
         match &self.purposes {
             Some(purposes) if !purposes.iter().any(is_for_mail) => {

@@ -16,9 +16,9 @@ const SPKI_PREFIX: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0
 
 /// An Ed25519 public key: in its canonical encoding, and not of small order.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Key(VerifyingKey);
+pub struct Ed25519PublicKey(VerifyingKey);
 
-impl Key {
+impl Ed25519PublicKey {
     /// The key with these bytes (RFC 8032 §5.1.2).
     pub fn from_bytes(bytes: &[u8; 32]) -> Result<Self, Error> {
         let malformed = || Error::Key { found: hex::encode(bytes) };
@@ -59,7 +59,7 @@ impl Key {
     }
 }
 
-impl fmt::Debug for Key {
+impl fmt::Debug for Ed25519PublicKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Key({})", hex::encode(self.0.as_bytes()))
     }

@@ -31,7 +31,7 @@ fn anchors(vector: &Vector) -> Vec<Anchor> {
 }
 
 /// What a level says of these certificates with everything else from `vector`.
-fn judge(level: Level, certificates: Vec<Vec<u8>>, vector: &Vector) -> Result<Chain, Error> {
+fn judge(level: FeatureLevel, certificates: Vec<Vec<u8>>, vector: &Vector) -> Result<Chain, Error> {
     let chain = Chain::parse(certificates)?;
     chain.check_form(level)?;
     chain.verify_at(level, &anchors(vector), vector.text("address"), time(vector, "at"))?;
@@ -44,8 +44,8 @@ fn vector(name: &str) -> &'static Vector {
 
 #[test]
 fn chains_convince_as_in_the_vectors() {
-    let first = CHAINS.iter().map(|vector| (Level::FIRST, vector));
-    for (level, vector) in first.chain(SECOND.iter().map(|vector| (Level::NEWEST, vector))) {
+    let first = CHAINS.iter().map(|vector| (FeatureLevel::FIRST, vector));
+    for (level, vector) in first.chain(SECOND.iter().map(|vector| (FeatureLevel::NEWEST, vector))) {
         let certificates = byte_strings(vector, "chain");
         let Some(chain) = vector.check(judge(level, certificates.clone(), vector)) else { continue };
         assert_eq!(chain.certificates(), certificates, "{}", vector.name);
@@ -71,7 +71,7 @@ fn a_key_is_named_by_the_digest_of_its_spki() {
     // RFC 8410 §10.1.
     let spki = "302a300506032b657003210019bf44096984cdfe8541bac167dc3b96c85086aa30b6b6cb0c5c38ad703166e1";
     let spki = hex::decode(spki).unwrap();
-    let key = Key::from_bytes(spki[12..].try_into().unwrap()).unwrap();
+    let key = Ed25519PublicKey::from_bytes(spki[12..].try_into().unwrap()).unwrap();
     assert_eq!(key.key_id().as_bytes(), Digest::of(&spki).as_bytes());
     assert_eq!(key_id(key.as_dalek()), key.key_id());
 }
@@ -82,9 +82,15 @@ fn every_second_encoding_of_a_key_is_refused() {
     for low in 0..19u8 {
         let mut bytes = [0xff; 32];
         (bytes[0], bytes[31]) = (0xed + low, 0x7f);
-        assert!(matches!(Key::from_bytes(&bytes), Err(Error::Key { .. } | Error::WeakKey { .. })), "{low}");
+        assert!(
+            matches!(Ed25519PublicKey::from_bytes(&bytes), Err(Error::Key { .. } | Error::WeakKey { .. })),
+            "{low}"
+        );
         bytes[31] = 0xff;
-        assert!(matches!(Key::from_bytes(&bytes), Err(Error::Key { .. } | Error::WeakKey { .. })), "{low}");
+        assert!(
+            matches!(Ed25519PublicKey::from_bytes(&bytes), Err(Error::Key { .. } | Error::WeakKey { .. })),
+            "{low}"
+        );
     }
 }
 
@@ -225,8 +231,8 @@ proptest! {
         for change in &changes {
             change.apply(&mut changed[place]);
         }
-        let outcome = judge(Level::NEWEST, changed.clone(), vector);
-        let convinced = judge(Level::NEWEST, certificates.clone(), vector).is_ok();
+        let outcome = judge(FeatureLevel::NEWEST, changed.clone(), vector);
+        let convinced = judge(FeatureLevel::NEWEST, certificates.clone(), vector).is_ok();
         prop_assert!(outcome.is_err() || !convinced || changed == certificates);
         // Errors are shown to people, so that must not fail either.
         let _ = outcome.map_err(|error| error.to_string());

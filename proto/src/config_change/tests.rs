@@ -21,8 +21,8 @@ fn member(number: u8) -> Member {
 }
 
 /// The members with these numbers; operators are 41 to 43, of whom two must agree.
-fn draft(members: &[u8], faults: usize) -> Draft {
-    Draft {
+fn draft(members: &[u8], faults: usize) -> ProposedClusterConfig {
+    ProposedClusterConfig {
         members: members.iter().map(|number| member(*number)).collect(),
         faults,
         operators: [41, 42, 43].map(|seed| key(seed).verifying_key()).to_vec(),
@@ -40,7 +40,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn new(name: &str, draft: Draft) -> Self {
+    fn new(name: &str, draft: ProposedClusterConfig) -> Self {
         let quorum = crate::quorum::Quorum::new(draft.members.len(), draft.faults).unwrap();
         let (commitment, shares) = deal(quorum.q(), quorum.n(), &mut ChaCha20Rng::seed_from_u64(1)).unwrap();
         let genesis = View::genesis(name, draft.with(commitment)).unwrap();
@@ -52,7 +52,7 @@ impl Cluster {
         Self::new("four", draft(&[1, 2, 3, 4], 1))
     }
 
-    fn change(&self, next: Draft) -> Result<Change, Error> {
+    fn change(&self, next: ProposedClusterConfig) -> Result<Change, Error> {
         Change::new(&self.trust, next, end())
     }
 
@@ -87,7 +87,11 @@ fn approved(cluster: &Cluster, change: &Change, operators: &[u8]) -> ApprovedCha
 fn as_many_operators_agree_as_the_view_asks() {
     let cluster = Cluster::four();
     // The next view's operators are others, and are not asked.
-    let next = Draft { operators: vec![key(44).verifying_key()], agreeing: 1, ..draft(&[1, 2, 3, 4], 1) };
+    let next = ProposedClusterConfig {
+        operators: vec![key(44).verifying_key()],
+        agreeing: 1,
+        ..draft(&[1, 2, 3, 4], 1)
+    };
     let change = cluster.change(next).unwrap();
     for operators in [&[][..], &[41], &[42, 42]] {
         let error = approved(&cluster, &change, operators).agreed(&cluster.trust).unwrap_err();
@@ -114,7 +118,10 @@ fn as_many_operators_agree_as_the_view_asks() {
 
 #[test]
 fn members_decide_where_there_are_no_operators() {
-    let cluster = Cluster::new("alone", Draft { operators: vec![], agreeing: 0, ..draft(&[1, 2, 3, 4], 1) });
+    let cluster = Cluster::new(
+        "alone",
+        ProposedClusterConfig { operators: vec![], agreeing: 0, ..draft(&[1, 2, 3, 4], 1) },
+    );
     let change = cluster.change(draft(&[1, 2, 3, 5], 1)).unwrap();
     let error = approved(&cluster, &change, &[1, 4]).agreed(&cluster.trust).unwrap_err();
     assert!(matches!(error, Error::TooFew { expected: 3, found: 2 }), "{error}");
@@ -155,11 +162,11 @@ fn a_change_is_good_for_one_view_only() {
     let cluster = Cluster::four();
     let change = cluster.change(draft(&[1, 2, 3, 4], 1)).unwrap();
     let agreed = approved(&cluster, &change, &[41, 42]);
-    change.check_now(&cluster.trust, Level::FIRST, end()).unwrap();
+    change.check_now(&cluster.trust, FeatureLevel::FIRST, end()).unwrap();
     let after = cluster.after(&change);
     // Who looks back still finds it in order, but it begins nothing any more.
     agreed.agreed(&after).unwrap();
-    let error = change.check_now(&after, Level::FIRST, end()).unwrap_err();
+    let error = change.check_now(&after, FeatureLevel::FIRST, end()).unwrap_err();
     assert!(matches!(error, Error::Epoch { expected: 2, found: 1 }), "{error}");
     let second = Change::new(&after, draft(&[1, 2, 3, 4], 1), end()).unwrap();
     assert_eq!(second.epoch(), 2);
@@ -176,7 +183,9 @@ fn a_change_ends_at_its_time() {
     let cluster = Cluster::four();
     let change = cluster.change(draft(&[1, 2, 3, 4], 1)).unwrap();
     assert_eq!(change.until(), end());
-    let at = |millis| change.check_now(&cluster.trust, Level::FIRST, Timestamp::from_millis(millis).unwrap());
+    let at = |millis| {
+        change.check_now(&cluster.trust, FeatureLevel::FIRST, Timestamp::from_millis(millis).unwrap())
+    };
     at(end().millis() + 999).unwrap();
     let error = at(end().millis() + 1000).unwrap_err();
     assert!(matches!(error, Error::Late { until, .. } if until == end()), "{error}");
@@ -187,14 +196,14 @@ fn a_cluster_never_goes_back_to_a_lower_level() {
     let cluster = Cluster::four();
     let with = |feature_level, level| {
         let parameters = Parameters { feature_level, ..Parameters::default() };
-        let change = cluster.change(Draft { parameters, ..draft(&[1, 2, 3, 4], 1) }).unwrap();
+        let change = cluster.change(ProposedClusterConfig { parameters, ..draft(&[1, 2, 3, 4], 1) }).unwrap();
         change.check_now(&cluster.trust, level, end())
     };
-    with(1, Level::FIRST).unwrap();
-    with(2, Level::FIRST).unwrap();
-    let error = with(1, Level::NEWEST).unwrap_err();
+    with(1, FeatureLevel::FIRST).unwrap();
+    with(2, FeatureLevel::FIRST).unwrap();
+    let error = with(1, FeatureLevel::NEWEST).unwrap_err();
     assert!(matches!(error, Error::Level { found: 1, .. }), "{error}");
-    let error = with(99, Level::FIRST).unwrap_err();
+    let error = with(99, FeatureLevel::FIRST).unwrap_err();
     assert!(matches!(error, Error::Unknown { found: 99 }), "{error}");
 }
 

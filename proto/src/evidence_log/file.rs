@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 use super::{EncodedToken, Error, FileTrailer, Header, MAX_RECORD, Problem, Record};
 use crate::cbor;
 use crate::ids::Digest;
-use crate::merkle::Frontier;
+use crate::merkle::MerkleFrontier;
 
 /// A position in a file, after a record.
 #[derive(Clone)]
@@ -19,7 +19,7 @@ pub struct Position {
     /// Sequence of the last entry; before the first that of the one before it.
     pub sequence: u64,
     /// The right edge of the log, as the leaves up to here make it.
-    pub log: Frontier,
+    pub log: MerkleFrontier,
     digest: Sha256,
     next: Next,
 }
@@ -36,7 +36,7 @@ enum Next {
 impl Position {
     /// Before the first record.
     pub fn start() -> Self {
-        let (log, digest, next) = (Frontier::new(), Sha256::new(), Next::Header);
+        let (log, digest, next) = (MerkleFrontier::new(), Sha256::new(), Next::Header);
         Self { bytes: 0, records: 0, sequence: 0, log, digest, next }
     }
 

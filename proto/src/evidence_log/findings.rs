@@ -2,14 +2,14 @@
 
 use super::Header;
 use crate::ids::{Digest, ExchangeId, Timestamp};
-use crate::merkle::Frontier;
+use crate::merkle::MerkleFrontier;
 
 /// How many findings are kept; the others are counted.
 const SHOWN: usize = 100;
 
 /// A kind of check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Check {
+pub enum CheckKind {
     /// Sequences, times and places.
     Order,
     /// Sizes and roots.
@@ -28,7 +28,7 @@ pub enum Check {
     End,
 }
 
-impl Check {
+impl CheckKind {
     /// Its one-word name.
     pub const fn word(self) -> &'static str {
         match self {
@@ -59,7 +59,7 @@ pub struct Location {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// By which check.
-    pub check: Check,
+    pub check: CheckKind,
     /// Where.
     pub mark: Location,
     /// What was expected, and what found.
@@ -76,7 +76,7 @@ pub struct Findings {
 }
 
 impl Findings {
-    pub(super) fn add(&mut self, check: Check, mark: Location, problem: String) {
+    pub(super) fn add(&mut self, check: CheckKind, mark: Location, problem: String) {
         self.count = self.count.saturating_add(1);
         if self.first.len() < SHOWN {
             self.first.push(Finding { check, mark, problem });
@@ -159,7 +159,7 @@ pub struct VerificationResult {
     /// The header.
     pub header: Header,
     /// Where the log ends in the file.
-    pub log: Frontier,
+    pub log: MerkleFrontier,
     /// Sequence of the last entry.
     pub sequence: u64,
     /// Time of the last entry.

@@ -23,28 +23,28 @@
 //!   test `a_damaged_file_has_no_end`). That what was written is *true* is for [`Verifier`] to say.
 
 mod batch_verification;
+mod duplicate_verdicts;
 mod error;
 mod file;
 mod findings;
 mod record;
-mod uniqueness;
 mod verdict;
 mod verifier;
 
 pub use batch_verification::{InvalidVerdictSignature, PendingSignatures};
+pub use duplicate_verdicts::LeafSummary;
 pub use error::{Error, Problem};
 pub use file::{Position, Reader, Writer, frame, split};
-pub use findings::{Check, Counts, Finding, Findings, Location, SignedRoot, VerificationResult};
+pub use findings::{CheckKind, Counts, Finding, Findings, Location, SignedRoot, VerificationResult};
 pub use record::{Ballot, EncodedToken, Entry, FileTrailer, Header, LeafRecord, RawLeafRecord, Record};
-pub use uniqueness::LeafSummary;
 pub use verdict::VerdictRecord;
 pub use verifier::Verifier;
 
 // The released names, which programs may use.
 #[doc(hidden)]
 pub use self::{
-    FileTrailer as End, InvalidVerdictSignature as InvalidToken, PendingSignatures as Tokens,
-    PendingSignatures as PendingTokens, VerificationResult as Verified,
+    CheckKind as Check, FileTrailer as End, InvalidVerdictSignature as InvalidToken,
+    PendingSignatures as Tokens, PendingSignatures as PendingTokens, VerificationResult as Verified,
 };
 
 /// Key 0 of the header.

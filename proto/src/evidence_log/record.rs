@@ -5,7 +5,7 @@ use crate::cbor::{self, Reader, Writer};
 use crate::cose::{self, Signed};
 use crate::ids::{ClusterId, Digest, Timestamp};
 use crate::log_entry::MAX_COMMANDS;
-use crate::merkle::Frontier;
+use crate::merkle::MerkleFrontier;
 use crate::quorum::Quorum;
 use crate::threshold_signing::Token;
 use crate::verdict_leaf::Leaf;
@@ -31,7 +31,7 @@ pub struct Header {
     /// Sequence of the entry before the first one in the file; 0 if it begins with the first.
     pub sequence: u64,
     /// The right edge of the log after that entry.
-    pub log: Frontier,
+    pub log: MerkleFrontier,
     /// Sequence of the last entry that the file is to have.
     pub until: u64,
     /// Size of the log after that entry.
@@ -183,7 +183,7 @@ impl Header {
         let count = reader.array("the log's right edge", 63)?;
         let nodes =
             (0..count).map(|_| reader.bytes32("a node").map(Digest::new)).collect::<Result<Vec<_>, _>>()?;
-        let log = Frontier::from_parts(size, nodes)?;
+        let log = MerkleFrontier::from_parts(size, nodes)?;
         map.key(&mut reader, 7)?;
         let until = reader.uint()?;
         map.key(&mut reader, 8)?;

@@ -25,9 +25,9 @@
 
 use std::collections::HashMap;
 
-use super::uniqueness::LeafSummary;
+use super::duplicate_verdicts::LeafSummary;
 use super::{
-    Check, Counts, Entry, FileTrailer, Findings, Header, InvalidVerdictSignature, LeafRecord, Location,
+    CheckKind, Counts, Entry, FileTrailer, Findings, Header, InvalidVerdictSignature, LeafRecord, Location,
     PendingSignatures, Record, SignedRoot, VerificationResult,
 };
 use crate::cluster_view::View;
@@ -36,7 +36,7 @@ use crate::evidence;
 use crate::ids::{ClusterId, Digest, KeyId, Timestamp};
 use crate::merkle;
 use crate::trust::Trust;
-use crate::verdict_leaf::{Leaf, Round};
+use crate::verdict_leaf::{Leaf, VotingRound};
 use crate::verify;
 use crate::voting_round::CertificateAcknowledgement;
 
@@ -150,7 +150,7 @@ impl<'t> Verifier<'t> {
         }
         let mark = Location { sequence: None, index: Some(index), exchange: Some(exchange) };
         let problem = format!("the cluster's threshold signature on the verdict {verdict} does not verify");
-        self.verified.findings.add(Check::Token, mark, problem);
+        self.verified.findings.add(CheckKind::Token, mark, problem);
     }
 
     fn seen_at(&mut self, index: u64) -> Option<&mut LeafSummary> {
@@ -158,7 +158,7 @@ impl<'t> Verifier<'t> {
         self.seen.get_mut(usize::try_from(place).ok()?)
     }
 
-    pub(super) fn wrong(&mut self, check: Check, mark: Location, problem: String) {
+    pub(super) fn wrong(&mut self, check: CheckKind, mark: Location, problem: String) {
         self.verified.findings.add(check, mark, problem);
     }
 
@@ -166,23 +166,23 @@ impl<'t> Verifier<'t> {
         let mark = Location { sequence: Some(entry.sequence), ..Location::default() };
         let (expected, found) = (self.verified.sequence.saturating_add(1), entry.sequence);
         if expected != found {
-            self.wrong(Check::Order, mark, format!("expected entry {expected}, found entry {found}"));
+            self.wrong(CheckKind::Order, mark, format!("expected entry {expected}, found entry {found}"));
         }
         let (last, time) = (self.verified.time, entry.time);
         if time < last {
             let problem =
                 format!("the log entry's time, {time}, is earlier than the previous entry's, {last}");
-            self.wrong(Check::Order, mark, problem);
+            self.wrong(CheckKind::Order, mark, problem);
         }
         let mut hashes = Vec::with_capacity(entry.leaves.len());
         for (leaf, index) in entry.leaves.iter().zip(self.verified.log.size()..) {
             let mark = Location { index: Some(index), exchange: Some(leaf.exchange), ..mark };
-            if leaf.round == Round::FIRST && leaf.time != time {
+            if leaf.round == VotingRound::FIRST && leaf.time != time {
                 let problem = format!(
                     "the verdict record should have its log entry's time, {time}, but has {}",
                     leaf.time
                 );
-                self.wrong(Check::Order, mark, problem);
+                self.wrong(CheckKind::Order, mark, problem);
             }
             let hash = leaf.hash();
             self.verified.log.push(hash);
@@ -194,7 +194,7 @@ impl<'t> Verifier<'t> {
                 "the log's records give size {size} and Merkle root {root}, but the entry declares size {} and root {}",
                 entry.log_size, entry.log_root
             );
-            self.wrong(Check::Tree, mark, problem);
+            self.wrong(CheckKind::Tree, mark, problem);
         }
         (self.verified.sequence, self.verified.time) = (entry.sequence, time);
         self.verified.counts.entries += 1;
@@ -226,7 +226,7 @@ impl<'t> Verifier<'t> {
             let name = match self.member(signer, vote.epoch, vote.cluster, &ballot.vote) {
                 Ok(name) => name,
                 Err(problem) => {
-                    self.wrong(Check::Votes, mark, format!("the vote of {signer} is invalid: {problem}"));
+                    self.wrong(CheckKind::Votes, mark, format!("the vote of {signer} is invalid: {problem}"));
                     continue;
                 }
             };
@@ -235,7 +235,7 @@ impl<'t> Verifier<'t> {
                     "{name}'s vote is stored with this log entry, but is for entry {}",
                     vote.sequence
                 );
-                self.wrong(Check::Votes, mark, problem);
+                self.wrong(CheckKind::Votes, mark, problem);
                 continue;
             }
             let chosen = || merkle::root(&ballot.chosen(hashes));
@@ -245,7 +245,7 @@ impl<'t> Verifier<'t> {
                     "{name}'s vote is signed for the Merkle root {}, but the verdicts that it lists give {found}",
                     vote.ballot
                 );
-                self.wrong(Check::Votes, mark, problem);
+                self.wrong(CheckKind::Votes, mark, problem);
                 continue;
             }
             if (vote.log_size, vote.log_root) == log {
@@ -255,7 +255,7 @@ impl<'t> Verifier<'t> {
                     "{name} signed another log, of size {} and Merkle root {}; this log has size {} and root {}",
                     vote.log_size, vote.log_root, log.0, log.1
                 );
-                self.verified.notes.add(Check::Votes, mark, problem);
+                self.verified.notes.add(CheckKind::Votes, mark, problem);
             }
             for (place, count) in for_each.iter_mut().enumerate() {
                 *count += usize::from(ballot.has(place));
@@ -308,13 +308,13 @@ impl<'t> Verifier<'t> {
         if kept.index != index {
             let problem =
                 format!("expected the evidence for log record {index}, found that for record {}", kept.index);
-            self.wrong(Check::Order, mark, problem);
+            self.wrong(CheckKind::Order, mark, problem);
         }
-        if leaf.round > Round::FIRST {
+        if leaf.round > VotingRound::FIRST {
             self.verified.counts.later_rounds += 1;
         }
         if let Err(problem) = self.statements(&leaf, kept) {
-            self.wrong(Check::Statements, mark, problem);
+            self.wrong(CheckKind::Statements, mark, problem);
         }
         if let Some(when) = kept.dropped
             && self.dropped.is_none_or(|(last, _)| when > last)
@@ -326,7 +326,7 @@ impl<'t> Verifier<'t> {
             if let Err(problem) = self.acknowledgement(&leaf, hash, signed) {
                 let problem =
                     format!("the signed acknowledgement of member {} is invalid: {problem}", signed.signer());
-                self.wrong(Check::Acknowledgements, mark, problem);
+                self.wrong(CheckKind::Acknowledgements, mark, problem);
             }
         }
         if let Some(seen) = self.seen_at(index) {
@@ -396,7 +396,7 @@ impl<'t> Verifier<'t> {
                  {}, size {} and root {}",
                 end.sequence, end.log_size, end.log_root
             );
-            self.wrong(Check::End, Location::default(), problem);
+            self.wrong(CheckKind::End, Location::default(), problem);
         }
         let header = &self.verified.header;
         if (header.until, header.size) != (sequence, size) {
@@ -405,7 +405,7 @@ impl<'t> Verifier<'t> {
                  size {size}",
                 header.until, header.size
             );
-            self.wrong(Check::End, Location::default(), problem);
+            self.wrong(CheckKind::End, Location::default(), problem);
         }
     }
 
@@ -421,7 +421,7 @@ impl<'t> Verifier<'t> {
                 "the signed statements are marked as deleted at {when}, which is in the future: this machine's clock \
                  says {now}"
             );
-            self.wrong(Check::Statements, mark, problem);
+            self.wrong(CheckKind::Statements, mark, problem);
         }
         self.verified
     }

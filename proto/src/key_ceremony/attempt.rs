@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::message::{AttemptContext, digest_of_dealings, digest_of_set};
 use super::plan::{DealtSecret, KeyResult, Plan};
 use super::{
-    AttemptFailure, AwaitedMessage, BeginAttempt, Complaint, ComplaintAnswer, Dealing, DealingReport,
-    JoinAttempt, KeyShareProof, Kind, MisbehaviorKind, QualifiedSetVote, Refusal, Step,
+    AttemptFailure, AwaitedMessage, BeginAttempt, ComplaintAboutDealer, ComplaintAnswer, Dealing,
+    DealingReport, JoinAttempt, KeyShareProof, Kind, MisbehaviorKind, QualifiedSetVote, Refusal, Step,
 };
 use crate::cose::{Payload, Signed};
 use crate::ids::{Digest, KeyId};
@@ -467,10 +467,13 @@ impl Attempt {
         (left < needed).then_some(AttemptFailure::Members { kind, needed, left })
     }
 
-    pub(super) fn complaints(&self) -> Vec<Complaint> {
+    pub(super) fn complaints(&self) -> Vec<ComplaintAboutDealer> {
         let of = |dealt: &LoggedDealing| {
-            let complaint =
-                |by: &u16| Complaint { by: *by, dealer: dealt.dealer, opened: dealt.opened.contains_key(by) };
+            let complaint = |by: &u16| ComplaintAboutDealer {
+                by: *by,
+                dealer: dealt.dealer,
+                opened: dealt.opened.contains_key(by),
+            };
             dealt.complaints.iter().map(complaint).collect::<Vec<_>>()
         };
         self.dealings.iter().flat_map(of).collect()

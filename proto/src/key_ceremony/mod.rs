@@ -82,7 +82,10 @@ pub use message::{
     Message, QualifiedSetVote, digest_of_dealings, digest_of_set,
 };
 use plan::{KeyResult, Plan};
-pub use progress::{AttemptFailure, AwaitedMessage, Complaint, Misbehavior, MisbehaviorKind, Progress, Step};
+pub use progress::{
+    AttemptFailure, AwaitedMessage, ComplaintAboutDealer, KeyGenerationProgress, Misbehavior,
+    MisbehaviorKind, Step,
+};
 pub use refusal::Refusal;
 pub use resharing::{NewShares, NewSharesError, Resharing, ResharingTranscript};
 pub use secrets::{Error, MemberSecrets};
@@ -97,8 +100,10 @@ use crate::threshold_signing::Token;
 // The released names, which programs may use.
 #[doc(hidden)]
 pub use self::{
-    AttemptContext as Context, BeginAttempt as Begin, ComplaintAnswer as Opening, DealingReport as Report,
-    JoinAttempt as Join, KeyShareProof as Proof, MisbehaviorKind as Offence, QualifiedSetVote as Qualified,
+    AttemptContext as Context, BeginAttempt as Begin, CeremonyOutput as Outcome,
+    ComplaintAboutDealer as Complaint, ComplaintAnswer as Opening, DealingReport as Report,
+    JoinAttempt as Join, KeyGenerationProgress as Progress, KeyShareProof as Proof,
+    MisbehaviorKind as Offence, QualifiedSetVote as Qualified,
 };
 
 /// By how much an attempt's number may be above the last: a member may have missed begins, and none may use up the
@@ -115,7 +120,7 @@ pub struct Ceremony {
 
 /// What a ceremony makes.
 #[derive(Clone, Copy, Debug)]
-pub struct Outcome<'a> {
+pub struct CeremonyOutput<'a> {
     /// The proposal with the key. It is fixed: no other one comes from this log.
     pub genesis: &'a View,
     /// The token over the genesis, once `q + f` members have shown that their shares work. Before that the genesis is
@@ -153,7 +158,8 @@ impl Ceremony {
         self.attempt.as_ref().map_or(0, |attempt| attempt.context.attempt)
     }
 
-    /// Takes the next message of the log. One that convicts its author is taken, too: [`Progress::misdeeds`] has it.
+    /// Takes the next message of the log. One that convicts its author is taken, too:
+    /// [`KeyGenerationProgress::misdeeds`] has it.
     ///
     /// # Errors
     ///
@@ -234,14 +240,22 @@ impl Ceremony {
     }
 
     /// How far it is, for people.
-    pub fn progress(&self) -> Progress {
+    pub fn progress(&self) -> KeyGenerationProgress {
         let misdeeds = self.misdeeds.clone();
         let Some(attempt) = &self.attempt else {
             let (step, awaited, complaints) = (Step::NotBegun, Vec::new(), Vec::new());
-            return Progress { attempt: 0, step, missing: 0, awaited, dead: None, misdeeds, complaints };
+            return KeyGenerationProgress {
+                attempt: 0,
+                step,
+                missing: 0,
+                awaited,
+                dead: None,
+                misdeeds,
+                complaints,
+            };
         };
         let (awaited, missing) = attempt.awaited(&self.plan);
-        Progress {
+        KeyGenerationProgress {
             attempt: attempt.context.attempt,
             step: attempt.step(),
             missing,
@@ -253,9 +267,9 @@ impl Ceremony {
     }
 
     /// What it has made, once the key is fixed.
-    pub fn outcome(&self) -> Option<Outcome<'_>> {
+    pub fn outcome(&self) -> Option<CeremonyOutput<'_>> {
         let attempt = self.attempt.as_ref()?;
         let Ok(KeyResult::Genesis(genesis)) = attempt.made.as_ref()? else { return None };
-        Some(Outcome { genesis, token: attempt.token.as_ref() })
+        Some(CeremonyOutput { genesis, token: attempt.token.as_ref() })
     }
 }

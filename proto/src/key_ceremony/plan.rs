@@ -9,8 +9,8 @@ use crate::cluster_view::View;
 use crate::config_change::{self, Change};
 use crate::ids::{Digest, KeyId};
 use crate::threshold_signing::{
-    self, Commitment, DealingCommitment, KeyShare, Message, PolynomialRow, PublicKey, SharePublicKey,
-    reshared_commitment, reshared_share, sum_of_commitments, sum_of_rows,
+    self, DealingCommitment, KeyShare, Message, PolynomialCommitment, PolynomialRow, PublicKey,
+    SharePublicKey, reshared_commitment, reshared_share, sum_of_commitments, sum_of_rows,
 };
 use crate::trust::Trust;
 use crate::upgrade;
@@ -57,7 +57,7 @@ pub(super) enum KeyResult {
     /// A genesis with a fresh key.
     Genesis(Box<View>),
     /// New shares of an old key: the commitment to them, and what they sign.
-    Shares(Commitment, Message),
+    Shares(PolynomialCommitment, Message),
 }
 
 impl Plan {
@@ -241,7 +241,7 @@ impl Old {
 }
 
 /// What the new shares with this commitment sign to show that they work.
-pub(super) fn ready(view: &View, change: Digest, commitment: &Commitment) -> Message {
+pub(super) fn ready(view: &View, change: Digest, commitment: &PolynomialCommitment) -> Message {
     Message::Ready { cluster: view.cluster(), change, commitment: Digest::of(&commitment.to_bytes()) }
 }
 

@@ -173,7 +173,7 @@ impl fmt::Display for MisbehaviorKind {
 
 /// A complaint about a row. By itself it names neither side: encryption may have failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Complaint {
+pub struct ComplaintAboutDealer {
     /// The index of the member that complained.
     pub by: u16,
     /// The index of the dealer.
@@ -184,7 +184,7 @@ pub struct Complaint {
 
 /// How far a ceremony is.
 #[derive(Clone, Debug)]
-pub struct Progress {
+pub struct KeyGenerationProgress {
     /// The running attempt, 0 if none has begun.
     pub attempt: u32,
     /// How far it is.
@@ -199,5 +199,5 @@ pub struct Progress {
     /// All misdeeds so far, those of older attempts too.
     pub misdeeds: Vec<Misbehavior>,
     /// All complaints of this attempt.
-    pub complaints: Vec<Complaint>,
+    pub complaints: Vec<ComplaintAboutDealer>,
 }

@@ -39,11 +39,13 @@ use rand::{CryptoRng, RngCore};
 use super::attempt::LoggedDealing;
 use super::plan::{DealtSecret, KeyResult, Plan, ready};
 use super::transcript::{self, Error};
-use super::{Action, BeginAttempt, Ceremony, MemberError, MemberSecrets, Message, Progress, Refusal};
+use super::{
+    Action, BeginAttempt, Ceremony, KeyGenerationProgress, MemberError, MemberSecrets, Message, Refusal,
+};
 use crate::cbor::{self, Reader, Writer};
 use crate::config_change::{self, ApprovedChange, Change};
 use crate::quorum::Quorum;
-use crate::threshold_signing::{self, Commitment, KeyShare, PublicKey, SignatureShare};
+use crate::threshold_signing::{self, KeyShare, PolynomialCommitment, PublicKey, SignatureShare};
 use crate::trust::Trust;
 
 const TRANSCRIPT: &str = "fairpost/resharing-transcript/v1";
@@ -102,7 +104,7 @@ impl Resharing {
     }
 
     /// How far it is, for people.
-    pub fn progress(&self) -> Progress {
+    pub fn progress(&self) -> KeyGenerationProgress {
         self.0.progress()
     }
 
@@ -180,14 +182,14 @@ pub enum NewSharesError {
 /// What a resharing makes: the commitment to the new shares, and the proofs of members that theirs work.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewShares {
-    commitment: Commitment,
+    commitment: PolynomialCommitment,
     /// By ascending index.
     proofs: Vec<(u16, SignatureShare)>,
 }
 
 impl NewShares {
     /// The commitment, for [`Change::view`].
-    pub const fn commitment(&self) -> &Commitment {
+    pub const fn commitment(&self) -> &PolynomialCommitment {
         &self.commitment
     }
 
@@ -216,7 +218,7 @@ impl NewShares {
         for _ in 0..points {
             commitment.extend(reader.fixed::<{ PublicKey::SIZE }>("a point of the commitment", "48 bytes")?);
         }
-        let commitment = Commitment::parse(&commitment, points as usize)?;
+        let commitment = PolynomialCommitment::parse(&commitment, points as usize)?;
         map.key(&mut reader, 2)?;
         let mut proofs: Vec<(u16, SignatureShare)> = Vec::new();
         for _ in 0..reader.array("the proofs", MOST)? {

@@ -1,24 +1,24 @@
 //! The right edge of a tree that grows.
 
-use super::{Error, Nodes, check_size, empty_root, node_hash};
+use super::{Error, MerkleNodeSource, check_size, empty_root, node_hash};
 use crate::ids::Digest;
 
 /// What must be kept of a tree to go on growing it: the roots of its perfect subtrees, the largest (leftmost) first.
 ///
 /// There is one for each bit set in the size.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Frontier {
+pub struct MerkleFrontier {
     size: u64,
     roots: Vec<Digest>,
 }
 
-impl Frontier {
+impl MerkleFrontier {
     /// The frontier of the empty tree.
     pub const fn new() -> Self {
         Self { size: 0, roots: Vec::new() }
     }
 
-    /// The frontier of a tree of `size` leaves, from what [`Frontier::to_parts`] gave.
+    /// The frontier of a tree of `size` leaves, from what [`MerkleFrontier::to_parts`] gave.
     pub fn from_parts(size: u64, roots: Vec<Digest>) -> Result<Self, Error> {
         check_size(size)?;
         let (expected, found) = (size.count_ones() as usize, roots.len());
@@ -30,7 +30,7 @@ impl Frontier {
     }
 
     /// The frontier that a log had at `size` leaves.
-    pub fn at(nodes: &(impl Nodes + ?Sized), size: u64) -> Result<Self, Error> {
+    pub fn at(nodes: &(impl MerkleNodeSource + ?Sized), size: u64) -> Result<Self, Error> {
         check_size(size)?;
         let (mut roots, mut start) = (Vec::new(), 0u64);
         // Perfect subtrees stand from the largest to the smallest, one for each bit set in the size.
@@ -61,7 +61,7 @@ impl Frontier {
 
     /// Appends the leaf with this hash, and says which nodes it completed, from the leaf upwards: level, index, hash.
     ///
-    /// A log that stores all of them has all that proofs are made of ([`super::Nodes`]).
+    /// A log that stores all of them has all that proofs are made of ([`super::MerkleNodeSource`]).
     pub fn push(&mut self, leaf: Digest) -> Vec<(u8, u64, Digest)> {
         let mut completed = vec![(0, self.size, leaf)];
         let (mut index, mut node) = (self.size, leaf);

@@ -27,7 +27,7 @@ fn leaves(count: u64) -> Vec<Digest> {
 /// A log that stores what its frontier completes, and computes nothing.
 #[derive(Default)]
 struct Log {
-    frontier: Frontier,
+    frontier: MerkleFrontier,
     nodes: std::collections::HashMap<(u8, u64), Digest>,
 }
 
@@ -43,7 +43,7 @@ impl Log {
     }
 }
 
-impl Nodes for Log {
+impl MerkleNodeSource for Log {
     fn node(&self, level: u8, index: u64) -> Option<Digest> {
         self.nodes.get(&(level, index)).copied()
     }
@@ -87,7 +87,7 @@ fn roots_are_as_in_the_vectors() {
 fn frontiers_are_as_in_the_vectors() {
     let trees = load("merkle/roots.json");
     for vector in load("merkle/frontiers.json") {
-        let parts = Frontier::from_parts(number(&vector, "size"), digests(&vector, "frontier"));
+        let parts = MerkleFrontier::from_parts(number(&vector, "size"), digests(&vector, "frontier"));
         let Some(frontier) = vector.check(parts) else { continue };
         assert_eq!(frontier.root(), digest(&vector, "root"), "{}", vector.name);
         let tree = trees.iter().find(|tree| tree.name == vector.name).unwrap();
@@ -117,7 +117,7 @@ fn consistency_is_proved_as_in_the_vectors() {
 #[test]
 fn all_builders_agree() {
     const MOST: u64 = 200;
-    let (all, mut frontier) = (leaves(MOST), Frontier::new());
+    let (all, mut frontier) = (leaves(MOST), MerkleFrontier::new());
     let log = Log::of(&all);
     for size in 0..=MOST {
         let some = &all[..size as usize];
@@ -125,8 +125,8 @@ fn all_builders_agree() {
         assert_eq!((frontier.size(), frontier.root()), (size, tree));
         assert_eq!(root_from(&log, size), Ok(tree));
         let (parts_size, parts) = frontier.to_parts();
-        assert_eq!(Frontier::from_parts(parts_size, parts.to_vec()).as_ref(), Ok(&frontier));
-        assert_eq!(Frontier::at(&log, size).as_ref(), Ok(&frontier));
+        assert_eq!(MerkleFrontier::from_parts(parts_size, parts.to_vec()).as_ref(), Ok(&frontier));
+        assert_eq!(MerkleFrontier::at(&log, size).as_ref(), Ok(&frontier));
         for index in 0..size {
             let proof = inclusion_from(&log, size, index).unwrap();
             assert_eq!(inclusion(some, index).as_ref(), Ok(&proof));
@@ -162,7 +162,7 @@ fn what_is_not_there_is_not_proved() {
     assert_eq!(consistency(&all, 6), Err(Error::Shrunk { old: 6, new: 5 }));
     assert_eq!(consistency(&all, 0), Err(Error::FromEmpty { new: 5 }));
     assert_eq!(root_from(all.as_slice(), 6), Err(Error::Missing { level: 1, index: 2 }));
-    assert_eq!(Frontier::at(all.as_slice(), 6), Err(Error::Missing { level: 1, index: 2 }));
+    assert_eq!(MerkleFrontier::at(all.as_slice(), 6), Err(Error::Missing { level: 1, index: 2 }));
     assert_eq!(inclusion_from(all.as_slice(), 6, 0), Err(Error::Missing { level: 1, index: 2 }));
     assert_eq!(consistency_from(all.as_slice(), 4, 6), Err(Error::Missing { level: 1, index: 2 }));
     for node in [(64, 0), (255, 0), (63, 2), (1, u64::MAX), (0, u64::MAX), (0, 5), (3, 0)] {

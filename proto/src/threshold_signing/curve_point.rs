@@ -106,7 +106,7 @@ point! {
 point! {
     /// The public key that verifies one member's shares.
     ///
-    /// One that [`Commitment::share_key`](super::Commitment::share_key) computed can be the identity if the
+    /// One that [`share_key`](super::PolynomialCommitment::share_key) computed can be the identity if the
     /// commitment was made to have it so; then no share verifies under it.
     SharePublicKey, G1Affine, 48, parse_g1, "share key"
 }

@@ -29,7 +29,8 @@ impl KeyShare {
         Zeroizing::new(self.0.to_bytes())
     }
 
-    /// The key that verifies what this share signs. It must equal the [`Commitment::share_key`] of its member.
+    /// The key that verifies what this share signs. It must equal the [`PolynomialCommitment::share_key`] of its
+    /// member.
     pub fn public_share(&self) -> SharePublicKey {
         let mut point = G1Affine::default();
         *point.as_mut() = self.0.sk_to_pk().into();
@@ -54,9 +55,9 @@ impl ConstantTimeEq for KeyShare {
 ///
 /// Encoded as these `q` points of 48 bytes, the constant term first.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Commitment(poly::Commitment);
+pub struct PolynomialCommitment(poly::Commitment);
 
-impl Commitment {
+impl PolynomialCommitment {
     /// Reads the commitment to a key with threshold `q`.
     ///
     /// # Errors
@@ -108,7 +109,7 @@ pub fn deal<R: RngCore + CryptoRng>(
     q: usize,
     n: usize,
     rng: &mut R,
-) -> Result<(Commitment, Vec<KeyShare>), Error> {
+) -> Result<(PolynomialCommitment, Vec<KeyShare>), Error> {
     let fault = Error::Threshold { q, n };
     let members = u16::try_from(n).map_err(|_| fault.clone())?;
     if q > n {
@@ -116,7 +117,7 @@ pub fn deal<R: RngCore + CryptoRng>(
     }
     let degree = q.checked_sub(1).ok_or_else(|| fault.clone())?;
     let polynomial = Poly::try_random(degree, rng).map_err(|_| fault)?;
-    let commitment = Commitment::parse(&polynomial.commitment().to_bytes(), q)?;
+    let commitment = PolynomialCommitment::parse(&polynomial.commitment().to_bytes(), q)?;
     let shares: Result<Vec<_>, _> = (0..members)
         .map(|index| {
             let value = polynomial.evaluate(u64::from(index) + 1);

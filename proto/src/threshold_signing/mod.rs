@@ -11,9 +11,9 @@
 //! each other, are 192 bytes: the same points, uncompressed.
 //!
 //! The secret key is the value at 0 of a polynomial of degree `q - 1` over the scalar field. The member with index `i`
-//! (counted from 0) holds its value at `i + 1`. A [`Commitment`] is the list of the polynomial's `q` coefficients times
-//! the generator of G1, the constant first: from it anybody computes the [`PublicKey`] and the key that verifies each
-//! member's shares. A [`Token`] is the Lagrange interpolation at 0 of `q` shares.
+//! (counted from 0) holds its value at `i + 1`. A [`PolynomialCommitment`] is the list of the polynomial's `q`
+//! coefficients times the generator of G1, the constant first: from it anybody computes the [`PublicKey`] and the key
+//! that verifies each member's shares. A [`Token`] is the Lagrange interpolation at 0 of `q` shares.
 //!
 //! What a share may sign is the closed enum [`Message`], and nothing else.
 //!
@@ -31,7 +31,7 @@
 //!   `distinct_messages_have_prefix_free_bytes`, `messages_that_resemble_each_other_are_prefix_free`).
 //! - [`combine`] never mixes two shares of one index, and uses exactly `q` (test
 //!   `a_repeated_index_is_refused_even_beyond_the_quorum`).
-//! - Share `i` verifies under [`Commitment::share_key`] of `i` and no other (test
+//! - Share `i` verifies under [`PolynomialCommitment::share_key`] of `i` and no other (test
 //!   `a_share_verifies_under_its_own_index_only`).
 
 mod batch;
@@ -47,7 +47,7 @@ mod tests;
 pub use combine::combine;
 pub(crate) use curve_point::parse_g1;
 pub use curve_point::{PublicKey, SharePublicKey, SignatureShare, Token};
-pub use key::{Commitment, KeyShare, deal};
+pub use key::{KeyShare, PolynomialCommitment, deal};
 pub use message::Message;
 pub(crate) use resharing::interpolate;
 pub use resharing::{reshared_commitment, reshared_share};
@@ -55,7 +55,7 @@ pub use secret_sharing::{DealingCommitment, Polynomial, PolynomialRow, sum_of_co
 
 // The released names, which programs may use.
 #[doc(hidden)]
-pub use self::{PolynomialRow as Row, SignatureShare as Share};
+pub use self::{PolynomialCommitment as Commitment, PolynomialRow as Row, SignatureShare as Share};
 
 /// The ciphersuite's domain separation tag.
 pub(crate) const SUITE: &[u8] = b"BLS_SIG_BLS12381G2_XMD:SHA-256_SSWU_RO_NUL_";

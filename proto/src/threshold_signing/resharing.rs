@@ -25,7 +25,7 @@ use zeroize::Zeroizing;
 
 use super::combine::{check_distinct, lagrange_at_zero};
 use super::secret_sharing::encode;
-use super::{Commitment, DealingCommitment, Error, KeyShare, PolynomialRow};
+use super::{DealingCommitment, Error, KeyShare, PolynomialCommitment, PolynomialRow};
 
 /// The commitment to the new shares that these dealings make, each with its dealer's old index. `old` is the commitment
 /// to the old ones.
@@ -38,9 +38,9 @@ use super::{Commitment, DealingCommitment, Error, KeyShare, PolynomialRow};
 /// - [`Error::Threshold`] if they are for different thresholds.
 /// - [`Error::Identity`] if they cancel out, which no dealer can bring about while one other is honest.
 pub fn reshared_commitment(
-    old: &Commitment,
+    old: &PolynomialCommitment,
     dealings: &[(u16, &DealingCommitment)],
-) -> Result<Commitment, Error> {
+) -> Result<PolynomialCommitment, Error> {
     let (needed, got) = (old.threshold(), dealings.len());
     if needed != got {
         return Err(Error::Dealings { needed, got });
@@ -58,7 +58,7 @@ pub fn reshared_commitment(
         let parts = dealings.iter().zip(&weights).map(|((_, dealt), weight)| dealt.at(0, place) * *weight);
         parts.fold(G1Projective::identity(), |sum, part| sum + part).to_affine()
     };
-    Commitment::parse(&encode(&(0..q).map(point).collect::<Vec<_>>()), q)
+    PolynomialCommitment::parse(&encode(&(0..q).map(point).collect::<Vec<_>>()), q)
 }
 
 /// The new share of the member whose rows these are, one of each dealing that counts, with its dealer's old index.
@@ -115,7 +115,7 @@ mod tests {
     /// Shares of one key, with the commitment to them.
     struct Shared {
         quorum: Quorum,
-        commitment: Commitment,
+        commitment: PolynomialCommitment,
         shares: Vec<(u16, KeyShare)>,
     }
 

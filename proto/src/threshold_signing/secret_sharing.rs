@@ -27,7 +27,7 @@ use threshold_crypto::poly::{BivarPoly, Poly};
 use threshold_crypto::{Fr, G1Affine, G1Projective};
 use zeroize::Zeroizing;
 
-use super::{Commitment, Error, KeyShare, PublicKey, SharePublicKey, parse_g1};
+use super::{Error, KeyShare, PolynomialCommitment, PublicKey, SharePublicKey, parse_g1};
 use crate::quorum::Quorum;
 
 const SCALAR: usize = 32;
@@ -198,7 +198,7 @@ impl DealingCommitment {
 ///
 /// [`Error::Threshold`] if there are none or their thresholds differ; [`Error::Identity`] if they cancel out, which no
 /// dealer can cause as long as one other dealer is honest.
-pub fn sum_of_commitments(dealings: &[&DealingCommitment]) -> Result<Commitment, Error> {
+pub fn sum_of_commitments(dealings: &[&DealingCommitment]) -> Result<PolynomialCommitment, Error> {
     let q = dealings.first().map_or(0, |first| first.q);
     if let Some(other) = dealings.iter().find(|dealing| dealing.q != q) {
         return Err(Error::Threshold { q: other.q, n: q });
@@ -210,7 +210,7 @@ pub fn sum_of_commitments(dealings: &[&DealingCommitment]) -> Result<Commitment,
             .sum::<G1Projective>()
             .to_affine()
     };
-    Commitment::parse(&encode(&(0..q).map(point).collect::<Vec<_>>()), q)
+    PolynomialCommitment::parse(&encode(&(0..q).map(point).collect::<Vec<_>>()), q)
 }
 
 /// The share of the member whose rows these are, one of each dealing.

@@ -46,7 +46,7 @@ fn every_invalid_point_is_refused_by_name() {
             "share key" => SharePublicKey::parse(&bytes).map(|point| point.to_bytes().to_vec()),
             "token" => Token::parse(&bytes).map(|point| point.to_bytes().to_vec()),
             "share" => SignatureShare::parse(&bytes).map(|point| point.to_bytes().to_vec()),
-            "commitment" => Commitment::parse(&bytes, 3).map(|commitment| commitment.to_bytes()),
+            "commitment" => PolynomialCommitment::parse(&bytes, 3).map(|commitment| commitment.to_bytes()),
             other => panic!("no such type: {other}"),
         };
         if let Some(again) = vector.check(parsed) {
@@ -84,7 +84,7 @@ fn the_vectors_messages_have_the_documented_bytes() {
 #[test]
 fn the_vectors_shares_make_the_tokens_that_they_say() {
     for vector in vectors::load("threshold/tokens.json") {
-        let commitment = Commitment::parse(&vector.bytes("commitment"), 3).unwrap();
+        let commitment = PolynomialCommitment::parse(&vector.bytes("commitment"), 3).unwrap();
         let message = Message::Verdict {
             cluster: ClusterId::new(vector.array("cluster")),
             verdict: Verdict::from_code(vector.array::<1>("verdict")[0]).unwrap(),
@@ -199,7 +199,7 @@ fn a_share_verifies_under_its_own_index_only() {
 fn indices_are_shifted_as_in_the_package_beneath() {
     let set = SecretKeySet::random(2, &mut rng());
     let public: PublicKeySet = set.public_keys();
-    let commitment = Commitment::parse(&public.to_bytes(), 3).unwrap();
+    let commitment = PolynomialCommitment::parse(&public.to_bytes(), 3).unwrap();
     assert_eq!(commitment.public_key().to_bytes(), public.public_key().to_bytes());
     for index in [0, 1, 5, u16::MAX] {
         let theirs = public.public_key_share(u64::from(index));
@@ -237,11 +237,11 @@ fn a_dealer_takes_no_impossible_threshold() {
 fn a_commitment_to_another_threshold_is_refused() {
     let bytes = deal(3, 4, &mut rng()).unwrap().0.to_bytes();
     assert_eq!(
-        Commitment::parse(&bytes, 2),
+        PolynomialCommitment::parse(&bytes, 2),
         Err(Error::Length { what: "commitment", expected: 96, found: 144 })
     );
-    assert!(Commitment::parse(&bytes, usize::MAX).is_err());
-    assert_eq!(Commitment::parse(&[], 0), Err(Error::Threshold { q: 0, n: 0 }));
+    assert!(PolynomialCommitment::parse(&bytes, usize::MAX).is_err());
+    assert_eq!(PolynomialCommitment::parse(&[], 0), Err(Error::Threshold { q: 0, n: 0 }));
 }
 
 fn messages() -> impl Strategy<Value = Message> {
@@ -296,7 +296,7 @@ proptest! {
 
     #[test]
     fn no_bytes_make_the_parsers_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200), q in 0_usize..5) {
-        let _ = (Commitment::parse(&bytes, q), PublicKey::parse(&bytes), Token::parse(&bytes));
+        let _ = (PolynomialCommitment::parse(&bytes, q), PublicKey::parse(&bytes), Token::parse(&bytes));
         let _ = SignatureShare::parse(&bytes);
     }
 }

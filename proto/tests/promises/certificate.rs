@@ -4,7 +4,7 @@ use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::ids::{ClusterId, Digest, Verdict};
 use fairpost_proto::merkle;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{Error, QuorumCertificate, Vote};
 
 use crate::vectors::second_view;
@@ -109,7 +109,7 @@ fn a_ballot_without_the_leaf_is_no_vote_for_it() {
     assert!(matches!(error, Error::Ballot { source: merkle::Error::Root { .. }, .. }), "{error}");
     for other in [
         Leaf { verdict: Verdict::Withdrawn, ..leaf },
-        Leaf { round: Round::new(2).unwrap(), ..leaf },
+        Leaf { round: VotingRound::new(2).unwrap(), ..leaf },
         Leaf { time: after(1), ..leaf },
         Leaf { exchange: world.cmp1.id(), ..leaf },
         Leaf { nro: Digest::of(b"other"), ..leaf },

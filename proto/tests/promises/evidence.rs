@@ -6,7 +6,7 @@ use fairpost_proto::evidence::{
     Error, Kind, MailReference, Nro, Nrr, Refusal, VerifiedEvidence, Withdrawal, check, check_at,
 };
 use fairpost_proto::exchange_terms::Address;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Protocol, Span, Timestamp, Verdict};
 use rcgen::CustomExtension;
 
@@ -52,13 +52,15 @@ fn evidence_counts_by_its_clusters_level() {
     let long =
         world.ca.person(RECIPIENT, 0x12, |certificate| certificate.custom_extensions = vec![extension]);
     for recipient in [&bare, &long] {
-        judge(Level::NEWEST, recipient).unwrap();
+        judge(FeatureLevel::NEWEST, recipient).unwrap();
     }
     let what = Kind::Receipt;
     assert!(
-        matches!(judge(Level::FIRST, &bare), Err(Error::Certificate { what: found, .. }) if found == what)
+        matches!(judge(FeatureLevel::FIRST, &bare), Err(Error::Certificate { what: found, .. }) if found == what)
     );
-    assert!(matches!(judge(Level::FIRST, &long), Err(Error::Cose { what: found, .. }) if found == what));
+    assert!(
+        matches!(judge(FeatureLevel::FIRST, &long), Err(Error::Cose { what: found, .. }) if found == what)
+    );
 }
 
 #[test]

@@ -5,11 +5,11 @@ use std::io::Cursor;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::{
-    Check, Entry, Error, Header, LeafRecord, Problem, Reader, Record, VerificationResult, Writer,
+    CheckKind, Entry, Error, Header, LeafRecord, Problem, Reader, Record, VerificationResult, Writer,
 };
 use fairpost_proto::ids::{ClusterId, Digest, Span, Timestamp, Verdict};
-use fairpost_proto::merkle::Frontier;
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::merkle::MerkleFrontier;
+use fairpost_proto::verdict_leaf::VotingRound;
 
 use crate::item::Item;
 use crate::logbook::{
@@ -67,7 +67,7 @@ fn an_empty_log_holds() {
 fn a_log_from_the_middle_on_holds_and_one_with_another_edge_does_not() {
     let mut records = logbook().records;
     let first = entry(&mut records, 0).clone();
-    let mut log = Frontier::new();
+    let mut log = MerkleFrontier::new();
     first.leaves.iter().for_each(|leaf| _ = log.push(leaf.hash()));
     records.drain(1..6);
     (header(&mut records).sequence, header(&mut records).log) = (1, log);
@@ -79,7 +79,7 @@ fn a_log_from_the_middle_on_holds_and_one_with_another_edge_does_not() {
         (size, roots.to_vec())
     };
     roots[0] = Digest::of(b"another");
-    header(&mut records).log = Frontier::from_parts(size, roots).unwrap();
+    header(&mut records).log = MerkleFrontier::from_parts(size, roots).unwrap();
     let found = found(&file(&records).unwrap()).unwrap_err();
     assert!(found.starts_with("tree: "), "{found}");
 }
@@ -111,7 +111,9 @@ fn statements_that_are_yet_to_be_dropped_are_missing() {
     for (now, expected) in [(slow, 0), (slow - 1, 1), (due().millis(), 1)] {
         let findings = verified_at(&bytes, Timestamp::from_millis(now).unwrap()).unwrap().findings;
         assert_eq!(findings.count, expected, "{now}: {findings:?}");
-        assert!(findings.first.iter().all(|it| it.check == Check::Statements && it.mark.index == Some(0)));
+        assert!(
+            findings.first.iter().all(|it| it.check == CheckKind::Statements && it.mark.index == Some(0))
+        );
     }
 }
 
@@ -160,7 +162,7 @@ fn a_member_with_another_log_is_noted() {
 type Change = Box<dyn Fn(&mut Vec<Record>)>;
 
 /// A change, and the check that finds it, with a part of what it says.
-type Rule = (&'static str, Change, Check, &'static str);
+type Rule = (&'static str, Change, CheckKind, &'static str);
 
 #[test]
 fn each_rule_finds_what_breaks_it_and_says_where() {
@@ -170,16 +172,31 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
         records
     };
     let changes: Vec<Rule> = vec![
-        ("a gap", Box::new(|it| entry(it, 1).sequence = 3), Check::Order, "expected entry 2, found entry 3"),
-        ("time", Box::new(|it| entry(it, 1).time = after(10)), Check::Order, "the previous entry's"),
-        ("leaf's time", Box::new(|it| entry(it, 0).time = after(10)), Check::Order, "its log entry's time"),
-        ("index", Box::new(|it| kept(it, 1).index = 7), Check::Order, "record 1, found that for record 7"),
-        ("size", Box::new(|it| entry(it, 0).log_size = 5), Check::Tree, "size 4"),
-        ("root", Box::new(|it| entry(it, 0).log_root = Digest::of(b"x")), Check::Tree, "root"),
+        (
+            "a gap",
+            Box::new(|it| entry(it, 1).sequence = 3),
+            CheckKind::Order,
+            "expected entry 2, found entry 3",
+        ),
+        ("time", Box::new(|it| entry(it, 1).time = after(10)), CheckKind::Order, "the previous entry's"),
+        (
+            "leaf's time",
+            Box::new(|it| entry(it, 0).time = after(10)),
+            CheckKind::Order,
+            "its log entry's time",
+        ),
+        (
+            "index",
+            Box::new(|it| kept(it, 1).index = 7),
+            CheckKind::Order,
+            "record 1, found that for record 7",
+        ),
+        ("size", Box::new(|it| entry(it, 0).log_size = 5), CheckKind::Tree, "size 4"),
+        ("root", Box::new(|it| entry(it, 0).log_root = Digest::of(b"x")), CheckKind::Tree, "root"),
         (
             "ballot",
             Box::new(|it| entry(it, 0).votes[0].leaves[0] ^= 1),
-            Check::Votes,
+            CheckKind::Votes,
             "is signed for the Merkle root",
         ),
         (
@@ -194,7 +211,7 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
                     })
                     .collect();
             }),
-            Check::Votes,
+            CheckKind::Votes,
             "but is for entry 3",
         ),
         (
@@ -207,29 +224,29 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
                 entry(it, 1).votes[3].vote = votes.remove(0);
                 entry(it, 1).votes.sort_by_key(|it| *it.vote.signer());
             }),
-            Check::Votes,
+            CheckKind::Votes,
             "the signer is not a member",
         ),
         (
             "NRO of another",
             Box::new(|it| kept(it, 0).nro = Some(nro(9).bytes().to_vec())),
-            Check::Statements,
+            CheckKind::Statements,
             "its recorded outcome, which has the digests of NRO",
         ),
-        ("evidence gone", Box::new(|it| kept(it, 0).evidence = None), Check::Statements, "evidence none"),
+        ("evidence gone", Box::new(|it| kept(it, 0).evidence = None), CheckKind::Statements, "evidence none"),
         (
             "dropped early",
             Box::new(|it| {
                 let kept = kept(it, 0);
                 (kept.nro, kept.evidence, kept.dropped) = (None, None, Some(after(4000)));
             }),
-            Check::Statements,
+            CheckKind::Statements,
             "must be kept until",
         ),
         (
             "token of another",
             Box::new(|it| kept(it, 0).token = kept(it, 1).token),
-            Check::Token,
+            CheckKind::Token,
             "on the verdict Released does not verify",
         ),
         (
@@ -238,7 +255,7 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
                 let exchange = entry(it, 0).leaves[0].exchange;
                 kept(it, 0).token = Some(world().token(Verdict::Expired, exchange));
             }),
-            Check::Token,
+            CheckKind::Token,
             "on the verdict Released does not verify",
         ),
         (
@@ -248,18 +265,18 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
                 let other = fairpost_proto::verdict_leaf::Leaf { time: after(1), ..leaf };
                 kept(it, 5).acknowledgements[0] = acknowledge(0, &other);
             }),
-            Check::Acknowledgements,
+            CheckKind::Acknowledgements,
             "a member acknowledged the wrong mail",
         ),
-        ("until", Box::new(|it| header(it).until = 4), Check::End, "the log extends to entry 4"),
-        ("size in the header", Box::new(|it| header(it).size = 7), Check::End, "size 7"),
+        ("until", Box::new(|it| header(it).until = 4), CheckKind::End, "the log extends to entry 4"),
+        ("size in the header", Box::new(|it| header(it).size = 7), CheckKind::End, "size 7"),
         (
             "an entry left out",
             Box::new(|it| {
                 it.remove(6);
                 header(it).until = 3;
             }),
-            Check::Order,
+            CheckKind::Order,
             "expected entry 2, found entry 3",
         ),
     ];
@@ -269,7 +286,7 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
         let findings = &verified.findings.first;
         let expected = findings.iter().find(|it| it.check == check && it.problem.contains(part));
         assert!(expected.is_some(), "{name}: {findings:#?}");
-        if !matches!(check, Check::End) {
+        if !matches!(check, CheckKind::End) {
             let mark = expected.unwrap().mark;
             assert!(mark.sequence.is_some() || mark.index.is_some(), "{name}: {mark:?}");
         }
@@ -301,10 +318,10 @@ fn what_a_whole_cluster_did_wrong_is_found() {
         "{problems:?}"
     );
     assert!(problems.iter().any(|it| it.contains("two verdicts, Released and Withdrawn")), "{problems:?}");
-    assert!(twice.findings.first.iter().all(|it| it.check == Check::Once && it.mark.index == Some(1)));
+    assert!(twice.findings.first.iter().all(|it| it.check == CheckKind::Once && it.mark.index == Some(1)));
 
     let mut third = line(1, Verdict::Refused, now());
-    third.leaf.round = Round::new(3).unwrap();
+    third.leaf.round = VotingRound::new(3).unwrap();
     let gap = of(now(), vec![line(1, Verdict::Refused, now()), third]);
     assert!(gap.findings.first[0].problem.contains("expected voting round 2"), "{:?}", gap.findings);
 

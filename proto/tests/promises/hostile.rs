@@ -20,9 +20,9 @@ use fairpost_proto::misconduct::{self, Misconduct};
 use fairpost_proto::node_identity_card::{self, NodeCard};
 use fairpost_proto::proof::Proof;
 use fairpost_proto::proposal_approval::{Approval, ApprovedProposal};
-use fairpost_proto::public_key_card::Card;
+use fairpost_proto::public_key_card::PublicKeyCard;
 use fairpost_proto::request::Request;
-use fairpost_proto::tls_binding::Binding;
+use fairpost_proto::tls_binding::TlsKeyBinding;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verdict_leaf::Leaf;
 use fairpost_proto::verify::verify;
@@ -53,12 +53,12 @@ fn parse_all(bytes: &[u8]) -> usize {
         signed::<Withdrawal>(bytes),
         signed::<Refusal>(bytes),
         signed::<Request>(bytes),
-        signed::<Card>(bytes),
+        signed::<PublicKeyCard>(bytes),
         signed::<Vote>(bytes),
         signed::<EntryHeader>(bytes),
         signed::<RoundChangeStatement>(bytes),
         signed::<CertificateAcknowledgement>(bytes),
-        signed::<Binding>(bytes),
+        signed::<TlsKeyBinding>(bytes),
         signed::<VoteGrant>(bytes),
         signed::<NodeCard>(bytes),
         signed::<Approval>(bytes),
@@ -66,7 +66,7 @@ fn parse_all(bytes: &[u8]) -> usize {
         signed::<Suspicion>(bytes),
         signed::<Transfer>(bytes),
         signed::<log_reset::ResetVote>(bytes),
-        signed::<log_reset::EraStart>(bytes),
+        signed::<log_reset::LogResetAnnouncement>(bytes),
         signed::<EpochStart>(bytes),
         ExchangeTerms::parse(bytes).is_ok(),
         Leaf::parse(bytes).is_ok(),

@@ -10,7 +10,7 @@ use fairpost_proto::misconduct::{self, Misconduct};
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::threshold_signing::Message;
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::verify::{ContentCheck, Error, Report, verify, verify_with_mail};
 use fairpost_proto::vote::{self, QuorumCertificate};
 use fairpost_proto::{cert_chain, cose, threshold_signing};
@@ -54,10 +54,10 @@ fn with_leaf(change: impl FnOnce(&mut Leaf)) -> Proof {
 #[test]
 fn a_certificate_of_a_later_round_proves_as_well() {
     for round in [2, u32::MAX] {
-        let proof = with_leaf(|leaf| leaf.round = Round::new(round).unwrap());
+        let proof = with_leaf(|leaf| leaf.round = VotingRound::new(round).unwrap());
         assert_eq!(judged(&proof).unwrap().verdict, YES);
         // What is asked of the leaf's time is asked in each round.
-        let late = with_leaf(|leaf| (leaf.round, leaf.time) = (Round::new(round).unwrap(), expires()));
+        let late = with_leaf(|leaf| (leaf.round, leaf.time) = (VotingRound::new(round).unwrap(), expires()));
         assert!(matches!(refused(&late), Error::Late { .. }));
     }
 }
@@ -272,7 +272,7 @@ fn step_4_a_quorum_voted() {
     let error = refused(&Proof { certificate: world.certificate(leaf, &[0, 3]), ..good() });
     assert!(matches!(error, Error::Certificate(vote::Error::TooFew { needed: 3, found: 2 })), "{error}");
     // The members voted for another leaf of this exchange.
-    let other = Leaf { round: Round::new(2).unwrap(), ..leaf };
+    let other = Leaf { round: VotingRound::new(2).unwrap(), ..leaf };
     let votes = (0..3).map(|place| world.vote(place, &other, |_| {})).collect();
     let error = refused(&Proof { certificate: QuorumCertificate::new(leaf, votes), ..good() });
     assert!(matches!(error, Error::Certificate(vote::Error::Ballot { place: 0, .. })), "{error}");

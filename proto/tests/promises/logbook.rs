@@ -10,8 +10,8 @@ use fairpost_proto::evidence_log::{
     Verifier, Writer,
 };
 use fairpost_proto::ids::{Digest, Timestamp, Verdict};
-use fairpost_proto::merkle::{self, Frontier};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::merkle::{self, MerkleFrontier};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 use rand::SeedableRng as _;
@@ -39,7 +39,7 @@ pub(crate) fn line(number: u8, verdict: Verdict, time: Timestamp) -> Line {
     let evidence = world().answer(verdict, &nro);
     let leaf = Leaf {
         exchange: nro.payload().terms.exchange(),
-        round: Round::FIRST,
+        round: VotingRound::FIRST,
         verdict,
         time,
         nro: nro.digest(),
@@ -56,7 +56,7 @@ pub(crate) fn due() -> Timestamp {
 /// Records as they are made, entry by entry.
 pub(crate) struct Logbook {
     pub(crate) records: Vec<Record>,
-    log: Frontier,
+    log: MerkleFrontier,
     sequence: u64,
 }
 
@@ -70,11 +70,11 @@ impl Logbook {
             view: genesis.digest(),
             node: "server-1".into(),
             sequence: 0,
-            log: Frontier::new(),
+            log: MerkleFrontier::new(),
             until: 0,
             size: 0,
         };
-        Self { records: vec![Record::Header(header)], log: Frontier::new(), sequence: 0 }
+        Self { records: vec![Record::Header(header)], log: MerkleFrontier::new(), sequence: 0 }
     }
 
     /// Adds an entry with these leaves.
@@ -107,7 +107,7 @@ impl Logbook {
         self.records.push(Record::Entry(Entry { sequence, time, log_size, log_root, leaves, votes }));
         for (line, index) in lines.into_iter().zip(first..) {
             let token = world.token(line.leaf.verdict, line.leaf.exchange);
-            let later = line.leaf.round > Round::FIRST;
+            let later = line.leaf.round > VotingRound::FIRST;
             let acknowledgements =
                 if later { (0..3).map(|it| acknowledge(it, &line.leaf)).collect() } else { vec![] };
             self.records.push(Record::Kept(LeafRecord {
@@ -140,7 +140,7 @@ pub(crate) fn logbook() -> Logbook {
     book.entry(now(), first.into_iter().chain([line(3, Verdict::Refused, now()), split]).collect());
     book.entry(after(7200), vec![]);
     let mut second = line(4, Verdict::Refused, after(4000));
-    second.leaf.round = Round::new(2).unwrap();
+    second.leaf.round = VotingRound::new(2).unwrap();
     book.entry(due(), vec![line(5, Verdict::Expired, due()), second]);
     book
 }

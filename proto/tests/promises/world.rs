@@ -13,9 +13,9 @@ use fairpost_proto::exchange_terms::{ExchangeTerms, UncheckedTerms};
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Protocol, Timestamp, Verdict};
 use fairpost_proto::merkle::{self, InclusionProof};
 use fairpost_proto::proof::{Claim, Proof};
-use fairpost_proto::threshold_signing::{Commitment, KeyShare, Message, Token, combine, deal};
+use fairpost_proto::threshold_signing::{KeyShare, Message, PolynomialCommitment, Token, combine, deal};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::verify;
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use rand::SeedableRng;
@@ -83,7 +83,7 @@ pub(crate) struct World {
     /// The sender's key, in a certificate that begins after the deadline.
     pub(crate) later: Person,
     pub(crate) members: Vec<SigningKey>,
-    pub(crate) commitment: Commitment,
+    pub(crate) commitment: PolynomialCommitment,
     pub(crate) shares: Vec<KeyShare>,
     pub(crate) genesis: View,
     pub(crate) trust: Trust,
@@ -103,7 +103,7 @@ pub(crate) fn world() -> &'static World {
 }
 
 /// Nobody's key: the shares of a cluster that is not this one.
-pub(crate) fn foreign_deal() -> (Commitment, Vec<KeyShare>) {
+pub(crate) fn foreign_deal() -> (PolynomialCommitment, Vec<KeyShare>) {
     deal(3, 4, &mut ChaCha20Rng::seed_from_u64(2)).unwrap()
 }
 
@@ -113,7 +113,11 @@ pub(crate) fn token_of(shares: &[KeyShare], message: &Message) -> Token {
 }
 
 /// A constitution with these members and this commitment.
-pub(crate) fn constitution(members: &[SigningKey], commitment: &Commitment, ca: &Authority) -> ClusterConfig {
+pub(crate) fn constitution(
+    members: &[SigningKey],
+    commitment: &PolynomialCommitment,
+    ca: &Authority,
+) -> ClusterConfig {
     let member = |(place, key): (usize, &SigningKey)| Member {
         name: format!("server-{}", place + 1),
         address: format!("server-{}.example.net:7443", place + 1),
@@ -261,7 +265,7 @@ impl World {
         let id = exchange.nro.payload().terms.exchange();
         let leaf = Leaf {
             exchange: id,
-            round: Round::FIRST,
+            round: VotingRound::FIRST,
             verdict,
             time,
             nro: exchange.nro.digest(),

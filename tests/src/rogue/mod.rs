@@ -19,7 +19,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use ed25519_dalek::SigningKey;
 use fairpost_api::tls::{
-    ChannelOptions, Credentials, Incoming, IncomingOptions, Pin, Target, channel, client_config,
+    ChannelOptions, Credentials, ExpectedPeer, Incoming, IncomingOptions, Target, channel, client_config,
     server_config,
 };
 use fairpost_api::v1::consensus_client::ConsensusClient;
@@ -285,7 +285,7 @@ fn secrets(cluster: &Cluster, own: usize) -> anyhow::Result<Vec<(String, [u8; 32
 fn connect(view: &View, node: usize, credentials: &Credentials) -> anyhow::Result<Channel> {
     let member = view.members().get(node).context("no such member")?;
     let target: Target = member.address.parse()?;
-    let config = client_config(Pin::Identity(member.identity), Some(credentials))?;
+    let config = client_config(ExpectedPeer::Identity(member.identity), Some(credentials))?;
     Ok(channel(&target, config, ChannelOptions::default()))
 }
 

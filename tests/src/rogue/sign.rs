@@ -10,14 +10,14 @@ use fairpost_api::v1::{
     BallotVote, CastVotesRequest, CommandResult, ForwardRequest, GetSharesRequest, GetStatementRequest,
     GetVotesRequest, ShareResult,
 };
-use fairpost_node::ledger::Block;
+use fairpost_node::ledger::VerdictBlock;
 use fairpost_proto::cert_chain;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{Command, EntryHeader};
 use fairpost_proto::merkle;
 use fairpost_proto::threshold_signing::{self, SignatureShare, Token};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::verify;
 use fairpost_proto::vote::Vote;
 use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
@@ -67,7 +67,7 @@ impl Rogue {
 
     /// Its vote for all that an entry decides, and the leaves that it is for.
     pub fn vote_for(&self, page: &Page) -> (Signed<Vote>, Vec<u8>) {
-        let Block { sequence, log_size, log_root, leaves, .. } = &page.block;
+        let VerdictBlock { sequence, log_size, log_root, leaves, .. } = &page.block;
         self.vote_on(*sequence, (*log_size, *log_root), leaves)
     }
 
@@ -95,7 +95,7 @@ impl Rogue {
     pub fn state(
         &self,
         exchange: ExchangeId,
-        round: Round,
+        round: VotingRound,
         receipt: Option<Timestamp>,
     ) -> Signed<RoundChangeStatement> {
         let statement = RoundChangeStatement {
@@ -196,7 +196,7 @@ impl Rogue {
         cluster: &Cluster,
         node: usize,
         exchange: ExchangeId,
-        round: Round,
+        round: VotingRound,
     ) -> anyhow::Result<Signed<RoundChangeStatement>> {
         let mut peer = PeerClient::new(self.channel(cluster, node)?);
         let request = GetStatementRequest { exchange: exchange.as_bytes().to_vec(), round: round.get() };

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Instant;
 
 use bytes::Bytes;
-use fairpost_api::tls::{Pin, client_config};
+use fairpost_api::tls::{ExpectedPeer, client_config};
 use fairpost_api::v1::PartyRequest;
 use fairpost_node::config::Config;
 use fairpost_tests::{Cluster, Settings, eventually, within};
@@ -50,11 +50,11 @@ async fn connect(address: SocketAddr, from: IpAddr) -> std::io::Result<TcpStream
 /// All that it takes to connect to a node.
 pub(super) struct Node {
     address: SocketAddr,
-    pin: Pin,
+    pin: ExpectedPeer,
 }
 
 pub(super) fn node(cluster: &Cluster, node: usize) -> Node {
-    let pin = Pin::Identity(cluster.trust.view().members()[node].identity);
+    let pin = ExpectedPeer::Identity(cluster.trust.view().members()[node].identity);
     Node { address: address(cluster, node), pin }
 }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use fairpost_api::v1::{Outcome, ProofParts, ShareParts, State};
 use fairpost_proto::evidence::{MailReference, Refusal};
 use fairpost_proto::ids::{Digest, Verdict};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_tests::rogue::{Asked, Face};
 use fairpost_tests::stage::Stage;
@@ -128,7 +128,7 @@ async fn lie_to(stage: &mut Stage, ally: Ally, lies: &[Lie]) -> anyhow::Result<T
         let refusal = stage.people.recipient.sign(Refusal(MailReference::to(sealed.nro())))?;
         let leaf = Leaf {
             exchange: sealed.exchange(),
-            round: Round::FIRST,
+            round: VotingRound::FIRST,
             verdict: Verdict::Released,
             time: fairpost::now(),
             nro: sealed.nro().digest(),

@@ -1,7 +1,7 @@
 //! It keeps its vote, its share and its acknowledgement back until B has opened, and then gives them to the other side.
 
 use fairpost_proto::ids::{Digest, Verdict};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_tests::rogue::place;
 use fairpost_tests::{mail, open, prove};
 
@@ -21,14 +21,14 @@ async fn a_vote_that_a_follower_keeps_until_b_has_opened_undoes_nothing() {
         // Only now it votes, for the withdrawal that A signs for it; it acknowledges that, and gives its share of it.
         let time = fairpost::now();
         let nro = sealed.nro().digest();
-        for round in [Round::FIRST, Round::FIRST.next().unwrap()] {
+        for round in [VotingRound::FIRST, VotingRound::FIRST.next().unwrap()] {
             let evidence = Some(Digest::of(b"a withdrawal"));
             let verdict = Verdict::Withdrawn;
             let leaf = Leaf { exchange: sealed.exchange(), round, verdict, time, nro, evidence };
             let vote = rogue.vote_on(sequence, (sequence, Digest::of(b"another log")), &[leaf]);
             for node in &stage.honest {
                 rogue.cast(&stage.cluster, *node, std::slice::from_ref(&vote)).await?;
-                if round != Round::FIRST {
+                if round != VotingRound::FIRST {
                     rogue.acknowledge(&stage.cluster, *node, &leaf).await?;
                 }
                 // No statement is to be had of what is decided.

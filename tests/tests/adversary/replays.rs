@@ -4,7 +4,7 @@ use fairpost_node::consensus::message::{AppendRequest, AppendResponse};
 use fairpost_node::consensus::transport::Error;
 use fairpost_proto::ids::{Span, Verdict};
 use fairpost_proto::request::Method;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_tests::rogue::append;
 use fairpost_tests::{call, envelope, open, request};
 
@@ -85,7 +85,7 @@ async fn votes_and_shares_that_a_follower_sends_again_count_once_and_for_nothing
         // Its vote for the first exchange's leaf, as one for the second's.
         let leaf = Leaf {
             exchange: first.exchange(),
-            round: Round::new(2).unwrap(),
+            round: VotingRound::new(2).unwrap(),
             verdict: Verdict::Released,
             time: fairpost::now(),
             nro: first.nro().digest(),

@@ -6,7 +6,7 @@ use fairpost_api::v1::{Outcome, State};
 use fairpost_proto::ids::{Digest, Verdict};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::request::Method;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_tests::eventually;
 use fairpost_tests::rogue::Face;
 use fairpost_tests::stage::{Stage, demand};
@@ -43,7 +43,7 @@ fn gives_it_away(stage: &Stage) {
 async fn votes_for_nothing(stage: &Stage, sealed: &SealedMail, sequence: u64) -> anyhow::Result<()> {
     let leaf = Leaf {
         exchange: sealed.exchange(),
-        round: Round::FIRST,
+        round: VotingRound::FIRST,
         verdict: Verdict::Released,
         time: fairpost::now(),
         nro: sealed.nro().digest(),
@@ -53,7 +53,7 @@ async fn votes_for_nothing(stage: &Stage, sealed: &SealedMail, sequence: u64) ->
     for node in &stage.honest {
         stage.rogue.cast(&stage.cluster, *node, std::slice::from_ref(&vote)).await?;
         // And that a later round's certificate for it is stored.
-        let later = Leaf { round: Round::new(2).unwrap(), ..leaf };
+        let later = Leaf { round: VotingRound::new(2).unwrap(), ..leaf };
         stage.rogue.acknowledge(&stage.cluster, *node, &later).await?;
     }
     Ok(())

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::DecodePrivateKey as _;
-use fairpost_api::tls::{ChannelOptions, Credentials, Pin, channel, client_config};
+use fairpost_api::tls::{ChannelOptions, Credentials, ExpectedPeer, channel, client_config};
 use fairpost_api::v1::ceremony_client::CeremonyClient;
 use fairpost_api::v1::consensus_client::ConsensusClient;
 use fairpost_api::v1::{
@@ -280,7 +280,7 @@ async fn only_members_and_operators_of_the_proposal_are_let_in() {
     let member = &approved.proposal().members()[0];
     let stranger = Credentials::generate(&SigningKey::generate(&mut OsRng), &[], fairpost::now()).unwrap();
     for (credentials, code) in [(None, Code::Unauthenticated), (Some(&stranger), Code::PermissionDenied)] {
-        let config = client_config(Pin::Identity(member.identity), credentials).unwrap();
+        let config = client_config(ExpectedPeer::Identity(member.identity), credentials).unwrap();
         let node = channel(&member.address.parse().unwrap(), config, ChannelOptions::default());
         let mut ceremony = CeremonyClient::new(node.clone());
         let group = ClusterId::new(*approved.proposal().digest().as_bytes());
@@ -299,7 +299,7 @@ async fn only_members_and_operators_of_the_proposal_are_let_in() {
     let pem = std::fs::read_to_string(Config::load(&cluster.nodes[1].config).unwrap().identity).unwrap();
     let identity = SigningKey::from_pkcs8_pem(&pem).unwrap();
     let credentials = Credentials::generate(&identity, &[], fairpost::now()).unwrap();
-    let config = client_config(Pin::Identity(member.identity), Some(&credentials)).unwrap();
+    let config = client_config(ExpectedPeer::Identity(member.identity), Some(&credentials)).unwrap();
     let node = channel(&member.address.parse().unwrap(), config, ChannelOptions::default());
     let group = ClusterId::new(*approved.proposal().digest().as_bytes());
     for (vote, code) in [

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use fairpost_api::tls::{ChannelOptions, Pin, client_config};
+use fairpost_api::tls::{ChannelOptions, ExpectedPeer, client_config};
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::{
     ClearBlameRequest, CloseShareRequest, OpenShareRequest, ReloadTlsRequest, SetDrainedRequest, ShareState,
@@ -360,7 +360,7 @@ async fn a_certificate_is_renewed_while_the_node_runs() {
 /// Whether a node shows those who connect now the certificate that is in its file.
 async fn shows_its_file(cluster: &Cluster, node: usize) -> bool {
     let member = &cluster.trust.view().members()[node];
-    let connector = TlsConnector::from(client_config(Pin::Identity(member.identity), None).unwrap());
+    let connector = TlsConnector::from(client_config(ExpectedPeer::Identity(member.identity), None).unwrap());
     let stream = TcpStream::connect(&member.address).await.unwrap();
     let stream = connector.connect(ServerName::try_from("node.example").unwrap(), stream).await.unwrap();
     let shown = STANDARD.encode(&stream.get_ref().1.peer_certificates().unwrap()[0]);

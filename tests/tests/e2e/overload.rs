@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fairpost::identity::Identity;
 use fairpost::sealed_mail::SealedMail;
-use fairpost_api::tls::{self, ChannelOptions, Pin};
+use fairpost_api::tls::{self, ChannelOptions, ExpectedPeer};
 use fairpost_api::v1::State;
 use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
@@ -45,7 +45,7 @@ async fn until_metric(cluster: &Cluster, node: usize, name: &str, wanted: impl F
 /// A connection to node 0 whose requests outlast the outage, however slow the machine is.
 fn channel_without_timeout(cluster: &Cluster) -> Channel {
     let member = &cluster.trust.view().members()[0];
-    let config = tls::client_config(Pin::Identity(member.identity), None).unwrap();
+    let config = tls::client_config(ExpectedPeer::Identity(member.identity), None).unwrap();
     let options = ChannelOptions { request_timeout: None, ..ChannelOptions::default() };
     tls::channel(&member.address.parse().unwrap(), config, options)
 }

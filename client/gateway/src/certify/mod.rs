@@ -33,7 +33,7 @@ use crate::Gateway;
 use crate::files::Content;
 use crate::model::{Delivery, Mail, MailOptions, Stage, Task, opening_file, random_id, sealed_file};
 pub use options::{OptionName, RequestedOptions, WaivedAuthFactor};
-pub use refusal::{Refusal, Status};
+pub use refusal::{Refusal, SmtpStatus};
 use validation::ValidatedMail;
 
 /// A mail that a customer wants certified, for one recipient.

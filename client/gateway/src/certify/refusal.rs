@@ -92,7 +92,7 @@ pub enum Refusal {
 
 /// A status in SMTP (RFC 5321 §4.2) with its enhanced code (RFC 3463).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Status {
+pub struct SmtpStatus {
     /// Three digits: 4xx for later, 5xx for never.
     pub code: u16,
     /// Such as `5.7.1`.
@@ -101,7 +101,7 @@ pub struct Status {
 
 impl Refusal {
     /// Its status in SMTP.
-    pub const fn status(&self) -> Status {
+    pub const fn status(&self) -> SmtpStatus {
         let (code, enhanced) = match self {
             Self::From { .. } | Self::NoSender | Self::NoCustomer { .. } | Self::Revoked(_) => (550, "5.7.1"),
             Self::Sender(_) => (553, "5.1.7"),
@@ -111,7 +111,7 @@ impl Refusal {
             Self::Loop => (554, "5.4.6"),
             Self::Later(_) => (451, "4.3.0"),
         };
-        Status { code, enhanced }
+        SmtpStatus { code, enhanced }
     }
 
     /// Whether the same mail may be taken later.

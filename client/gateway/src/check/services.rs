@@ -78,7 +78,7 @@ fn texts(config: &Config) -> Vec<Finding> {
             ];
         }
     };
-    let finding = |texts: &crate::i18n::Texts| {
+    let finding = |texts: &crate::i18n::LocalizedTexts| {
         let (missing, check) = (texts.missing(), Check { name: "texts", subject: texts.code() });
         let found = format!(
             "{} translations are missing and shown in English, such as {}",

@@ -22,7 +22,8 @@ use crate::model::{MAX_REMINDERS, domain};
 pub use profile::Profile;
 pub use services::{Evidence, Oidc, Pkcs11, Seal, Sms};
 pub use tables::{
-    Api, Cluster, Directory, MAX_BYTES, Pickup, Receipts, RecipientKeySources, Relay, Submission,
+    Api, Cluster, KeyDirectoryConfig, MAX_BYTES, Pickup, ReceiptMailLimits, RecipientKeySources, Relay,
+    Submission,
 };
 
 /// What the names of environment variables for the configuration begin with.
@@ -101,11 +102,11 @@ pub struct Config {
     pub relay: Relay,
     /// Tells senders what became of their mails.
     #[serde(default)]
-    pub receipts: Receipts,
+    pub receipts: ReceiptMailLimits,
     /// The recipient's pages.
     pub pickup: Option<Pickup>,
     /// Cards for other providers.
-    pub directory: Option<Directory>,
+    pub directory: Option<KeyDirectoryConfig>,
     /// Where recipients' cards are looked for.
     #[serde(default)]
     pub cards: RecipientKeySources,

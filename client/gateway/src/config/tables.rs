@@ -101,13 +101,13 @@ impl Default for Relay {
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Receipts {
+pub struct ReceiptMailLimits {
     /// The largest receipt that is mailed, in bytes. A certificate that would make it larger is sent without the mail
     /// inside.
     pub max_bytes: usize,
 }
 
-impl Default for Receipts {
+impl Default for ReceiptMailLimits {
     fn default() -> Self {
         Self { max_bytes: 20_000_000 }
     }
@@ -126,7 +126,7 @@ pub struct Pickup {
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub struct Directory {
+pub struct KeyDirectoryConfig {
     /// Where it listens.
     pub listen: SocketAddr,
     /// A file with the customers' mailboxes, one a line: a list, Postfix's `virtual_mailbox_maps` or Dovecot's

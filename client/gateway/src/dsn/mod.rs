@@ -6,26 +6,26 @@
 //!
 //! | module | task |
 //! |---|---|
-//! | `parts` | separates the report from the returned original, also in damaged MIME |
-//! | `author_detection` | tells mail systems from people and autoresponders |
+//! | `bounce_parts` | separates the report from the returned original, also in damaged MIME |
+//! | `mailer_daemon_detection` | tells mail systems from people and autoresponders |
 //! | `status` | reads the machine-readable per-recipient fields |
-//! | `free_text` | decides what a free-text report says, using `phrases` |
-//! | `details` | finds the failed addresses and the reason in free text |
+//! | `free_text_classifier` | decides what a free-text report says, using `bounce_phrases` |
+//! | `failure_details` | finds the failed addresses and the reason in free text |
 //! | `address` | normalises and compares addresses |
 
 mod address;
-mod author_detection;
-mod details;
-mod free_text;
-mod parts;
-mod phrases;
+mod bounce_parts;
+mod bounce_phrases;
+mod failure_details;
+mod free_text_classifier;
+mod mailer_daemon_detection;
 mod status;
 #[cfg(test)]
 mod tests;
 
-use author_detection::Origin;
-use free_text::ReportText;
-use parts::ReportParts;
+use bounce_parts::ReportParts;
+use free_text_classifier::ReportText;
+use mailer_daemon_detection::Origin;
 use status::Entry;
 
 const MAX_REASON_CHARS: usize = 500;
@@ -66,9 +66,9 @@ pub(crate) fn classify(mail: &[u8], recipient: &str) -> Classification {
     let prose = ReportText::new(&parts);
     match parts.report_type.as_deref() {
         // Sieve's `reject` sends a disposition notification (RFC 5429), which must not pass as a success.
-        Some(parts::DISPOSITION) if prose.is_sieve_rejection() => return Classification::Unknown,
-        Some(parts::DISPOSITION) => return Classification::Success,
-        Some(parts::FEEDBACK) => return Classification::Unknown,
+        Some(bounce_parts::DISPOSITION) if prose.is_sieve_rejection() => return Classification::Unknown,
+        Some(bounce_parts::DISPOSITION) => return Classification::Success,
+        Some(bounce_parts::FEEDBACK) => return Classification::Unknown,
         _ if origin == Origin::Uncertain => return Classification::Unknown,
         _ => {}
     }
@@ -111,11 +111,11 @@ fn from_entries(
 
 /// The report according to the text. Status fields without an outcome still say whom it is about.
 fn from_prose(entries: &[Entry], parts: &ReportParts, prose: &ReportText, recipient: &str) -> Classification {
-    let reason = |address: &str| one_line(&details::reason(&parts.text, address, &parts.subject));
+    let reason = |address: &str| one_line(&failure_details::reason(&parts.text, address, &parts.subject));
     match prose.outcome() {
         Some(Outcome::Failed) => {
             let branch = if entries.is_empty() {
-                details::branch(parts, recipient)
+                failure_details::branch(parts, recipient)
             } else {
                 let branches: Option<Vec<_>> = entries.iter().map(|entry| entry.branch(recipient)).collect();
                 branches.and_then(|branches| branches.into_iter().next())

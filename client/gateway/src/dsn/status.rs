@@ -1,6 +1,6 @@
 //! Reads the per-recipient fields of a delivery status notification (RFC 3464, 2.3).
 
-use super::{Outcome, address, details};
+use super::{Outcome, address, failure_details};
 
 /// The fields about one recipient. Missing ones are empty.
 #[derive(Debug, Default)]
@@ -103,7 +103,7 @@ impl Entry {
         if diagnostic.contains(char::is_alphabetic) {
             return diagnostic.to_owned();
         }
-        let explanation = details::explanation(text, &self.mailbox().unwrap_or_default());
+        let explanation = failure_details::explanation(text, &self.mailbox().unwrap_or_default());
         match explanation {
             Some(explanation) => explanation,
             None if self.status.is_empty() => diagnostic.to_owned(),

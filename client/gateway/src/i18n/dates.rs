@@ -3,9 +3,9 @@
 use fairpost::Timestamp;
 use jiff::ZonedDateTime;
 
-use super::Texts;
+use super::LocalizedTexts;
 
-impl Texts {
+impl LocalizedTexts {
     /// A date and time, with the zone's abbreviation.
     pub(crate) fn date(&self, at: Timestamp) -> String {
         let at = self.zoned(at);

@@ -36,13 +36,13 @@ type Bundle = FluentBundle<FluentResource>;
 /// All languages. A clone is cheap.
 #[derive(Clone)]
 pub struct Catalog {
-    languages: Arc<[Texts]>,
-    default: Texts,
+    languages: Arc<[LocalizedTexts]>,
+    default: LocalizedTexts,
 }
 
 /// The texts of one language, with the time zone in which they give times. A clone is cheap.
 #[derive(Clone)]
-pub struct Texts {
+pub struct LocalizedTexts {
     language: Arc<Language>,
     zone: TimeZone,
 }
@@ -69,28 +69,28 @@ impl Catalog {
         let added = own.into_iter().map(|(code, text)| (code, "", text));
         let languages = built_in.into_iter().chain(added).map(|(code, built_in, own)| {
             let language = Language::new(&code, built_in, &own).with_context(|| format!("{code}.ftl"))?;
-            Ok(Texts { language: Arc::new(language), zone: TimeZone::UTC })
+            Ok(LocalizedTexts { language: Arc::new(language), zone: TimeZone::UTC })
         });
-        let languages: Arc<[Texts]> = languages.collect::<anyhow::Result<_>>()?;
+        let languages: Arc<[LocalizedTexts]> = languages.collect::<anyhow::Result<_>>()?;
         let english = languages.first().context("no translation is available in any language")?.clone();
         let catalog = Self { languages, default: english };
         Ok(Self { default: catalog.get(default).clone(), ..catalog })
     }
 
     /// The language of this code (BCP 47). `de-AT` is German, unless the provider has a file for it.
-    pub fn find(&self, code: &str) -> Option<&Texts> {
+    pub fn find(&self, code: &str) -> Option<&LocalizedTexts> {
         let code = code.trim().replace('_', "-");
         let exact = |code: &str| self.iter().find(|texts| texts.code().eq_ignore_ascii_case(code));
         exact(&code).or_else(|| exact(code.split('-').next()?))
     }
 
     /// The language of this code, else the default.
-    pub fn get(&self, code: &str) -> &Texts {
+    pub fn get(&self, code: &str) -> &LocalizedTexts {
         self.find(code).unwrap_or(&self.default)
     }
 
     /// The most wanted language in an `Accept-Language` header (RFC 9110 §12.5.4) that is here.
-    pub fn accepted(&self, header: &str) -> Option<&Texts> {
+    pub fn accepted(&self, header: &str) -> Option<&LocalizedTexts> {
         let weighed = |wanted: &str| {
             let (code, parameters) = wanted.split_once(';').unwrap_or((wanted, ""));
             let weight = parameters.trim().strip_prefix("q=").and_then(|weight| weight.parse().ok());
@@ -101,12 +101,12 @@ impl Catalog {
     }
 
     /// All languages, English first.
-    pub fn iter(&self) -> impl Iterator<Item = &Texts> {
+    pub fn iter(&self) -> impl Iterator<Item = &LocalizedTexts> {
         self.languages.iter()
     }
 }
 
-impl Texts {
+impl LocalizedTexts {
     /// The language's code, such as `de`.
     pub fn code(&self) -> &str {
         &self.language.code

@@ -80,7 +80,7 @@ fn mistakes_in_provider_files_are_named() {
 #[test]
 fn browsers_languages_are_taken_by_weight() {
     let catalog = open(&[]).unwrap();
-    let accepted = |header| catalog.accepted(header).map(Texts::code);
+    let accepted = |header| catalog.accepted(header).map(LocalizedTexts::code);
     assert_eq!(accepted("nl-BE, nl;q=0.9, it;q=0.5, de-AT;q=0.7, *;q=0.1"), Some("de"));
     assert_eq!(accepted("fr, de"), Some("fr"));
     assert_eq!([accepted("de;q=0, nl"), accepted("")], [None, None]);

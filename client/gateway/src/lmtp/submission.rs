@@ -4,7 +4,7 @@ use fairpost::{Address, address};
 
 use super::reply::Reply;
 use crate::Gateway;
-use crate::certify::{Refusal, Status, SubmittedMail, certify};
+use crate::certify::{Refusal, SmtpStatus, SubmittedMail, certify};
 use crate::config::Config;
 use crate::files::Content;
 
@@ -39,7 +39,7 @@ fn people(config: &Config, from: &str, to: &str) -> Result<(Address, Address), R
 
 impl From<Refusal> for Reply {
     fn from(refusal: Refusal) -> Self {
-        let Status { code, enhanced } = refusal.status();
+        let SmtpStatus { code, enhanced } = refusal.status();
         if let Refusal::Later(error) = &refusal {
             tracing::error!("cannot certify a mail now: {error:#}");
         }

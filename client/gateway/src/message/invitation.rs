@@ -5,7 +5,7 @@ use fairpost::{Address, Timestamp};
 use super::{Attachment, Block, Message};
 use crate::config::Config;
 use crate::files::Content;
-use crate::i18n::Texts;
+use crate::i18n::LocalizedTexts;
 use crate::model::{Factor, MailOptions, sender_label};
 use crate::smtp::MARK;
 
@@ -15,7 +15,7 @@ pub(crate) const PICKUP_AT_SENDER: &str = "Fairpost-Pickup";
 /// What invitation and reminders say.
 pub(crate) struct Invitation<'i> {
     pub(crate) config: &'i Config,
-    pub(crate) texts: &'i Texts,
+    pub(crate) texts: &'i LocalizedTexts,
     pub(crate) sender: &'i Address,
     pub(crate) recipient: &'i Address,
     pub(crate) options: &'i MailOptions,
@@ -113,7 +113,12 @@ impl Invitation<'_> {
 }
 
 /// Tells the recipient what he needs besides his mailbox.
-pub(crate) fn factor_notice(config: &Config, texts: &Texts, sender: &Address, factor: &Factor) -> String {
+pub(crate) fn factor_notice(
+    config: &Config,
+    texts: &LocalizedTexts,
+    sender: &Address,
+    factor: &Factor,
+) -> String {
     match factor {
         Factor::Passphrase { .. } => texts.format("factor-passphrase", &[("sender", sender.as_str())]),
         Factor::Sms { number } => texts.format(

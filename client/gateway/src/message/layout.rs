@@ -5,7 +5,7 @@
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use crate::brand::Brand;
-use crate::i18n::Texts;
+use crate::i18n::LocalizedTexts;
 
 pub(super) const LOGO_ID: &str = "logo@fairpost";
 const DARK: &str = "@media(prefers-color-scheme:dark){body{background:#101317!important}\
@@ -34,7 +34,7 @@ pub(crate) enum Block {
     },
 }
 
-pub(super) fn text(brand: &Brand, texts: &Texts, blocks: &[Block]) -> String {
+pub(super) fn text(brand: &Brand, texts: &LocalizedTexts, blocks: &[Block]) -> String {
     let paragraph = |block: &Block| match block {
         Block::Paragraph(text) | Block::Note(text) => text.clone(),
         Block::Facts(facts) => {
@@ -49,7 +49,7 @@ pub(super) fn text(brand: &Brand, texts: &Texts, blocks: &[Block]) -> String {
     text
 }
 
-pub(super) fn html(brand: &Brand, texts: &Texts, title: &str, blocks: &[Block]) -> String {
+pub(super) fn html(brand: &Brand, texts: &LocalizedTexts, title: &str, blocks: &[Block]) -> String {
     let heading = brand.heading();
     let card = format!(
         "max-width:560px;margin:0 \
@@ -121,6 +121,6 @@ fn link(text: &str, url: &str) -> Markup {
     html! { a.link href=(url) style="color:#0b57c2" { (text) } }
 }
 
-fn provider(brand: &Brand, texts: &Texts) -> String {
+fn provider(brand: &Brand, texts: &LocalizedTexts) -> String {
     texts.format("label-provider", &[("provider", &brand.provider.name)])
 }

@@ -22,7 +22,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::brand::Brand;
 use crate::files::Content;
-use crate::i18n::Texts;
+use crate::i18n::LocalizedTexts;
 use crate::model::display_line;
 pub(crate) use invitation::{Invitation, PICKUP_AT_SENDER, factor_notice};
 pub(crate) use layout::Block;
@@ -75,7 +75,7 @@ impl Message {
     }
 
     /// The whole mail, ready to be read from its start. It blocks while attachments are copied.
-    pub(crate) fn write(self, brand: &Brand, texts: &Texts) -> io::Result<Content> {
+    pub(crate) fn write(self, brand: &Brand, texts: &LocalizedTexts) -> io::Result<Content> {
         let mut head = self.trace;
         let (name, address) = (display_line(&self.from.0, MAX_SUBJECT_CHARS), self.from.1);
         field(&mut head, "From", &Mailbox::new_address(Some(name).filter(|name| !name.is_empty()), address));
@@ -127,7 +127,7 @@ fn field(head: &mut Vec<u8>, name: &str, value: &impl Header) {
 /// Text and HTML. The logo is a part of the mail, so that showing it tells nobody.
 fn body<'b>(
     brand: &'b Brand,
-    texts: &Texts,
+    texts: &LocalizedTexts,
     title: &str,
     blocks: &[Block],
     outer_boundary: &str,

@@ -15,7 +15,7 @@ use super::one_time_codes::{CodeCheck, Codes, IssueResult};
 use super::read_mail::note;
 use super::request_context::{MailState, Visit, no_mail};
 use super::second_factor::{self, Outcome};
-use super::sign_decision::{self, DecisionOutcome};
+use super::sign_receipt_or_refusal::{self, DecisionOutcome};
 use super::{code_mail, page, sessions};
 use crate::metrics;
 use crate::model::{Factor, Step};
@@ -116,8 +116,13 @@ async fn decide(visit: &Visit, typed: &DecisionForm, request: Request) -> anyhow
         let factor = visit.factor().map_or("", Factor::name);
         visit.pickup.gateway.store.record(&visit.delivery.exchange, Step::Authenticated, factor).await?;
     }
-    let answered =
-        sign_decision::answer(visit.pickup.clone(), visit.delivery.clone(), request, authentication).await?;
+    let answered = sign_receipt_or_refusal::answer(
+        visit.pickup.clone(),
+        visit.delivery.clone(),
+        request,
+        authentication,
+    )
+    .await?;
     let dead_end = |id| Ok(note(visit, StatusCode::CONFLICT, id, &html! {}));
     let (status, id) = match answered {
         DecisionOutcome::Verdict(Verdict::Released) => return begin_reading(visit).await,

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use super::read_mail::{ReadError, answer, download, note};
 use super::request_context::{MailState, Visit};
-use super::sign_decision;
+use super::sign_receipt_or_refusal;
 use crate::evidence;
 use crate::files::Content;
 
@@ -56,6 +56,10 @@ async fn certificate(visit: &Visit) -> anyhow::Result<Option<Content>> {
     if let Some(stored) = gateway.store.files().read(&delivery.certificate_file()).await? {
         return Ok(Some(stored));
     }
-    evidence::inbound_certificate(gateway, delivery, sign_decision::prove(&visit.pickup, delivery).await?)
-        .await
+    evidence::inbound_certificate(
+        gateway,
+        delivery,
+        sign_receipt_or_refusal::prove(&visit.pickup, delivery).await?,
+    )
+    .await
 }

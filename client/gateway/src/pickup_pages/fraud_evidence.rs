@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use super::read_mail::{ReadError, answer, download, open};
 use super::request_context::Visit;
-use super::sign_decision::{self, OpenError};
+use super::sign_receipt_or_refusal::{self, OpenError};
 
 const PROOF: &str = "proof.cbor";
 const SEALED_MAIL: &str = "message.fairpost";
@@ -36,7 +36,9 @@ pub(super) async fn sealed_mail(visit: Visit) -> Response {
 
 async fn proof_file(visit: &Visit) -> Result<Response, ReadError> {
     expect_fraud(visit).await?;
-    let proof = sign_decision::prove_fraud(&visit.pickup, &visit.delivery).await.map_err(ReadError::Mail)?;
+    let proof = sign_receipt_or_refusal::prove_fraud(&visit.pickup, &visit.delivery)
+        .await
+        .map_err(ReadError::Mail)?;
     Ok(download(PROOF, "application/cbor", std::io::Cursor::new(proof.to_bytes()))?)
 }
 

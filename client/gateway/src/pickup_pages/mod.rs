@@ -37,7 +37,7 @@ mod read_mail;
 mod request_context;
 mod second_factor;
 mod sessions;
-mod sign_decision;
+mod sign_receipt_or_refusal;
 #[cfg(test)]
 mod tests;
 mod verify;

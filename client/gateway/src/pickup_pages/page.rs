@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::mail_viewer::render::Document;
 use super::request_context::{Reader, Visit};
-use crate::i18n::Texts;
+use crate::i18n::LocalizedTexts;
 
 const STYLE: &str = include_str!("style.css");
 const TEXT_STYLE: &str = include_str!("text.css");
@@ -150,7 +150,7 @@ fn respond(reader: &Reader, status: StatusCode, page: Markup) -> Response {
 }
 
 /// A size for people: `640 kB`, `1.2 MB`.
-pub(super) fn size(bytes: u64, texts: &Texts) -> String {
+pub(super) fn size(bytes: u64, texts: &LocalizedTexts) -> String {
     let (tenths, point) = (bytes / 100_000, if texts.code() == "en" { '.' } else { ',' });
     match tenths {
         0..10 => format!("{} kB", bytes.div_ceil(1000)),

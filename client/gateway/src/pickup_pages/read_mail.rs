@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 use super::mail_viewer::render::{Body as Text, RenderedMail};
 use super::mail_viewer::{Attachment, AttachmentRole, MailStructure, OmittedContent, attachment_names};
 use super::request_context::{Visit, no_mail};
-use super::sign_decision::{self, OpenError};
+use super::sign_receipt_or_refusal::{self, OpenError};
 use super::{certificate, fraud_evidence, page, sessions};
 use crate::mime;
 
@@ -106,7 +106,7 @@ pub(super) async fn open(visit: &Visit) -> Result<Spool, ReadError> {
     if !visit.may_read().await? {
         return Err(ReadError::Stranger);
     }
-    sign_decision::open(&visit.pickup, &visit.delivery).await.map_err(ReadError::Mail)
+    sign_receipt_or_refusal::open(&visit.pickup, &visit.delivery).await.map_err(ReadError::Mail)
 }
 
 /// Applies `work` to the structure of the opened mail, on a thread that may block. None if the mail can't be shown.

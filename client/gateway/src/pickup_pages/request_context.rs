@@ -12,14 +12,14 @@ use fairpost::{Address, Protocol, Timestamp, Verdict};
 use super::backends::Route;
 use super::{Pickup, page, sessions};
 use crate::brand::Brand;
-use crate::i18n::{Catalog, Texts};
+use crate::i18n::{Catalog, LocalizedTexts};
 use crate::model::{Delivery, Factor, Mail, Stage};
 use crate::smtp::ReturnPath;
 
 /// Somebody who reads a page.
 #[derive(Clone)]
 pub(super) struct Reader {
-    pub(super) texts: Texts,
+    pub(super) texts: LocalizedTexts,
     pub(super) languages: Catalog,
     pub(super) brand: Arc<Brand>,
     /// Whether the language was chosen on a page: then it goes on to the next one.
@@ -38,8 +38,9 @@ impl Reader {
     ) -> Self {
         let (languages, mut fields) = (&pickup.gateway.texts, uri.query().unwrap_or_default().split('&'));
         let chosen = fields.find_map(|field| languages.find(field.strip_prefix("lang=")?));
-        let wanted =
-            chosen.or_else(|| languages.accepted(header(headers, &ACCEPT_LANGUAGE))).map(Texts::code);
+        let wanted = chosen
+            .or_else(|| languages.accepted(header(headers, &ACCEPT_LANGUAGE)))
+            .map(LocalizedTexts::code);
         let (brand, texts) = pickup.gateway.presentation(customer, wanted.or(language).unwrap_or_default());
         Self { texts, languages: languages.clone(), brand, has_chosen: chosen.is_some() }
     }

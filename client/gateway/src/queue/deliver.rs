@@ -4,7 +4,7 @@ use anyhow::Context as _;
 use tokio::task::spawn_blocking;
 
 use crate::Gateway;
-use crate::i18n::Texts;
+use crate::i18n::LocalizedTexts;
 use crate::message::Invitation;
 use crate::model::{Mail, Progress, Stage};
 use crate::smtp::{Error, ReturnPath, message_id, page};
@@ -46,7 +46,7 @@ pub(super) async fn deliver(gateway: &Gateway, mail: Mail) -> anyhow::Result<Pro
 pub(super) async fn invitation<'i>(
     gateway: &'i Gateway,
     mail: &'i Mail,
-    texts: &'i Texts,
+    texts: &'i LocalizedTexts,
 ) -> anyhow::Result<Invitation<'i>> {
     let (config, delivery) = (&gateway.config, gateway.store.delivery_by_exchange(&mail.exchange).await?);
     Ok(Invitation {

@@ -12,7 +12,7 @@ use reqwest::{Client, ClientBuilder, StatusCode, Url};
 
 use super::{PATH, Sources};
 use crate::model::{address_hash, is_same};
-use crate::ssrf_guard::PublicAddresses;
+use crate::ssrf_guard::PublicOnlyResolver;
 use crate::store::Store;
 
 /// So long a directory may take to answer: Postfix waits meanwhile.
@@ -65,7 +65,7 @@ impl RemoteDirectories {
             ask_providers: sources.ask_providers,
             named: named.collect::<anyhow::Result<_>>()?,
             to_named: client().build()?,
-            to_public: client().https_only(true).dns_resolver(Arc::new(PublicAddresses)).build()?,
+            to_public: client().https_only(true).dns_resolver(Arc::new(PublicOnlyResolver)).build()?,
             answers: Mutex::new(LruCache::new(KEPT)),
             silent: Mutex::new(LruCache::new(KEPT)),
         })

@@ -75,11 +75,11 @@ impl PendingDelivery {
 
 /// The endpoints and calls in the database.
 #[derive(Clone)]
-pub(crate) struct Endpoints {
+pub(crate) struct WebhookStore {
     database: Database,
 }
 
-impl Endpoints {
+impl WebhookStore {
     pub(crate) fn new(store: &Store) -> Self {
         Self { database: store.database.clone() }
     }

@@ -12,7 +12,7 @@ use anyhow::Context as _;
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Url};
 
-use crate::ssrf_guard::{NOT_PUBLIC, PublicAddresses, is_public};
+use crate::ssrf_guard::{NOT_PUBLIC, PublicOnlyResolver, is_public};
 
 /// How long an endpoint may take to answer.
 pub(super) const PATIENCE: Duration = Duration::from_secs(20);
@@ -52,7 +52,7 @@ impl WebhookClient {
         };
         Ok(Self {
             internal: internal.iter().map(read).collect::<anyhow::Result<_>>()?,
-            to_public: client().https_only(true).dns_resolver(Arc::new(PublicAddresses)).build()?,
+            to_public: client().https_only(true).dns_resolver(Arc::new(PublicOnlyResolver)).build()?,
             to_internal: client().build()?,
         })
     }

@@ -29,7 +29,7 @@ use tokio::time::timeout;
 
 use crate::model::{Event, Mail, Progress, Stage};
 use crate::store::Store;
-use crate::store::webhooks::{Endpoint, Endpoints, PendingDelivery};
+use crate::store::webhooks::{Endpoint, PendingDelivery, WebhookStore};
 use crate::vault::Vault;
 use crate::{config, metrics};
 use client::{PATIENCE, WebhookClient};
@@ -51,7 +51,7 @@ const ABREAST: usize = 32;
 /// Calls customers' endpoints. A clone is cheap.
 #[derive(Clone)]
 pub struct Webhooks {
-    pub(crate) endpoints: Endpoints,
+    pub(crate) endpoints: WebhookStore,
     caller: WebhookClient,
     vault: Vault,
     under_way: Arc<Mutex<HashMap<String, usize>>>,
@@ -66,7 +66,7 @@ impl Webhooks {
     pub fn new(settings: Option<&config::Api>, store: &Store, vault: &Vault) -> anyhow::Result<Self> {
         let internal = settings.map_or(&[][..], |settings| &settings.internal_webhooks);
         let (endpoints, caller, vault) =
-            (Endpoints::new(store), WebhookClient::new(internal)?, vault.clone());
+            (WebhookStore::new(store), WebhookClient::new(internal)?, vault.clone());
         Ok(Self { endpoints, caller, vault, under_way: Arc::default() })
     }
 

@@ -41,7 +41,7 @@ impl From<Exit> for ExitCode {
 /// A command line that clap lets pass, and that makes no sense.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Usage(pub(crate) String);
+pub(crate) struct UsageError(pub(crate) String);
 
 /// What was given as a proof, and is none.
 #[derive(Debug, thiserror::Error)]
@@ -67,7 +67,7 @@ pub(crate) fn text(error: &anyhow::Error) -> String {
 /// The code for an error.
 pub(crate) fn of(error: &anyhow::Error) -> Exit {
     for cause in error.chain() {
-        if cause.is::<Usage>() {
+        if cause.is::<UsageError>() {
             return Exit::Usage;
         }
         if cause.is::<NotAProof>()

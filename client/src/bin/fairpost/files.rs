@@ -21,7 +21,7 @@ use fairpost::trust::{self, Trust};
 use fairpost_proto::ids::Span;
 
 use crate::duration::span;
-use crate::exit::Usage;
+use crate::exit::UsageError;
 use crate::trust_cache::{self, CachingClient};
 
 /// The caller's identity.
@@ -40,13 +40,13 @@ impl IdentityArgs {
 
 /// Which cluster.
 #[derive(Debug, Args)]
-pub(crate) struct Cluster {
+pub(crate) struct TrustFileArgs {
     /// The cluster's trust file, from a source that you trust.
     #[arg(long, value_name = "FILE", env = "FAIRPOST_CLUSTER", value_parser = named())]
     pub(crate) cluster: PathBuf,
 }
 
-impl Cluster {
+impl TrustFileArgs {
     pub(crate) fn load(&self) -> anyhow::Result<Trust> {
         load_trust(&self.cluster)
     }
@@ -66,11 +66,11 @@ pub(crate) fn load_identity(path: &Path) -> anyhow::Result<Identity> {
 
 /// A sealed mail, the cluster to ask about it, and the caller's identity.
 #[derive(Debug, Args)]
-pub(crate) struct Exchange {
+pub(crate) struct SealedMailArgs {
     #[command(flatten)]
     who: IdentityArgs,
     #[command(flatten)]
-    cluster: Cluster,
+    cluster: TrustFileArgs,
     /// The total timeout, across all servers: 30s, 2m. More than 30s also gives each server more time, for slow
     /// networks.
     #[arg(long, value_name = "TIME", default_value = "30s", env = "FAIRPOST_TIMEOUT", value_parser = span)]
@@ -80,14 +80,14 @@ pub(crate) struct Exchange {
     pub(crate) mail: PathBuf,
 }
 
-/// What [`Exchange`] names, read.
+/// What [`SealedMailArgs`] names, read.
 pub(crate) struct LoadedExchange {
     pub(crate) identity: Identity,
     pub(crate) client: CachingClient,
     pub(crate) mail: SealedMail,
 }
 
-impl Exchange {
+impl SealedMailArgs {
     /// Who asks, and the client that asks; the mail is not read. To be called in a Tokio runtime.
     pub(crate) fn asker(&self) -> anyhow::Result<(Identity, CachingClient)> {
         let (identity, trust) = (self.who.load()?, trust_cache::or_cached(self.cluster.load()?));
@@ -132,20 +132,20 @@ pub(crate) fn open(path: &Path) -> anyhow::Result<Box<dyn Read>> {
 }
 
 /// That at most one of the two is read from standard input: nothing would be left there for the other.
-pub(crate) fn not_both(first: &Path, second: &Path) -> Result<(), Usage> {
+pub(crate) fn not_both(first: &Path, second: &Path) -> Result<(), UsageError> {
     if is_dash(first) && is_dash(second) {
         let message = "only one input can come from standard input: give a file name for the other";
-        return Err(Usage(message.to_owned()));
+        return Err(UsageError(message.to_owned()));
     }
     Ok(())
 }
 
 /// That a result does not take the place of one of the files that it is made from, by whatever name: there may be no
 /// other copy.
-pub(crate) fn not_in_place(output: &Path, inputs: &[&Path]) -> Result<(), Usage> {
+pub(crate) fn not_in_place(output: &Path, inputs: &[&Path]) -> Result<(), UsageError> {
     let Some(place) = regular(output, io::stdout()) else { return Ok(()) };
     match inputs.iter().find(|input| regular(input, io::stdin()) == Some(place)) {
-        Some(input) => Err(Usage(format!(
+        Some(input) => Err(UsageError(format!(
             "the output would overwrite its input, {}: write it to another file",
             shown(input)
         ))),
@@ -217,13 +217,13 @@ pub(crate) fn shown(path: &Path) -> String {
 
 /// Where a result goes.
 #[derive(Debug, Args)]
-pub(crate) struct Output {
+pub(crate) struct OutputFileArgs {
     /// Write to this file instead of standard output. The file is written atomically.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
 
-impl Output {
+impl OutputFileArgs {
     fn file(&self) -> Option<&Path> {
         self.output.as_deref().filter(|path| !is_dash(path))
     }
@@ -240,7 +240,7 @@ impl Output {
         if self.file().is_none() && io::stdout().is_terminal() {
             let message =
                 "refusing to write this to a terminal: give --output FILE, or redirect standard output";
-            return Err(Usage(message.to_owned()).into());
+            return Err(UsageError(message.to_owned()).into());
         }
         Ok(())
     }

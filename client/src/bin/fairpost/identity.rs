@@ -15,7 +15,7 @@ use fairpost::{address, ca};
 use fairpost_proto::exchange_terms::Address;
 use fairpost_proto::ids::Timestamp;
 
-use crate::exit::{Exit, Usage};
+use crate::exit::{Exit, UsageError};
 use crate::files::{named, open, shown, write};
 use crate::show::print;
 use crate::trust_cache;
@@ -157,8 +157,8 @@ impl Subcommands {
 }
 
 /// The address that somebody typed. Says so if it is written otherwise from now on.
-fn read_address(typed: &str) -> Result<Address, Usage> {
-    let address = address::read(typed).map_err(|error| Usage(error.to_string()))?;
+fn read_address(typed: &str) -> Result<Address, UsageError> {
+    let address = address::read(typed).map_err(|error| UsageError(error.to_string()))?;
     if address.as_str() != typed {
         say!("The address is written {address} in certificates and mails.");
     }

@@ -56,7 +56,7 @@ enum Command {
     Show(receive::Show),
     Open(receive::Open),
     Refuse(receive::Refuse),
-    Post(proof_of_posting::Post),
+    Post(proof_of_posting::ProofOfPostingArgs),
     Withdraw(query::Withdraw),
     Status(query::Status),
     Watch(watch::Watch),

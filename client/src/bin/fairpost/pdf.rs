@@ -12,7 +12,7 @@ use fairpost::{SealedMail, armor, content_proof, saved_files};
 use fairpost_proto::ids::ExchangeId;
 use zeroize::Zeroizing;
 
-use crate::exit::Usage;
+use crate::exit::UsageError;
 use crate::files::{named, open, shown};
 
 /// The longest key or PIN file that is read.
@@ -125,7 +125,7 @@ impl Pdf {
         if found.size()? > MAX_SEALED as u64 {
             let message = "the opening is too large to embed in a certificate: leave out --opening, and give it \
                            to `fairpost verify`";
-            return Err(Usage(message.to_owned()).into());
+            return Err(UsageError(message.to_owned()).into());
         }
         let mut bytes = Vec::new();
         found.read_to_end(&mut bytes)?;
@@ -149,12 +149,14 @@ impl Pdf {
         let (Some(module), Some(token), Some(key)) =
             (&self.pkcs11_module, &self.pkcs11_token, &self.pkcs11_key)
         else {
-            return Err(Usage("--seal-cert requires --seal-key or --pkcs11-module".to_owned()).into());
+            return Err(UsageError("--seal-cert requires --seal-key or --pkcs11-module".to_owned()).into());
         };
         let pin = match &self.pkcs11_pin_file {
             Some(path) => read_secret(path)?,
             None => std::env::var(PIN_VARIABLE).map(Zeroizing::new).map_err(|_| {
-                Usage(format!("the token's PIN is missing: give --pkcs11-pin-file, or set {PIN_VARIABLE}"))
+                UsageError(format!(
+                    "the token's PIN is missing: give --pkcs11-pin-file, or set {PIN_VARIABLE}"
+                ))
             })?,
         };
         Ok(Key::pkcs11(module, token, key, pin.trim_end_matches(['\r', '\n'])))

@@ -11,7 +11,7 @@ use fairpost_proto::proof_of_posting::VerifiedPosting;
 use serde::Serialize;
 
 use crate::exit::Exit;
-use crate::files::{Exchange, Output, block_on, write};
+use crate::files::{OutputFileArgs, SealedMailArgs, block_on, write};
 use crate::pdf::Pdf;
 use crate::query::load_header;
 use crate::show::{VERSION, names, table};
@@ -26,19 +26,19 @@ use crate::trust_cache::CachingClient;
                   existed then, and who sent it to whom, but not that it arrived. `fairpost verify` verifies it, \
                   and with --mail also checks that a mail is the one that was posted."
 )]
-pub(crate) struct Post {
+pub(crate) struct ProofOfPostingArgs {
     #[command(flatten)]
-    exchange: Exchange,
+    exchange: SealedMailArgs,
     /// Write a human-readable certificate of posting: a PDF with the proof embedded.
     #[arg(long)]
     pdf: bool,
     #[command(flatten)]
     certificate: Pdf,
     #[command(flatten)]
-    output: Output,
+    output: OutputFileArgs,
 }
 
-impl Post {
+impl ProofOfPostingArgs {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         self.output.not_to_a_terminal()?;
         let inputs: Vec<_> = self.exchange.files().into_iter().chain(self.certificate.files()).collect();

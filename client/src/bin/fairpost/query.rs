@@ -13,8 +13,8 @@ use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Verdict};
 use serde::Serialize;
 
-use crate::exit::{Exit, Usage};
-use crate::files::{Exchange, LoadedExchange, Output, block_on, named, open, shown, write};
+use crate::exit::{Exit, UsageError};
+use crate::files::{LoadedExchange, OutputFileArgs, SealedMailArgs, block_on, named, open, shown, write};
 use crate::pdf::Pdf;
 use crate::show::{OutputFormat, VERSION, meaning, names, print, table, word};
 use crate::trust_cache::CachingClient;
@@ -25,7 +25,7 @@ use crate::verify::evidence::read_evidence;
 #[command(after_help = "Example:\n  fairpost withdraw --identity anna.id --cluster cluster.trust sealed.eml")]
 pub(crate) struct Withdraw {
     #[command(flatten)]
-    exchange: Exchange,
+    exchange: SealedMailArgs,
 }
 
 impl Withdraw {
@@ -40,7 +40,9 @@ impl Withdraw {
 
 /// Who asks, the client that asks, and the header of the mail that it is about: the rest may be missing. To be called
 /// in a Tokio runtime.
-pub(crate) fn load_header(exchange: &Exchange) -> anyhow::Result<(Identity, CachingClient, SealedMail)> {
+pub(crate) fn load_header(
+    exchange: &SealedMailArgs,
+) -> anyhow::Result<(Identity, CachingClient, SealedMail)> {
     let (identity, client) = exchange.asker()?;
     let mut input = open(&exchange.mail)?;
     let mail = SealedMail::read_header(&mut input).with_context(|| shown(&exchange.mail))?;
@@ -80,7 +82,7 @@ pub(crate) fn stands(verdict: Verdict, wanted: Verdict) -> anyhow::Result<Exit> 
 #[command(after_help = "Example:\n  fairpost status --identity anna.id --cluster cluster.trust sealed.eml")]
 pub(crate) struct Status {
     #[command(flatten)]
-    exchange: Exchange,
+    exchange: SealedMailArgs,
     #[command(flatten)]
     form: OutputFormat,
 }
@@ -131,7 +133,7 @@ impl Status {
 )]
 pub(crate) struct MakeProof {
     #[command(flatten)]
-    exchange: Exchange,
+    exchange: SealedMailArgs,
     /// Prove that the mail was accepted, but leave out the key that would let the proof's readers open it. For CMP2
     /// only.
     #[arg(long, conflicts_with = "opening")]
@@ -146,7 +148,7 @@ pub(crate) struct MakeProof {
     #[command(flatten)]
     certificate: Pdf,
     #[command(flatten)]
-    output: Output,
+    output: OutputFileArgs,
 }
 
 impl MakeProof {
@@ -167,7 +169,7 @@ impl MakeProof {
             if self.without_content && mail.terms().protocol == Protocol::Cmp1 {
                 let message =
                     "with protocol CMP1 the proof itself decrypts the mail: leave out --without-content";
-                return Err(Usage(message.to_owned()).into());
+                return Err(UsageError(message.to_owned()).into());
             }
             let (proof, report) = client.proof(&identity, &mail, disclosure).await?;
             let file = if self.pdf {

@@ -13,7 +13,7 @@ use fairpost_proto::evidence;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 
 use crate::exit::Exit;
-use crate::files::{Exchange, Output, block_on, named, not_in_place, sealed_mail, write};
+use crate::files::{OutputFileArgs, SealedMailArgs, block_on, named, not_in_place, sealed_mail, write};
 use crate::query::{no_verdict, stands};
 use crate::show::{MailSummary, OutputFormat, meaning};
 use crate::trust_cache;
@@ -82,9 +82,9 @@ impl Show {
 )]
 pub(crate) struct Open {
     #[command(flatten)]
-    exchange: Exchange,
+    exchange: SealedMailArgs,
     #[command(flatten)]
-    output: Output,
+    output: OutputFileArgs,
     /// Where to write a proof of fraud if the sealed content differs from what the sender signed [default:
     /// SEALED.ID.fraud, where ID is the start of the exchange's id].
     #[arg(long, value_name = "FILE", value_parser = named())]
@@ -165,7 +165,7 @@ fn keep(fraud: &Fraud, path: &Path) {
 #[command(after_help = "Example:\n  fairpost refuse --identity ben.id --cluster cluster.trust sealed.eml")]
 pub(crate) struct Refuse {
     #[command(flatten)]
-    exchange: Exchange,
+    exchange: SealedMailArgs,
 }
 
 impl Refuse {

@@ -22,13 +22,13 @@ use fairpost_proto::evidence;
 use fairpost_proto::ids::{Protocol, Span, Timestamp};
 
 use crate::duration::{in_units, span};
-use crate::exit::{Exit, Usage};
+use crate::exit::{Exit, UsageError};
 use crate::files::{
-    Cluster, IdentityArgs, ReadSeek, block_on, named, not_both, not_in_place, open_twice, shown,
+    IdentityArgs, ReadSeek, TrustFileArgs, block_on, named, not_both, not_in_place, open_twice, shown,
 };
 use crate::{proof_of_posting, trust_cache};
 use recipient::Recipient;
-use sealed_files::SealedFiles;
+use sealed_files::OutputDestination;
 
 /// Seal a mail: the recipient can open it only by signing a receipt.
 #[derive(Debug, Args)]
@@ -52,7 +52,7 @@ pub(crate) struct Seal {
     #[arg(long, value_name = "ADDRESS", value_parser = address::read)]
     to_address: Vec<Address>,
     #[command(flatten)]
-    cluster: Cluster,
+    cluster: TrustFileArgs,
     /// Who can read the mail once it is released. The default is cmp2 for recipients with a card.
     #[arg(long, value_enum, env = "FAIRPOST_PROTOCOL")]
     protocol: Option<Choice>,
@@ -96,8 +96,8 @@ enum Choice {
 
 /// Where the results go.
 struct Files {
-    mails: SealedFiles,
-    openings: Option<SealedFiles>,
+    mails: OutputDestination,
+    openings: Option<OutputDestination>,
 }
 
 impl Seal {
@@ -113,24 +113,24 @@ impl Seal {
                 "--protocol cmp2 requires the recipient's card (public key), but only the address {address} was given: \
                  ask for the card, or leave out --protocol"
             );
-            return Err(Usage(message).into());
+            return Err(UsageError(message).into());
         }
         let count = self.to.len() + self.to_address.len();
         if let Some(post) = &self.post {
             if count > 1 {
                 let message =
                     "--post supports only one recipient: seal the mails, and run `fairpost post` for each";
-                return Err(Usage(message.to_owned()).into());
+                return Err(UsageError(message.to_owned()).into());
             }
             not_in_place(post, &inputs)?;
         }
         let others = [&self.output, &self.post].into_iter().filter_map(Option::as_deref);
         let mut files = Files {
-            mails: SealedFiles::find(self.output.as_deref(), count, self.bare, &inputs)?,
+            mails: OutputDestination::find(self.output.as_deref(), count, self.bare, &inputs)?,
             openings: self
                 .opening
                 .as_deref()
-                .map(|path| SealedFiles::for_openings(path, count, &inputs, others))
+                .map(|path| OutputDestination::for_openings(path, count, &inputs, others))
                 .transpose()?,
         };
         let (identity, trust) = (self.who.load()?, trust_cache::or_cached(self.cluster.load()?));
@@ -148,7 +148,7 @@ impl Seal {
         recipients.iter().try_for_each(|recipient| recipient.check(&trust, now))?;
         for recipient in &recipients {
             if let Err(error) = self.seal(&identity, recipient, &trust, now, &mut draft, &mut files) {
-                files.openings.into_iter().chain([files.mails]).for_each(SealedFiles::take_back);
+                files.openings.into_iter().chain([files.mails]).for_each(OutputDestination::take_back);
                 let address = recipient.address();
                 return Err(error.context(format!(
                     "no mail was sealed (encrypted), because the one to {address} failed"
@@ -254,7 +254,7 @@ fn refusal(error: seal::Error) -> anyhow::Error {
     match error {
         seal::Error::Refused(evidence::Error::Lifetime { least, most, .. }) => {
             let (least, most) = (in_units(least), in_units(most));
-            Usage(format!("--expires: the cluster allows a deadline of {least} to {most}")).into()
+            UsageError(format!("--expires: the cluster allows a deadline of {least} to {most}")).into()
         }
         other => other.into(),
     }

@@ -22,8 +22,8 @@ use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::verify::{self, ContentCheck, Report};
 use serde::Serialize;
 
-use crate::exit::{self, Exit, Usage};
-use crate::files::{Cluster, named, not_both, not_in_place, open, shown, write};
+use crate::exit::{self, Exit, UsageError};
+use crate::files::{TrustFileArgs, named, not_both, not_in_place, open, shown, write};
 use crate::proof_of_posting;
 use crate::show::{OutputFormat, VERSION, meaning, names, table, word};
 use evidence::{Evidence, find_sealed, no_proof, read_evidence};
@@ -46,7 +46,7 @@ use extra_checks::ExtraChecks;
 )]
 pub(crate) struct Verify {
     #[command(flatten)]
-    cluster: Cluster,
+    cluster: TrustFileArgs,
     /// The sealed mail that the proof is about, to verify that it decrypts to what the sender signed. A delivery
     /// certificate has it embedded.
     #[arg(long, value_name = "SEALED")]
@@ -86,7 +86,7 @@ impl Verify {
         if let Some(Ok(Evidence { sealed: None, opening: None, .. })) = given {
             let message = "--output requires the sealed mail: give it with --mail, or a certificate that embeds \
                            it, or --opening";
-            return Err(Usage(message.to_owned()).into());
+            return Err(UsageError(message.to_owned()).into());
         }
         let (trust, mut annex) = (self.cluster.load()?, ExtraChecks::default());
         let mut evidence = match given.unwrap_or_else(|| read_evidence(&self.proof)) {
@@ -103,7 +103,7 @@ impl Verify {
             );
             annex.add_seal(&pdf, self.trusted_cas()?.as_ref());
         } else if self.seal_ca.is_some() {
-            return Err(Usage(format!(
+            return Err(UsageError(format!(
                 "--seal-ca requires a PDF delivery certificate, and {} is not one",
                 shown(&self.proof)
             ))
@@ -261,7 +261,7 @@ impl Verify {
     /// Judges a proof of misconduct: it is against servers, and no mail belongs to it.
     fn convict(&self, bytes: &[u8], trust: &Trust, annex: &ExtraChecks) -> anyhow::Result<Exit> {
         if self.mail.is_some() || self.opening.is_some() {
-            return Err(Usage(
+            return Err(UsageError(
                 "this is a proof of a server's misconduct: leave out --mail and --opening".into(),
             )
             .into());

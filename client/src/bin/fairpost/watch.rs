@@ -12,7 +12,7 @@ use tokio::io::Interest;
 use tokio::net::unix::pipe;
 
 use crate::exit::Exit;
-use crate::files::{Exchange, block_on};
+use crate::files::{SealedMailArgs, block_on};
 use crate::query::load_header;
 use crate::show::{OutputFormat, VERSION, meaning, word};
 
@@ -24,7 +24,7 @@ use crate::show::{OutputFormat, VERSION, meaning, word};
 #[command(after_help = "Example:\n  fairpost watch --identity anna.id --cluster cluster.trust sealed.eml")]
 pub(crate) struct Watch {
     #[command(flatten)]
-    exchange: Exchange,
+    exchange: SealedMailArgs,
     #[command(flatten)]
     form: OutputFormat,
 }

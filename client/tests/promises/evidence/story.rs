@@ -7,7 +7,7 @@ use fairpost::delivery_certificate::{self, Brand, Certificate, Event, EventKind,
 use fairpost::saved_files::Kind;
 use fairpost::{Identity, Proof, SealedMail, Span, Verdict, ca};
 use fairpost_proto::evidence::{MailReference, Nrr};
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::verdict_leaf::Leaf;
 
@@ -166,7 +166,7 @@ async fn authentication_is_read_from_the_receipt() {
     recipient.install(&issued, now).unwrap();
     let receipt = recipient.sign(Nrr(MailReference::to(mail.nro()))).unwrap();
     let anchors = &case.world.trust.view().constitution().anchors;
-    receipt.signer().verify_at(Level::FIRST, anchors, address.as_str(), now).unwrap();
+    receipt.signer().verify_at(FeatureLevel::FIRST, anchors, address.as_str(), now).unwrap();
     let plain = case.proof(Verdict::Released);
     let leaf = Leaf { evidence: Some(receipt.digest()), ..*plain.certificate.leaf() };
     let proof = Proof {

@@ -37,7 +37,7 @@ use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::request::Method;
 use fairpost_proto::threshold_signing::{self, KeyShare, Message, Token};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use futures::stream::StreamExt as _;
 use rand::rngs::OsRng;
@@ -407,7 +407,7 @@ fn far(outside: TcpListener, nodes: &mut JoinSet<()>) -> TcpListener {
 fn leaf(nro: &Signed<Nro>, verdict: Verdict, evidence: Option<&[u8]>, time: Timestamp) -> Leaf {
     Leaf {
         exchange: nro.payload().terms.exchange(),
-        round: Round::FIRST,
+        round: VotingRound::FIRST,
         verdict,
         time,
         nro: nro.digest(),

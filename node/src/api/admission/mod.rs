@@ -15,14 +15,14 @@
 //! 3. **Check**, before signatures are verified: one request for each core, and one client on half of the cores at most.
 //! 4. **Work** on the verdict: a concurrency limit for each party, for each source, and in total.
 //!
-//! Requests that need a verdict or a token also pass the `window`, which sheds load by latency. Under overload they
-//! pass it before the check, so that a rejection costs no signature verification. Those that it would shed at once
-//! skip all four stages ([`early_load_shedding`](super::exchange::early_load_shedding)).
+//! Requests that need a verdict or a token also pass the `concurrency_window`, which sheds load by latency. Under
+//! overload they pass it before the check, so that a rejection costs no signature verification. Those that it would
+//! shed at once skip all four stages ([`early_load_shedding`](super::exchange::early_load_shedding)).
 //!
 //! All stages but the first queue requests round-robin: among sources, then among the clients of a source. Limits apply
 //! per connection until its first valid signature, because anybody can put another's name on a request, and then per
 //! signing key. At the second stage they always apply per connection. All recipients without a certificate whom one
-//! sender names count as one client ([`ClientKey`]), because the sender may have invented them.
+//! sender names count as one client ([`ClientQuotaKey`]), because the sender may have invented them.
 //!
 //! Excess requests get `RESOURCE_EXHAUSTED`, `RetryInfo` and the reason `OVERLOADED` (`retry_backoff`). If a client
 //! ignores the retry delay until no more of its rejections can be held back, its connection is closed. A connection
@@ -36,18 +36,18 @@
 //!
 //! Memory is bounded. A flood from one client delays another by one turn at each stage (`tests/abuse`).
 
+pub(crate) mod concurrency_window;
 pub mod layer;
 mod retry_backoff;
 #[cfg(test)]
 mod tests;
-pub(crate) mod window;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
-use fairpost_api::tls::{ConcurrencyLimit, ConnectInfo, Connection, Source};
+use fairpost_api::tls::{ClientNetwork, ConcurrencyLimit, ConnectInfo, Connection};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::KeyId;
 use fairpost_proto::request;
@@ -55,13 +55,13 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 use tonic::{Request, Status};
 
-use self::layer::ArrivalPermit;
-use self::retry_backoff::{RETRY, Refusals};
-use self::window::Window;
+use self::concurrency_window::ConcurrencyWindow;
+use self::layer::InFlightRequestPermit;
+use self::retry_backoff::{RETRY, RejectedClients};
 use super::error;
 use crate::config::Limits;
-pub use crate::coordinator::ClientKey;
-use crate::host::fair_queue::{LimitScope, QueueFull, QueueLimits};
+pub use crate::coordinator::ClientQuotaKey;
+use crate::host::fair_queue::{ActiveAndTotalLimits, QueueFull, QueueLimits};
 use crate::host::fair_semaphore::{FairPermit, FairSemaphore, off_thread};
 
 /// How many refusals are remembered, and how many are held back at once.
@@ -75,7 +75,7 @@ const BEGINNING: usize = 32;
 /// How often a node that stops looks whether it has finished.
 const LOOK: Duration = Duration::from_millis(20);
 /// Members sign shares for each other: how many chunks of them may wait.
-const SHARES: LimitScope = LimitScope { working: usize::MAX, held: 4096 };
+const SHARES: ActiveAndTotalLimits = ActiveAndTotalLimits { working: usize::MAX, held: 4096 };
 
 /// Who asks, among those who come from one source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -83,14 +83,14 @@ pub(crate) enum ClientId {
     /// Somebody over the connection with this number, who has not proven anything yet.
     Connection(u64),
     /// Somebody whose request was found to hold.
-    Party(ClientKey),
+    Party(ClientQuotaKey),
 }
 
 #[derive(Clone)]
 pub(crate) struct Client {
-    pub(crate) source: Source,
+    pub(crate) source: ClientNetwork,
     connection: Option<Arc<Connection>>,
-    arrival: Option<ArrivalPermit>,
+    arrival: Option<InFlightRequestPermit>,
 }
 
 impl Client {
@@ -102,7 +102,7 @@ impl Client {
         Self::from(info, arrival)
     }
 
-    fn from(info: &ConnectInfo, arrival: Option<ArrivalPermit>) -> Self {
+    fn from(info: &ConnectInfo, arrival: Option<InFlightRequestPermit>) -> Self {
         let connection = Some(Arc::clone(&info.connection));
         Self { source: info.remote_addr.ip().into(), connection, arrival }
     }
@@ -114,7 +114,7 @@ impl Client {
         let claimed = connection.has_proven_any().then(|| signer(signed)).flatten();
         let proven = claimed.filter(|key| connection.has_proven(key));
         proven.map_or(ClientId::Connection(connection.number()), |key| {
-            ClientId::Party(ClientKey::Certified(key))
+            ClientId::Party(ClientQuotaKey::Certified(key))
         })
     }
 }
@@ -125,20 +125,20 @@ fn signer(signed: &[u8]) -> Option<KeyId> {
 }
 
 /// A turn to begin: the next of its source begins when it is dropped.
-pub(crate) type ParsePermit = FairPermit<Source, u64>;
+pub(crate) type ParsePermit = FairPermit<ClientNetwork, u64>;
 
 /// A turn at work, for as long as it is kept.
-pub(crate) type WorkPermit = FairPermit<Source, ClientId>;
+pub(crate) type WorkPermit = FairPermit<ClientNetwork, ClientId>;
 
 pub struct Admission {
-    pub(crate) window: Window,
+    pub(crate) window: ConcurrencyWindow,
     /// Among a source's connections.
-    begins: FairSemaphore<Source, u64>,
-    checks: FairSemaphore<Source, ClientId>,
-    work: FairSemaphore<Source, ClientId>,
+    begins: FairSemaphore<ClientNetwork, u64>,
+    checks: FairSemaphore<ClientNetwork, ClientId>,
+    work: FairSemaphore<ClientNetwork, ClientId>,
     shares: FairSemaphore<u16, ()>,
-    refusals: Mutex<Refusals<Source, Option<ClientId>>>,
-    held_back: Arc<ConcurrencyLimit<Source>>,
+    refusals: Mutex<RejectedClients<ClientNetwork, Option<ClientId>>>,
+    held_back: Arc<ConcurrencyLimit<ClientNetwork>>,
     clock: fn() -> Instant,
 }
 
@@ -152,7 +152,7 @@ impl Admission {
         let cores = available_parallelism().map_or(1, usize::from);
         let (all, source, party) =
             (limits.concurrent_requests, limits.requests_per_source, limits.requests_per_party);
-        let bound = |working: usize, held| LimitScope { working: working.max(1), held };
+        let bound = |working: usize, held| ActiveAndTotalLimits { working: working.max(1), held };
         // As many as can have arrived.
         let begins = QueueLimits {
             lane: bound(BEGINNING, limits.requests_per_connection as usize),
@@ -170,17 +170,17 @@ impl Admission {
             all: bound(all, all),
         };
         let shares = QueueLimits {
-            lane: LimitScope { working: cores, ..SHARES },
+            lane: ActiveAndTotalLimits { working: cores, ..SHARES },
             group: SHARES,
             all: bound(cores, SHARES.held),
         };
         Arc::new(Self {
-            window: Window::new(all),
+            window: ConcurrencyWindow::new(all),
             begins: FairSemaphore::new(begins),
             checks: FairSemaphore::new(checks),
             work: FairSemaphore::new(work),
             shares: FairSemaphore::new(shares),
-            refusals: Mutex::new(Refusals::new(REFUSALS)),
+            refusals: Mutex::new(RejectedClients::new(REFUSALS)),
             held_back: ConcurrencyLimit::new(REFUSALS_PER_SOURCE, REFUSALS),
             clock,
         })
@@ -215,7 +215,8 @@ impl Admission {
 
     /// Waits for the turn at work of whoever's request it is that this client has sent, and that was found to hold.
     pub(crate) async fn work(&self, client: &Client, who: ClientId) -> Result<WorkPermit, Status> {
-        if let (Some(connection), ClientId::Party(ClientKey::Certified(key))) = (&client.connection, who) {
+        if let (Some(connection), ClientId::Party(ClientQuotaKey::Certified(key))) = (&client.connection, who)
+        {
             connection.prove(key);
         }
         match self.work.take(client.source, who).await {
@@ -246,10 +247,10 @@ impl Admission {
             arrival.leave();
         }
         let what = match (full, who) {
-            (QueueFull::Lane, Some(ClientId::Party(ClientKey::Certified(_)))) => {
+            (QueueFull::Lane, Some(ClientId::Party(ClientQuotaKey::Certified(_)))) => {
                 "too many concurrent requests for this signing key"
             }
-            (QueueFull::Lane, Some(ClientId::Party(ClientKey::NamedBy(_)))) => {
+            (QueueFull::Lane, Some(ClientId::Party(ClientQuotaKey::NamedBy(_)))) => {
                 "too many concurrent requests from this sender's recipients without a certificate"
             }
             (QueueFull::Lane, _) => "too many concurrent requests on this connection",

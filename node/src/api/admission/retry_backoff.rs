@@ -41,7 +41,7 @@ pub(crate) struct Refusal {
 
 /// Remembers refusals of clients `W`, who come from sources `S`.
 #[derive(Debug)]
-pub(crate) struct Refusals<S, W> {
+pub(crate) struct RejectedClients<S, W> {
     most: usize,
     /// Until when a client was told to wait.
     told: HashMap<(S, W), Instant>,
@@ -49,7 +49,7 @@ pub(crate) struct Refusals<S, W> {
     haste: HashMap<S, Instant>,
 }
 
-impl<S: Copy + Eq + Hash, W: Eq + Hash> Refusals<S, W> {
+impl<S: Copy + Eq + Hash, W: Eq + Hash> RejectedClients<S, W> {
     /// Remembers at most so many clients, and so many sources.
     pub(crate) fn new(most: usize) -> Self {
         Self { most, told: HashMap::new(), haste: HashMap::new() }
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn who_waits_as_it_is_told_is_never_slowed() {
-        let mut refusals = Refusals::new(10);
+        let mut refusals = RejectedClients::new(10);
         let mut now = Instant::now();
         for _ in 0..1000 {
             let refusal = refusals.refuse(1, 1, now);
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn who_does_not_wait_is_slowed_and_nobody_else() {
-        let mut refusals = Refusals::new(10);
+        let mut refusals = RejectedClients::new(10);
         let now = Instant::now();
         assert_eq!(refusals.refuse(1, 1, now).hold, Duration::ZERO, "the first is an answer at once");
         let next = refusals.refuse(1, 1, now + millis(50));
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn haste_is_bounded_and_wears_off() {
-        let mut refusals = Refusals::new(10);
+        let mut refusals = RejectedClients::new(10);
         let now = Instant::now();
         let holds: Vec<_> = (0..10_000).map(|_| refusals.refuse(1, 1, now).hold).collect();
         assert_eq!(holds.iter().max(), Some(&MOST));
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn memory_is_bounded() {
-        let mut refusals = Refusals::new(2);
+        let mut refusals = RejectedClients::new(2);
         let now = Instant::now();
         for source in 0..100 {
             for _ in 0..3 {

@@ -27,7 +27,7 @@ pub(super) fn at_once(limits: &Limits) -> Arc<Admission> {
 }
 
 /// Has a source ask without waiting until it is told to wait for seconds: what it asks next comes too early.
-pub(super) fn hurry(admission: &Admission, source: Source) {
+pub(super) fn hurry(admission: &Admission, source: ClientNetwork) {
     for _ in 0..1000 {
         admission.refusals.lock().refuse(source, None, (admission.clock)());
     }
@@ -66,13 +66,13 @@ async fn a_key_is_a_client_where_a_signature_of_it_has_held_and_nowhere_else() {
     assert_eq!(here.claims(&own), nobody(&here));
     let [sender, recipient] =
         [&world.sender, &world.recipient].map(|person| cert_chain::key_id(&person.key.verifying_key()));
-    let party = ClientId::Party(ClientKey::Certified(sender));
+    let party = ClientId::Party(ClientQuotaKey::Certified(sender));
     drop(admission.work(&here, party).await.unwrap());
     assert_eq!(here.claims(&own), party);
     assert_eq!(here.claims(&foreign), nobody(&here));
     assert_eq!(elsewhere.claims(&own), nobody(&elsewhere));
     // Whom only a sender names has proven nothing for anybody.
-    drop(admission.work(&elsewhere, ClientId::Party(ClientKey::NamedBy(recipient))).await.unwrap());
+    drop(admission.work(&elsewhere, ClientId::Party(ClientQuotaKey::NamedBy(recipient))).await.unwrap());
     assert_eq!(elsewhere.claims(&foreign), nobody(&elsewhere));
 }
 
@@ -222,7 +222,7 @@ struct Flood<'a> {
 const FLOOD: (usize, usize) = (8, 100);
 
 impl<'a> Flood<'a> {
-    fn at(gate: &'a FairSemaphore<Source, ClientId>) -> Self {
+    fn at(gate: &'a FairSemaphore<ClientNetwork, ClientId>) -> Self {
         let clients = [(); FLOOD.0].map(|()| client(1));
         let mut flood = Self { waiting: VecDeque::new(), working: VecDeque::new(), refused: 0 };
         for client in clients.iter().flat_map(|client| std::iter::repeat_n(client, FLOOD.1)) {

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_api::tls::Slot;
+use fairpost_api::tls::ConcurrencyPermit;
 use fairpost_api::v1::{ExportEvidenceRequest, ExportEvidenceResponse};
 use fairpost_proto::evidence_log::{Header, frame};
 use fairpost_proto::ids::KeyId;
-use fairpost_proto::merkle::Frontier;
+use fairpost_proto::merkle::MerkleFrontier;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -16,9 +16,9 @@ use tonic::Status;
 use super::{AuditSource, replaced};
 use crate::api::error::{self, internal};
 use crate::history_replication::{entry_of, kept_of};
-use crate::host::background::Pacer;
+use crate::host::background_work::BackgroundThrottle;
 use crate::host::shutdown::halted;
-use crate::ledger::Block;
+use crate::ledger::VerdictBlock;
 use crate::signing::vote_tally::Tally;
 
 /// How many bytes are read and sent together, about: at most a record more.
@@ -84,7 +84,7 @@ impl Export {
         };
         let (next, until) = span(asked, source.ledger.state().sequence, &size_at)?;
         let before = next.saturating_sub(1);
-        let log = Frontier::at(&source.ledger, size_at(before)?).map_err(|_| replaced())?;
+        let log = MerkleFrontier::at(&source.ledger, size_at(before)?).map_err(|_| replaced())?;
         let header = Header {
             cluster: source.view.cluster(),
             epoch: source.view.epoch(),
@@ -135,7 +135,7 @@ impl Export {
 
     /// What is kept of the leaf at `place`.
     fn kept(&self, tally: &Tally, place: usize) -> Result<Vec<u8>, Status> {
-        let Block { log_size, leaves, .. } = tally.block();
+        let VerdictBlock { log_size, leaves, .. } = tally.block();
         let kept = kept_of(&self.source.ledger, tally, place).map_err(internal)?.ok_or_else(replaced)?;
         Ok(kept.to_bytes(log_size.saturating_sub(leaves.len() as u64).saturating_add(place as u64)))
     }
@@ -144,7 +144,7 @@ impl Export {
 /// The pieces of an export, each read when it is asked for; its place is free at the end.
 pub(in crate::api) fn stream(
     export: impl Pieces,
-    place: Slot<KeyId>,
+    place: ConcurrencyPermit<KeyId>,
     stop: watch::Receiver<bool>,
 ) -> BoxStream<'static, Result<ExportEvidenceResponse, Status>> {
     let first = Some((export, place, stop));
@@ -174,8 +174,11 @@ pub(in crate::api) fn stream(
 }
 
 /// The same pieces, with rests between them while the cluster makes new verdicts.
-pub(super) fn paced<T: Send + 'static>(pieces: BoxStream<'static, T>, pace: Pacer) -> BoxStream<'static, T> {
-    let next = async |(mut pieces, mut pace): (BoxStream<'static, T>, Pacer)| {
+pub(super) fn paced<T: Send + 'static>(
+    pieces: BoxStream<'static, T>,
+    pace: BackgroundThrottle,
+) -> BoxStream<'static, T> {
+    let next = async |(mut pieces, mut pace): (BoxStream<'static, T>, BackgroundThrottle)| {
         pace.rest().await;
         Some((pieces.next().await?, (pieces, pace)))
     };

@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::{AuditSource, code};
 use crate::api::error::{bad_field, internal};
-use crate::ledger::{Block, DecidedMails as _};
+use crate::ledger::{DecidedMails as _, VerdictBlock};
 use crate::signing::vote_tally::Tally;
 
 /// The most exchanges in an answer.
@@ -80,7 +80,7 @@ pub(super) fn page(source: &AuditSource, asked: &ListQuery) -> Result<ListExchan
     let (mut sequence, mut skip) = match asked.from {
         Some((sequence, place)) => (sequence, place),
         None => {
-            let reached = |block: &Block| block.time.millis() >= asked.since;
+            let reached = |block: &VerdictBlock| block.time.millis() >= asked.since;
             (source.ledger.first_entry(reached).map_err(internal)?, 0)
         }
     };

@@ -16,7 +16,7 @@ mod show;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_api::tls::{ConcurrencyLimit, Slot};
+use fairpost_api::tls::{ConcurrencyLimit, ConcurrencyPermit};
 use fairpost_api::v1::audit_server::Audit;
 use fairpost_api::v1::{
     ExchangeDetails, ExportEvidenceRequest, ExportEvidenceResponse, GetExchangeRequest, ListExchangesRequest,
@@ -32,7 +32,7 @@ use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 
 use super::auth::Authenticator;
-use super::epoch_engines::{Engines, named_epoch};
+use super::epoch_routing::{EnginesByEpoch, named_epoch};
 use super::error::{self, Answer};
 use crate::history_replication;
 use crate::host::fair_semaphore::off_thread;
@@ -60,7 +60,7 @@ pub struct AuditSource {
 
 pub struct AuditService {
     gate: Authenticator,
-    engines: Engines,
+    engines: EnginesByEpoch,
     history: history_replication::Handle,
     calls: Arc<ConcurrencyLimit<KeyId>>,
     exports: Arc<ConcurrencyLimit<KeyId>>,
@@ -70,7 +70,7 @@ pub struct AuditService {
 impl AuditService {
     pub fn new(
         gate: Authenticator,
-        engines: Engines,
+        engines: EnginesByEpoch,
         history: history_replication::Handle,
         halted: watch::Receiver<bool>,
     ) -> Self {
@@ -83,7 +83,7 @@ impl AuditService {
         &self,
         request: &Request<T>,
         places: &Arc<ConcurrencyLimit<KeyId>>,
-    ) -> Result<(KeyId, Slot<KeyId>), Status> {
+    ) -> Result<(KeyId, ConcurrencyPermit<KeyId>), Status> {
         let operator = self.gate.operator_alone(request)?;
         let full = || error::overloaded("too many concurrent audit requests", RETRY);
         Ok((operator, places.take(operator).ok_or_else(full)?))
@@ -149,7 +149,7 @@ impl Audit for AuditService {
 
 /// The exchange as the epoch has it in which it has come furthest.
 fn search(
-    engines: &Engines,
+    engines: &EnginesByEpoch,
     history: &history_replication::Handle,
     exchange: &fairpost_proto::ids::ExchangeId,
     addresses: bool,

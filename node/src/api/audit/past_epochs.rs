@@ -12,7 +12,7 @@ use super::{code, replaced};
 use crate::api::error::{self, internal};
 use crate::history_replication;
 use crate::host::clock;
-use crate::store::{self, Completeness, History};
+use crate::store::{self, EpochCompleteness, History};
 
 pub(in crate::api) struct PastExport {
     history: history_replication::Handle,
@@ -30,7 +30,7 @@ impl PastExport {
     /// Whether the history has a log of this epoch to give.
     pub(super) fn is_available(history: &history_replication::Handle, epoch: u32) -> bool {
         let state = history.state(epoch);
-        state.origin.is_some() && state.completeness != Completeness::Unfinished
+        state.origin.is_some() && state.completeness != EpochCompleteness::Unfinished
     }
 
     pub(in crate::api) fn begin(

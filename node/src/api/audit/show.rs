@@ -9,7 +9,7 @@ use tonic::Status;
 use super::{AuditSource, code, replaced};
 use crate::api::error::internal;
 use crate::host::clock;
-use crate::ledger::Exchange;
+use crate::ledger::DecidedMailRecord;
 
 pub(super) fn details(
     source: &AuditSource,
@@ -63,7 +63,7 @@ pub(super) fn describe(
 }
 
 /// One round; and whether all is here that a share takes.
-fn round(source: &AuditSource, exchange: &Exchange) -> Result<(ExchangeRound, bool), Status> {
+fn round(source: &AuditSource, exchange: &DecidedMailRecord) -> Result<(ExchangeRound, bool), Status> {
     let block = source.ledger.block(exchange.sequence).map_err(internal)?.ok_or_else(replaced)?;
     let (leaf, place) = (exchange.leaf, exchange.place as usize);
     let tally = source.witness.tally(&block).map_err(internal)?;

@@ -22,14 +22,14 @@ use tonic::codegen::{BoxFuture, Service, http};
 use tower::Layer;
 
 use crate::api::admission::Admission;
-use crate::api::body_inspection::peek;
-use crate::api::epoch_engines::Engines;
-use crate::ledger::Owner;
+use crate::api::epoch_routing::EnginesByEpoch;
+use crate::api::http_body_inspection::peek;
+use crate::ledger::DecidingEpoch;
 
 #[derive(Clone)]
 pub struct EarlyShedLayer {
     pub admission: Arc<Admission>,
-    pub engines: Engines,
+    pub engines: EnginesByEpoch,
 }
 
 impl EarlyShedLayer {
@@ -40,7 +40,7 @@ impl EarlyShedLayer {
         let message = single_message(&peek(request.body_mut())?)?;
         let info = request.extensions().get::<ConnectInfo>()?;
         let engine = self.engines.newest()?;
-        if engine.contact.ledger.tenure().owner_of(&message.nro) != Owner::This {
+        if engine.contact.ledger.tenure().owner_of(&message.nro) != DecidingEpoch::This {
             return None;
         }
         let rejection = engine.exchange.shed_at_once(info.remote_addr.ip().into(), method, &message)?;

@@ -15,7 +15,7 @@ use tonic::{Code, Request, Response, Status};
 use tonic_types::StatusExt as _;
 use tracing::debug;
 
-use crate::api::epoch_engines::ActiveEngine;
+use crate::api::epoch_routing::ActiveEngine;
 use crate::api::error;
 use crate::history_replication::{self, Peer};
 

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::cluster::Cluster;
 use super::mocks::{WAIT, in_front, may_call, members, options, shown_in_front};
-use crate::consensus::clocks::UnfitToLead;
+use crate::consensus::clocks::CannotLeadReason;
 use crate::consensus::codec::Encode as _;
 use crate::consensus::failure_detector::tests::suspicion;
 use crate::consensus::message::{self, AppendRequest, ElectionRequest, ElectionResponse, MessageHeader};
@@ -228,7 +228,7 @@ async fn a_node_that_was_rolled_back_follows_and_neither_votes_nor_stands() {
     let (cluster, leader, others) = working().await;
     let old = cluster.handle(leader);
     old.log().mark_rolled_back();
-    assert_eq!(old.unfit(), Some(UnfitToLead::SetBack), "it stamps nothing more");
+    assert_eq!(old.unfit(), Some(CannotLeadReason::SetBack), "it stamps nothing more");
     cluster.free();
     replaced(&cluster, &[leader, others[0], others[1], others[2]], leader).await;
     cluster.propose("after").await;

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::mocks::{self, Hub, WAIT, Wire, fixed_clock, may_call, members, options, settle};
 use crate::consensus::vote_grants::tests::electorate;
 use crate::consensus::{Handle, start};
-use crate::key_ceremony::leader_probe::ProbeRequester;
+use crate::key_ceremony::leader_progress_probe::ProbeRequester;
 use crate::key_ceremony::service::{MessageProposer, PeerLinks};
 use crate::key_ceremony::state_machine::CeremonyMachine;
 use crate::key_ceremony::testing;

@@ -9,10 +9,10 @@ use crate::consensus::LogRetention;
 use crate::consensus::log_store::{Error, LogStore};
 use crate::consensus::types::{Entry, LogId, Proposal, Vote};
 use crate::consensus::vote_grants::TermGrants;
-use crate::store::{Column, Database, DatabaseKind, Durability, Handle, WriteOps, Writer};
+use crate::store::{ColumnFamilySpec, Database, DatabaseKind, Durability, Handle, WriteOps, Writer};
 use crate::testing::until;
 
-const ENTRIES: Column = Column::new("entries");
+const ENTRIES: ColumnFamilySpec = ColumnFamilySpec::new("entries");
 
 fn entry(term: u64, index: u64, bytes: usize) -> Entry {
     let log_id = LogId::new(CommittedLeaderId::new(term, 1), index);

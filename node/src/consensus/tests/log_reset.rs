@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
-use fairpost_proto::log_reset::{self, EraId, EraStart, LedgerPoint, ResetVote};
+use fairpost_proto::log_reset::{self, EraId, LedgerPoint, LogResetAnnouncement, ResetVote};
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::{CommittedLeaderId, EntryPayload};
 
@@ -25,7 +25,7 @@ fn start(world: &World, number: u32, landmarks: &[LedgerPoint]) -> Vec<u8> {
     let call = |member: usize| Signed::sign(call.clone(), world.key(member), &world.identities[member]);
     let calls = (0..3).map(|member| call(member).bytes().to_vec()).collect();
     let starter = usize::from(log_reset::starter(&world.view, number));
-    let start = EraStart { era, chosen: 0, calls };
+    let start = LogResetAnnouncement { era, chosen: 0, calls };
     Signed::sign(start, world.key(starter), &world.identities[starter]).bytes().to_vec()
 }
 
@@ -50,9 +50,12 @@ async fn an_era_begins_whenever_a_node_is_killed() {
             let held = |sequence| fork::held(to, sequence, &world.view, ledger, log).map(|(left, _)| left);
             let (last, left) = fork::newest(to, 1, ledger, held).unwrap();
             witness.leave(&left).await.unwrap();
-            let footing =
-                crate::consensus::log_reset_numbering::ResetPosition::new(3, is_whole, parts.voters.clone())
-                    .unwrap();
+            let footing = crate::consensus::log_reset_numbering::PositionAfterLogReset::new(
+                3,
+                is_whole,
+                parts.voters.clone(),
+            )
+            .unwrap();
             ledger.undo_into(last, &footing).await.unwrap();
         }
         let begun = begins::resume_by(1, &parts).await.unwrap().unwrap();

@@ -33,11 +33,12 @@ use crate::consensus::vote_grants::VoteGrants;
 use crate::consensus::vote_grants::tests::electorate;
 use crate::consensus::{self, Handle, LogRetention, Member, Options, Refusal, start};
 use crate::store::{
-    self, Column, Database, DatabaseKind, Durability, MemoryBudget, Order, Sink, WriteOps, Writer,
+    self, ColumnFamilySpec, Database, DatabaseKind, Durability, MemoryBudget, Order, WriteBatchSink,
+    WriteOps, Writer,
 };
 
-const PAGES: Column = Column::new("pages");
-const META: Column = Column::new("meta");
+const PAGES: ColumnFamilySpec = ColumnFamilySpec::new("pages");
+const META: ColumnFamilySpec = ColumnFamilySpec::new("meta");
 
 /// A machine that writes each proposal on a page of its own. The outcome is the proposal's number.
 pub(in crate::consensus) struct Book {
@@ -66,7 +67,7 @@ fn failed(error: store::Error) -> state_machine_trait::Error {
 }
 
 impl Book {
-    pub(in crate::consensus) const COLUMNS: &'static [Column] = &[PAGES, META];
+    pub(in crate::consensus) const COLUMNS: &'static [ColumnFamilySpec] = &[PAGES, META];
 
     pub(in crate::consensus) fn new(db: Database, writer: store::Handle) -> Self {
         let (lacks, parted) = (Arc::new(AtomicBool::new(true)), Arc::default());
@@ -246,7 +247,7 @@ impl StagedSnapshot for Copied {
 /// A disk of which this hears before each write, and which may fail it.
 pub(in crate::consensus) struct Disk<F>(pub(in crate::consensus) Database, pub(in crate::consensus) F);
 
-impl<F: FnMut(Durability) -> Result<(), store::Error> + Send + 'static> Sink for Disk<F> {
+impl<F: FnMut(Durability) -> Result<(), store::Error> + Send + 'static> WriteBatchSink for Disk<F> {
     fn write(
         &mut self,
         ops: &mut dyn Iterator<Item = &WriteOps>,
@@ -559,7 +560,7 @@ pub(in crate::consensus) fn members(size: u64) -> BTreeMap<u64, Member> {
 }
 
 /// Opens a database, waiting while the last user lets go of it.
-pub(in crate::consensus) async fn open(path: &Path, columns: &[Column]) -> Database {
+pub(in crate::consensus) async fn open(path: &Path, columns: &[ColumnFamilySpec]) -> Database {
     let open = async {
         loop {
             match Database::open(path, columns, &MemoryBudget::new(8 << 20)) {

@@ -4,7 +4,7 @@ use std::future::ready;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Verdict;
 use futures::future::BoxFuture;
 
@@ -12,7 +12,7 @@ use super::truncation::Node;
 use crate::consensus::state_machine_trait::{
     ReplicatedStateMachine as _, Snapshot, SnapshotRecords, SnapshotStager as _, StagedSnapshot,
 };
-use crate::ledger::ClaimedPosition;
+use crate::ledger::UnverifiedSnapshotPosition;
 use crate::members::Members;
 use crate::messages::ReceivedVote;
 use crate::state_machine::LedgerMachine;
@@ -39,7 +39,7 @@ impl Members for Vouching {
         Box::pin(ready(votes.collect()))
     }
 
-    fn committed(&self, _: ClaimedPosition) -> BoxFuture<'static, usize> {
+    fn committed(&self, _: UnverifiedSnapshotPosition) -> BoxFuture<'static, usize> {
         Box::pin(ready(3))
     }
 }
@@ -115,7 +115,7 @@ async fn a_snapshot_tells_the_clusters_level() {
     leader.add(7, Some(leader.world.command(5, Verdict::Withdrawn).into())).await;
     let machine = machine(&returning, &[&leader]);
     send(&leader, &machine, usize::MAX).await.1.unwrap().install().await.unwrap();
-    assert_eq!(returning.ledger.level(&returning.world.view), Level::SECOND);
+    assert_eq!(returning.ledger.level(&returning.world.view), FeatureLevel::SECOND);
     assert_eq!(returning.records(), leader.records());
     // Versions that know no levels don't open it any more.
     let identity = std::fs::read_to_string(returning.path().join("node.json")).unwrap();

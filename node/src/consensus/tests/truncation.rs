@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::{self, ClientCommand, Command};
 use fairpost_proto::merkle;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
@@ -24,12 +24,12 @@ use crate::consensus::log_store::LogStore;
 use crate::consensus::state_machine_trait::{CommittedEntry, ReplicatedStateMachine as _, Snapshot};
 use crate::consensus::types::{Entry, LogId, Proposal, Vote};
 use crate::keys::MissingKeyShare;
-use crate::ledger::{DecidedMails as _, State, voting_round};
+use crate::ledger::{DecidedMails as _, LedgerState, voting_round};
 use crate::members::NoMembers;
+use crate::recovery::evidence_retention;
 use crate::recovery::fork::equivocation::EntryHeaders;
-use crate::recovery::fork::{self, Resubmitter, TruncationStep};
-use crate::recovery::retention;
-use crate::signing::store::{Receipt, Store as WitnessStore};
+use crate::recovery::fork::{self, CommandResubmitter, ForkTruncation};
+use crate::signing::store::{ObservedReceipt, Store as WitnessStore};
 use crate::signing::{self, misbehavior};
 use crate::state_machine::{LedgerMachine, SnapshotBoundary};
 use crate::store::{self, DatabaseKind, Durability, Ledger, Writer};
@@ -144,16 +144,16 @@ impl Node {
     }
 
     /// Has seen the receipt of this exchange.
-    async fn see_receipt(&self, number: u8, seen: Timestamp) -> Receipt {
+    async fn see_receipt(&self, number: u8, seen: Timestamp) -> ObservedReceipt {
         let ClientCommand { nro, evidence, .. } = self.world.command(number, Verdict::Released);
-        let receipt = Receipt { seen, signed: evidence.map(|nrr| (nro, nrr)) };
+        let receipt = ObservedReceipt { seen, signed: evidence.map(|nrr| (nro, nrr)) };
         self.witness.put_receipt(&self.world.exchange(number), &receipt).await.unwrap();
         receipt
     }
 
     /// What drops evidence after so long.
-    fn retention(&self, keep: Span) -> retention::Service {
-        retention::Service::new(self.ledger.clone(), self.witness.clone(), keep)
+    fn retention(&self, keep: Span) -> evidence_retention::Service {
+        evidence_retention::Service::new(self.ledger.clone(), self.witness.clone(), keep)
     }
 
     /// Has all handed in again that was in branches, at this time, to leaders that lie so. Gives its ledger.
@@ -192,7 +192,7 @@ async fn a_node_goes_back_whenever_it_is_killed() {
             node.log.plan(to).await.unwrap();
             // It was killed after so many halves of steps, of an entry each.
             for half in 0..done {
-                let TruncationStep { to, left, position } =
+                let ForkTruncation { to, left, position } =
                     fork::step(to, 1, &node.world.view, &node.ledger, &node.log).unwrap();
                 if half % 2 == 0 {
                     node.witness.leave(&left).await.unwrap();
@@ -252,7 +252,7 @@ async fn what_a_node_leaves_at_a_time_is_bounded() {
     assert!(last.size() > signed, "{} bytes, {signed} of them signed", last.size());
     let two = last.size() + before.size();
     for (most, count) in [(0, 1), (two - 1, 1), (two, 2)] {
-        let TruncationStep { to, left, .. } = step(most);
+        let ForkTruncation { to, left, .. } = step(most);
         assert_eq!((to, left.len() as u64), (ENTRIES - count, count), "at most {most} bytes");
     }
 }
@@ -280,7 +280,7 @@ impl Order {
     }
 }
 
-impl Resubmitter for Order {
+impl CommandResubmitter for Order {
     fn bring_in(&self, demand: ClientCommand) -> BoxFuture<'static, Result<(), String>> {
         if self.lies(usize::from(demand.verdict == Verdict::Expired)) {
             return Box::pin(async { Ok(()) });
@@ -335,7 +335,7 @@ async fn a_round_that_was_opened_in_a_branch_alone_is_opened_again() {
 async fn what_operators_ordered_in_a_branch_comes_again() {
     let mut node = Node::with(ENTRIES).await;
     let certificate = node.world.recipient.chain.certificates()[0].clone();
-    let raise = node.world.upgrade(Level::NEWEST.get(), 3);
+    let raise = node.world.upgrade(FeatureLevel::NEWEST.get(), 3);
     let (revoke, refused) =
         (node.world.revocation(&node.world.recipient, 3), node.world.revocation(&node.world.sender, 1));
     for (index, command) in (100..).zip([raise, revoke, refused]) {
@@ -343,12 +343,12 @@ async fn what_operators_ordered_in_a_branch_comes_again() {
     }
     let (view, ledger) = (node.world.view.clone(), node.ledger.clone());
     let is_revoked = || ledger.is_revoked(&Digest::of(&certificate)).unwrap();
-    assert!(is_revoked() && ledger.level(&view) == Level::NEWEST);
+    assert!(is_revoked() && ledger.level(&view) == FeatureLevel::NEWEST);
     node.truncate_fork(1).await.unwrap();
-    assert!(!is_revoked() && ledger.level(&view) == Level::FIRST);
+    assert!(!is_revoked() && ledger.level(&view) == FeatureLevel::FIRST);
     assert_eq!(node.witness.left_commands().unwrap().len(), 2, "what too few have approved is nothing");
     node.resubmit(None, [false; 3]).await;
-    assert!(is_revoked() && ledger.level(&view) == Level::NEWEST);
+    assert!(is_revoked() && ledger.level(&view) == FeatureLevel::NEWEST);
     let blocks = (2..=ledger.last()).map(|sequence| ledger.block(sequence).unwrap().unwrap());
     let mut revoking = blocks.filter(|block| !block.revocations.is_empty());
     assert!(revoking.all(|block| block.raised.is_some()), "servers of before know no revocations");
@@ -388,9 +388,15 @@ async fn what_opened_a_round_is_left_without_what_nobody_has_read() {
         let opening = node.witness.left_opening(&leaf.exchange, leaf.round).unwrap().unwrap();
         assert!(opening.size() < BALLAST, "{}: {} bytes", leaf.verdict, opening.size());
         let nro = voting_round::nro(&opening).unwrap();
-        let again =
-            voting_round::open(Level::NEWEST, &node.world.view, &nro, Round::FIRST, &opening, leaf.time)
-                .unwrap();
+        let again = voting_round::open(
+            FeatureLevel::NEWEST,
+            &node.world.view,
+            &nro,
+            VotingRound::FIRST,
+            &opening,
+            leaf.time,
+        )
+        .unwrap();
         assert_eq!(again, leaf);
     }
 }
@@ -533,8 +539,12 @@ async fn what_was_cut_off_still_convicts() {
     node.truncate_fork(0).await.unwrap();
     let Node { world, log, folder, .. } = node;
     let first = |seconds, leader| {
-        let entry =
-            world.entry(leader, &State::empty(), after(seconds), &[world.command(1, Verdict::Released)]);
+        let entry = world.entry(
+            leader,
+            &LedgerState::empty(),
+            after(seconds),
+            &[world.command(1, Verdict::Released)],
+        );
         // Wherever it stands now.
         let payload = EntryPayload::Normal(Proposal(Bytes::from(entry)));
         Entry { log_id: LogId::new(CommittedLeaderId::new(2, 1), 40), payload }
@@ -561,7 +571,7 @@ async fn heads_that_contradict_each_other_convict_and_others_do_not() {
     // Of the first entry, as this leader would have stamped it.
     let first = |leader, seconds| {
         let command = world.command(1, Verdict::Released);
-        log_entry::head(&world.entry(leader, &State::empty(), after(seconds), &[command])).unwrap()
+        log_entry::head(&world.entry(leader, &LedgerState::empty(), after(seconds), &[command])).unwrap()
     };
     let forged = Signed::sign(*first(0, 14).payload(), *first(0, 14).signer(), &world.identities[1]);
     for harmless in [first(0, 13), first(1, 14), forged] {
@@ -636,7 +646,7 @@ async fn what_the_ledger_drops_the_witness_store_drops_too() {
     node.retention(Span::from_seconds(1)).drop_due().await.unwrap();
     assert_eq!([&twice, &refused, &last].map(of), [0, 0, 1]);
     assert_eq!(node.witness.left_openings().unwrap().len(), 0);
-    assert_eq!(node.witness.receipt(&refused).unwrap(), Some(Receipt { signed: None, ..receipt }));
+    assert_eq!(node.witness.receipt(&refused).unwrap(), Some(ObservedReceipt { signed: None, ..receipt }));
     let kept = node.witness.receipt(&last).unwrap().unwrap();
     assert!(kept.signed.is_some(), "{kept:?}");
     assert_eq!((node.witness.kept_from().unwrap(), node.ledger.kept_from().unwrap()), (4, 4));
@@ -679,7 +689,10 @@ async fn what_never_got_a_verdict_is_dropped_too() {
         assert_eq!([&decided, &last, &never].map(signed), [true, kept, kept]);
         assert_eq!((left(), node.witness.left(&twice).unwrap().is_empty()), (branch, !kept));
     }
-    assert_eq!(node.witness.receipt(&never).unwrap(), Some(Receipt { seen: after(12), signed: None }));
+    assert_eq!(
+        node.witness.receipt(&never).unwrap(),
+        Some(ObservedReceipt { seen: after(12), signed: None })
+    );
 }
 
 #[tokio::test]

@@ -40,7 +40,7 @@ use super::{EpochHandover, Error, Options};
 use crate::ledger::{HandoverStage, VotedMails, votes_at_epoch_end};
 use crate::reconfiguration::backoff::{self, Backoff, persist};
 use crate::reconfiguration::fetch_previous_epoch_votes::ClaimFetcher;
-use crate::signing::store::Index;
+use crate::signing::store::MailIndex;
 use crate::store::IdPage;
 
 impl EpochHandover {
@@ -101,7 +101,7 @@ impl EpochHandover {
     fn write_claims(&self) -> Result<VotedMails, Error> {
         let Options { files, ledger, witness, .. } = &*self.own;
         let kept = ledger.tenure().claimed_before();
-        let voted = IdPage::chain(|from| witness.exchange_ids(Index::Voted, from));
+        let voted = IdPage::chain(|from| witness.exchange_ids(MailIndex::Voted, from));
         let lists =
             vec![voted, IdPage::chain(|from| ledger.exchange_ids(from)), kept.exchanges(&IdPage::FIRST)?];
         Ok(files.put_claims(kept.since, votes_at_epoch_end::merge(lists, 1))?)

@@ -19,8 +19,8 @@ use tonic::Code;
 use tracing::{debug, info};
 
 use super::import::{answered, client, is_transient};
-use super::{Error, StateImporter, combine};
-use crate::host::background;
+use super::{Error, StateImporter, merge_member_reports};
+use crate::host::background_work;
 use crate::reconfiguration::backoff::{self, Backoff};
 use crate::store::{History, IdPage};
 
@@ -84,7 +84,7 @@ impl StateImporter {
         let times = lists.collect::<FuturesUnordered<_>>().take(quorum.q()).collect().await;
         let verdicts =
             self.history.verdicts_before(self.epoch()).ok_or(Error::Invalid("the history is damaged"))?;
-        let completion = (combine::since(times, quorum.f()), verdicts);
+        let completion = (merge_member_reports::since(times, quorum.f()), verdicts);
         self.store.put_completion(completion).await?;
         let _ = self.completion.set(completion);
         info!(
@@ -100,7 +100,7 @@ impl StateImporter {
         let mut next = store.state(epoch).proved_until + 1;
         while next <= last {
             let store = store.clone();
-            let read = background::spawn_for(last - next, move || {
+            let read = background_work::spawn_for(last - next, move || {
                 let (mut leaves, mut sequence) = (Vec::new(), next);
                 while sequence <= last && leaves.len() < IdPage::SIZE {
                     let entry = store.entry(epoch, sequence)?.ok_or(Error::Invalid(
@@ -164,7 +164,7 @@ impl StateImporter {
 
     async fn inherit_all(self: &Arc<Self>, exchanges: Vec<ExchangeId>) -> Result<(), Error> {
         let history = self.history.clone();
-        let lacking = background::spawn_for(exchanges.len() as u64 + 1, move || {
+        let lacking = background_work::spawn_for(exchanges.len() as u64 + 1, move || {
             let lacking = exchanges.into_iter().filter_map(|id| match history.has(&id) {
                 Ok(has) => (!has).then_some(Ok(id)),
                 Err(error) => Some(Err(error)),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use fairpost_api::v1::{GetClosingResponse, ListExchangeIdsRequest, ListExchangeIdsResponse, LogPrefix};
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::log_entry::Command;
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tonic::Status;
@@ -13,13 +13,13 @@ use tracing::warn;
 
 use super::{Error, StateImporter};
 use crate::history_replication;
-use crate::host::background;
+use crate::host::background_work;
 use crate::ledger::{DecidedMails as _, PreviousEpochState as _};
 use crate::members::error;
 use crate::reconfiguration::backoff::Backoff;
 use crate::signing;
 use crate::signing::records::{StateFromEarlierEpochs, UndecidedMailState};
-use crate::signing::store::Index;
+use crate::signing::store::MailIndex;
 use crate::store::{IdPage, Ledger};
 
 /// The most prefixes in a request that are looked at.
@@ -137,7 +137,7 @@ impl StateExporter {
             certificate: certificate.map(|certificate| certificate.to_bytes()).unwrap_or_default(),
             evidence: evidence.into_iter().map(|demand| Command::Party(demand).to_bytes()).collect(),
             receipt_millis: receipt.map(Timestamp::millis),
-            voted_round: self.witness.voted_round(exchange)?.max(inherited.voted).map_or(0, Round::get),
+            voted_round: self.witness.voted_round(exchange)?.max(inherited.voted).map_or(0, VotingRound::get),
             is_blocked: inherited.is_blocked,
             since_millis: inherited.since.millis(),
         }))
@@ -164,7 +164,7 @@ impl StateExporter {
 
     async fn find_outside(&self) -> Result<Vec<ExchangeId>, Error> {
         let (mut outside, size) = (Vec::new(), self.ledger.state().log.size());
-        for index in Index::ALL {
+        for index in MailIndex::ALL {
             let mut next = Some(IdPage::FIRST);
             while let Some(from) = next {
                 let (ledger, witness) = (self.ledger.clone(), self.witness.clone());
@@ -176,7 +176,7 @@ impl StateExporter {
                     }
                     Ok::<_, Error>(IdPage { ids: lacking, next })
                 };
-                let page = background::spawn_for(size, read).await??;
+                let page = background_work::spawn_for(size, read).await??;
                 outside.extend(page.ids);
                 next = page.next;
             }

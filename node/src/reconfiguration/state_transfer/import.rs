@@ -15,7 +15,7 @@ use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::threshold_signing::{Message, Token};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::QuorumCertificate;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -29,13 +29,13 @@ use tonic::{Code, Response, Status};
 use tracing::{debug, info};
 
 use super::Error;
-use super::combine::{MemberSummary, combine};
+use super::merge_member_reports::{MemberMailReport, combine};
 use crate::host::clock;
 use crate::host::keyed_lock::KeyedLock;
 use crate::ledger::{Ownership, PreviousEpochState};
 use crate::members::{self, calls::connect};
 use crate::messages::EVIDENCE;
-use crate::signing::records::{Receipt, StateFromEarlierEpochs};
+use crate::signing::records::{ObservedReceipt, StateFromEarlierEpochs};
 use crate::signing::store::Store;
 use crate::{history_replication, signing};
 
@@ -76,7 +76,11 @@ struct Answers {
 
 enum Finding {
     Decided(VerdictRecord),
-    Undecided { inherited: StateFromEarlierEpochs, evidence: Vec<ClientCommand>, receipt: Option<Receipt> },
+    Undecided {
+        inherited: StateFromEarlierEpochs,
+        evidence: Vec<ClientCommand>,
+        receipt: Option<ObservedReceipt>,
+    },
 }
 
 impl StateImporter {
@@ -227,20 +231,20 @@ impl StateImporter {
                 .map(Finding::Decided)
                 .ok_or(Error::Invalid("its token comes without a valid record"));
         }
-        let summaries = all.iter().zip(&certificates).map(|(answer, certificate)| MemberSummary {
+        let summaries = all.iter().zip(&certificates).map(|(answer, certificate)| MemberMailReport {
             certified: certificate.as_ref().and_then(|it| Some((it.epoch()?, it.leaf().round))),
             receipt: answer.receipt_millis.and_then(Timestamp::from_millis),
             is_blocked: answer.is_blocked,
             since: Timestamp::from_millis(answer.since_millis).unwrap_or(Timestamp::MAX),
         });
-        let summaries: Vec<MemberSummary> = summaries.collect();
+        let summaries: Vec<MemberMailReport> = summaries.collect();
         let combined = combine(&summaries, self.before.quorum().f());
         let certificate = combined.highest.and_then(|place| certificates.get(place)?.clone());
         let own_receipt = own.and_then(|own| summaries.get(own)?.receipt);
         let seen = combined.receipt.into_iter().chain(own_receipt).min();
         let receipt = seen.and_then(|seen| Some((seen, self.timely_receipt(exchange, seen, &evidence)?)));
         let certified = certificate.as_ref().and_then(|certificate| named(certificate.leaf()));
-        let voted = own.and_then(|own| Round::new(all.get(own)?.voted_round));
+        let voted = own.and_then(|own| VotingRound::new(all.get(own)?.voted_round));
         let inherited = StateFromEarlierEpochs {
             since: combined.since,
             is_blocked: combined.is_blocked,
@@ -251,7 +255,7 @@ impl StateImporter {
         Ok(Finding::Undecided {
             evidence: submitted.filter(|_| !inherited.is_blocked).collect(),
             inherited,
-            receipt: receipt.map(|(seen, demand)| Receipt {
+            receipt: receipt.map(|(seen, demand)| ObservedReceipt {
                 seen,
                 signed: demand.evidence.clone().map(|nrr| (demand.nro.clone(), nrr)),
             }),

@@ -1,21 +1,21 @@
 //! Resubmits operators' commands from a truncated fork, because the operators were told that they succeeded.
 
 use fairpost_proto::cluster_view::View;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::log_entry::{Command, Entry};
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::upgrade::ApprovedUpgrade;
 use tracing::{debug, info};
 
-use super::{AGAIN, Error, Resubmitter};
+use super::{AGAIN, CommandResubmitter, Error};
 use crate::ledger::DecidedMails as _;
 use crate::signing::store::Store;
 use crate::store::Ledger;
 
 /// What a command brings about.
 enum Aim {
-    Level(Level),
+    Level(FeatureLevel),
     /// That this certificate counts no more.
     Revoked(Digest),
 }
@@ -45,7 +45,7 @@ pub(super) async fn resubmit(
     view: &View,
     ledger: &Ledger,
     witness: &Store,
-    orders: &impl Resubmitter,
+    orders: &impl CommandResubmitter,
 ) -> Result<(), Error> {
     let all = witness.left_commands()?.into_iter();
     let mut due: Vec<(Aim, Command)> =

@@ -56,7 +56,7 @@ impl Cluster<'_> {
         Signed::sign(call, self.world.key(member), &self.world.identities[member])
     }
 
-    fn begun(&self, starter: u16, start: EraStart) -> ResetStartingPoint {
+    fn begun(&self, starter: u16, start: LogResetAnnouncement) -> ResetStartingPoint {
         let starter = usize::from(starter);
         let signed = Signed::sign(start, self.world.key(starter), &self.world.identities[starter]);
         log_reset::check(&self.view, &signed).unwrap()
@@ -103,7 +103,11 @@ impl Cluster<'_> {
             let agree = all.iter().all(|(_, call)| call.payload().era.number == number);
             if liar == Liar::Parts && agree && log_reset::starter(&self.view, number) == LIAR {
                 let calls = all.iter().map(|(_, call)| call.bytes().to_vec()).collect();
-                let start = EraStart { era: EraId::new(&self.view, number), chosen: u64::from(LIAR), calls };
+                let start = LogResetAnnouncement {
+                    era: EraId::new(&self.view, number),
+                    chosen: u64::from(LIAR),
+                    calls,
+                };
                 let beginning = self.begun(LIAR, start);
                 if self.members[0].calls.begins(LIAR, &beginning, 0, after(0)) {
                     self.begin(0, &beginning);

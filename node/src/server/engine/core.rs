@@ -14,23 +14,23 @@ use super::{Setting, Tasks};
 use crate::api::raft::{RaftTransport, connections};
 use crate::consensus::{self, VoterSet, purge, sequencer};
 use crate::coordinator::RequestCoordinator;
-use crate::coordinator::leader_probes::{self, LeaderProbes};
-use crate::coordinator::progress_timers::Timers;
+use crate::coordinator::leader_progress_probes::{self, LeaderProbes};
+use crate::coordinator::progress_timers::PendingCommandTimers;
 use crate::host::clock;
 use crate::key_ceremony::Paths;
 use crate::keys::{KeySource, ShareAvailability};
 use crate::ledger::HandoverStage;
 use crate::members::{MemberClients, Members};
 use crate::reconfiguration::change_driver;
-use crate::reconfiguration::epoch_files::{ConfirmedConfig, Files};
+use crate::reconfiguration::epoch_files::{ConfirmedConfig, EpochFilePaths};
 use crate::reconfiguration::state_transfer::StateImporter;
 use crate::recovery::fork::equivocation::EntryHeaders;
-use crate::recovery::log_reset::PendingCommands;
-use crate::recovery::{apply_log_reset, fork, log_reset, retention};
+use crate::recovery::log_reset::PendingCommandCount;
+use crate::recovery::{apply_log_reset, evidence_retention, fork, log_reset};
 use crate::server::Error;
 use crate::server::options::raft_options;
 use crate::server::raft_log_access::WitnessLogReader;
-use crate::signing::collect_shares::Collector;
+use crate::signing::collect_shares::SignatureShareCollector;
 use crate::signing::records::SigningState;
 use crate::signing::{
     self, ForkSignals, combine_shares, misbehavior, verdict_signature_replication, voting_rounds,
@@ -115,7 +115,7 @@ pub(super) async fn start(
     let needed = Arc::new(WitnessLogReader { witness: witness.clone(), ledger: ledger.clone() });
     tasks.spawn(purge::Service::new(purge::Options { consensus: raft.clone(), needed }).run(tasks.halted()));
     let retaining =
-        retention::Service::new(ledger.clone(), witness_store.clone(), view.parameters().retention);
+        evidence_retention::Service::new(ledger.clone(), witness_store.clone(), view.parameters().retention);
     tasks.spawn(retaining.run(tasks.halted()));
     let handing_in = fork::resubmit(Arc::clone(&view), ledger.clone(), witness_store, contact.clone());
     tasks.spawn_vital("failed to resubmit the requests from a truncated fork", handing_in);
@@ -150,7 +150,7 @@ fn restore_tenure(
     setting: &Setting<'_>,
 ) -> Result<(Option<ConfirmedConfig>, Option<ConfirmedConfig>), Error> {
     let (files, trust, tenure) =
-        (Files::new(&setting.config.data), setting.trust, setting.disks.ledger.tenure());
+        (EpochFilePaths::new(&setting.config.data), setting.trust, setting.disks.ledger.tenure());
     let (own, next) = (files.own()?, files.next()?);
     change_driver::end_epoch(tenure, files.successor(trust)?.as_ref(), next.as_ref());
     if files.is_frozen() {
@@ -274,12 +274,13 @@ fn start_contact(
         witness.blame().clone(),
         Arc::clone(&members),
     );
-    let collector = Collector::new(witness.clone(), combiner, copies.clone(), Arc::clone(&members));
+    let collector =
+        SignatureShareCollector::new(witness.clone(), combiner, copies.clone(), Arc::clone(&members));
     let (stuck, reports) = voting_rounds::reports();
     tasks.spawn(sequencing.run());
     tasks.spawn(combining.run());
     tasks.spawn(copying.run(collector.clone(), witness.clone(), tasks.halted()));
-    tasks.spawn(leader_probes::pass_on(consensus.clone(), Arc::clone(&peers)));
+    tasks.spawn(leader_progress_probes::pass_on(consensus.clone(), Arc::clone(&peers)));
     let contact = RequestCoordinator {
         view: Arc::clone(view),
         ledger: ledger.clone(),
@@ -290,10 +291,10 @@ fn start_contact(
         collector: collector.clone(),
         rounds: stuck,
         trials: LeaderProbes::default(),
-        timers: Timers::default(),
+        timers: PendingCommandTimers::default(),
         drain: host.drain.clone(),
         space: disks.space.clone(),
-        waiting: PendingCommands::default(),
+        waiting: PendingCommandCount::default(),
     };
     let options = voting_rounds::Options { witness, collector, members, lead: Arc::new(contact.clone()) };
     tasks.spawn(voting_rounds::Service::new(options, reports).run(tasks.halted()));

@@ -19,17 +19,17 @@ use super::{Setting, Tasks};
 use crate::api::admin::AdminService;
 use crate::api::audit;
 use crate::api::auth::Authenticator;
-use crate::api::epoch_engines::ActiveEngine;
+use crate::api::epoch_routing::ActiveEngine;
 use crate::api::exchange::ExchangeService;
 use crate::api::peer::PeerService;
 use crate::api::raft::RaftService;
-use crate::api::verdict_signatures::TokensService;
+use crate::api::verdict_signatures::VerdictSignatureService;
 use crate::api::watch::Watchers;
 use crate::disk_space;
 use crate::key_ceremony::Paths;
 use crate::key_ceremony::service::{CeremonyService, Stage};
 use crate::reconfiguration::change_driver::ChangeDriver;
-use crate::reconfiguration::epoch_files::Files;
+use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::handover::{self, EpochHandover};
 use crate::reconfiguration::next_epoch::NextEpoch;
 use crate::reconfiguration::sign_next_config::NextConfigSigner;
@@ -103,7 +103,7 @@ pub(super) fn start(
 /// Starts this epoch's part in the changes before and after it.
 fn start_member(setting: &Setting<'_>, core: &Core, tasks: &mut Tasks) -> Result<Arc<ChangeDriver>, Error> {
     let Setting { host, config, trust, index, .. } = *setting;
-    let (contact, files) = (&core.contact, Files::new(&config.data));
+    let (contact, files) = (&core.contact, EpochFilePaths::new(&config.data));
     let newest = core.next.as_ref().map_or_else(|| Arc::clone(trust), |next| Arc::new(next.trust.clone()));
     let newest = watch::Sender::new(newest);
     let hand_over = EpochHandover::new(handover::Options {
@@ -164,8 +164,8 @@ fn routes(
     let raft = ConsensusServer::new(raft)
         .max_decoding_message_size(limits::CONSENSUS)
         .max_encoding_message_size(limits::CONSENSUS);
-    let (view, calls) = (Arc::clone(&contact.view), TokensService::places());
-    let tokens = TokensService { gate: gate.clone(), admission: admission(), view, copies, calls };
+    let (view, calls) = (Arc::clone(&contact.view), VerdictSignatureService::places());
+    let tokens = VerdictSignatureService { gate: gate.clone(), admission: admission(), view, copies, calls };
     let (calls, halted) = (PeerService::places(), halted.clone());
     let peer =
         PeerService { gate: gate.clone(), admission: admission(), contact, heads, healing, calls, halted };

@@ -29,7 +29,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use fairpost_proto::cose::Signed as Cose;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::quorum::Quorum;
 use fairpost_proto::vote::Vote;
 use tracing::error;
@@ -103,7 +103,7 @@ impl ForkDetector {
 
 /// Where a member with these votes of others goes.
 #[derive(Debug, Default)]
-pub(crate) struct ForkAction {
+pub(crate) struct ForkRecoveryPlan {
     pub(crate) last: u64,
     /// Who is to be asked whether it has the entry behind the last one, which this member can't have.
     pub(crate) ask: Vec<u16>,
@@ -112,9 +112,9 @@ pub(crate) struct ForkAction {
 }
 
 impl<F: EngineInputs> Engine<F> {
-    pub(crate) fn look_for_branch(&mut self) -> Result<ForkAction, F::Error> {
+    pub(crate) fn look_for_branch(&mut self) -> Result<ForkRecoveryPlan, F::Error> {
         let (vouched, last) = (self.checkpoint(), self.past.facts.last());
-        let mut direction = ForkAction { last, ..ForkAction::default() };
+        let mut direction = ForkRecoveryPlan { last, ..ForkRecoveryPlan::default() };
         if vouched > last {
             return Ok(direction);
         }
@@ -148,7 +148,7 @@ impl<F: EngineInputs> Engine<F> {
         differing.remove(&self.past.member.index);
         let (view, vain) = (&self.past.member.view, self.past.facts.unsuccessful_truncations()?);
         let quorum = view.quorum();
-        if vain >= BEFORE_ERA && quorum.f() > 0 && self.past.facts.level(view) > Level::FIRST {
+        if vain >= BEFORE_ERA && quorum.f() > 0 && self.past.facts.level(view) > FeatureLevel::FIRST {
             return Ok(direction);
         }
         if self.others.must_leave(differing.len(), quorum, vain, self.now.instant) {

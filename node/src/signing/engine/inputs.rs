@@ -5,18 +5,18 @@ use std::fmt::Debug;
 
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed as Cose;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
 use fairpost_proto::log_entry::{ClientCommand, Entry};
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 
-use crate::ledger::{Block, Exchange, ExchangeStatus};
+use crate::ledger::{DecidedMailRecord, DecidedMailStatus, VerdictBlock};
 use crate::signing::records::{
-    ChosenBallot, QuorumCertificateLocation, Receipt, StateFromEarlierEpochs, StoredRoundChange,
+    ChosenBallot, ObservedReceipt, QuorumCertificateLocation, StateFromEarlierEpochs, StoredRoundChange,
 };
-use crate::signing::safety_rules::{LogHead, PriorSignatures, Refusal};
+use crate::signing::safety_rules::{MerkleTreeHead, PriorSignatures, Refusal};
 use crate::signing::vote_tally::CountedVote;
 
 /// This server signs nothing now, and why.
@@ -31,41 +31,48 @@ pub(crate) trait EngineInputs {
     /// The number of what this member has signed last.
     fn number(&self) -> Result<u64, Self::Error>;
     /// The longest evidence log that it has signed.
-    fn log(&self) -> Result<Option<LogHead>, Self::Error>;
+    fn log(&self) -> Result<Option<MerkleTreeHead>, Self::Error>;
     /// The last entry that it has chosen a ballot for.
     fn last_chosen(&self) -> Result<u64, Self::Error>;
     /// Whether it has chosen a ballot under this sequence, whatever stood there: none if not, else whether it was for any leaf.
     fn chose(&self, sequence: u64) -> Result<Option<bool>, Self::Error>;
     /// The ballot that it chose for just this block.
-    fn chosen(&self, block: &Block) -> Result<Option<ChosenBallot>, Self::Error>;
+    fn chosen(&self, block: &VerdictBlock) -> Result<Option<ChosenBallot>, Self::Error>;
     /// What it has signed about an exchange in this round.
-    fn signed(&self, exchange: &ExchangeId, round: Round) -> Result<PriorSignatures, Self::Error>;
+    fn signed(&self, exchange: &ExchangeId, round: VotingRound) -> Result<PriorSignatures, Self::Error>;
     /// The exchanges of which it has promised a round.
     fn all_promised(&self) -> Result<Vec<ExchangeId>, Self::Error>;
     /// What it has stated for an exchange and round.
-    fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<StoredRoundChange>, Self::Error>;
+    fn stated(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<Option<StoredRoundChange>, Self::Error>;
     /// What it has acknowledged for an exchange and round: the number, and the leaf's hash.
-    fn acknowledged(&self, exchange: &ExchangeId, round: Round)
-    -> Result<Option<(u64, Digest)>, Self::Error>;
+    fn acknowledged(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<Option<(u64, Digest)>, Self::Error>;
 
     /// The stored votes on an entry.
-    fn votes(&self, block: &Block) -> Result<Vec<CountedVote>, Self::Error>;
+    fn votes(&self, block: &VerdictBlock) -> Result<Vec<CountedVote>, Self::Error>;
     /// The votes on this entry that came with the ledger, if that was by a snapshot up to it.
-    fn checkpoint_votes(&self, block: &Block) -> Result<Vec<CountedVote>, Self::Error>;
+    fn checkpoint_votes(&self, block: &VerdictBlock) -> Result<Vec<CountedVote>, Self::Error>;
     /// The stored acknowledgements of a quorum for an exchange and round.
     fn acknowledgements(
         &self,
         exchange: &ExchangeId,
-        round: Round,
+        round: VotingRound,
     ) -> Result<Vec<Cose<CertificateAcknowledgement>>, Self::Error>;
     /// Where the certificate of an exchange's highest round lies.
     fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, Self::Error>;
     /// The certificate of the highest round that another member handed over.
     fn received_bundle(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificate>, Self::Error>;
     /// The block of a branch that was left, or of a certificate, by its [`name`](crate::signing::records::name).
-    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<Block>, Self::Error>;
+    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<VerdictBlock>, Self::Error>;
     /// The first receipt that was seen for an exchange.
-    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<Receipt>, Self::Error>;
+    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ObservedReceipt>, Self::Error>;
     /// Evidence for an exchange beside the ledger's: of branches that were left, and what came with certificates.
     fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Self::Error>;
 
@@ -82,12 +89,12 @@ pub(crate) trait EngineInputs {
     /// The last entry that came by a snapshot.
     fn taken(&self) -> u64;
     /// By which rules the ledger judges its next entry.
-    fn level(&self, view: &View) -> Level;
+    fn level(&self, view: &View) -> FeatureLevel;
     /// What an entry added.
-    fn block(&self, sequence: u64) -> Result<Option<Block>, Self::Error>;
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<ExchangeStatus>, Self::Error>;
+    fn block(&self, sequence: u64) -> Result<Option<VerdictBlock>, Self::Error>;
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailStatus>, Self::Error>;
     /// An exchange as each of its rounds had it.
-    fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<Exchange>, Self::Error>;
+    fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<DecidedMailRecord>, Self::Error>;
     /// Whether the members of this epoch decide this exchange, which is in the ledger.
     fn is_of_this_epoch(&self, exchange: &ExchangeId) -> Result<bool, Self::Error> {
         let _ = exchange;

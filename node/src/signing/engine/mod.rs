@@ -6,9 +6,9 @@
 //! Each event is a method call. Its effects go into two lists, returned by [`Engine::take_write`] and
 //! [`Engine::take_messages`]:
 //!
-//! 1. a [`Write`] must be synced before it is passed to [`Engine::synced`], and only that call produces the signatures
-//!    that depend on it;
-//! 2. a [`Message`] can be sent immediately.
+//! 1. a [`DurableWrite`] must be synced before it is passed to [`Engine::synced`], and only that call produces the
+//!    signatures that depend on it;
+//! 2. an [`OutgoingMessage`] can be sent immediately.
 //!
 //! So no signature can be sent before the decision to sign is durable. The driver ([`super::actor`],
 //! [`super::simulation`]) performs one write at a time, in order.
@@ -22,20 +22,20 @@
 //!
 //! Those of [`super`], which [`super::simulation`] checks on this code.
 
+mod disk_rollback_check;
 mod fork_detection;
 mod inputs;
-mod output;
-mod rollback_check;
+mod own_signed_messages;
 mod round_change;
+mod side_effects;
 mod signature_shares;
-mod signed_history;
 mod votes;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Instant;
 
 use fairpost_proto::ids::{ExchangeId, Timestamp};
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 
 use super::metrics;
 use super::records::SigningState;
@@ -44,9 +44,9 @@ use super::safety_rules::Refusal;
 use super::vote_tally::{ReceivedVote, Tally};
 pub(crate) use fork_detection::PARTED_TIME;
 pub(crate) use inputs::{EngineInputs, SigningDisabled};
-pub(crate) use output::{LogEvent, Message, Write};
+pub(crate) use own_signed_messages::{OwnSignedMessages, SigningIdentity};
 pub(crate) use round_change::ROUND_TIME;
-pub(crate) use signed_history::{Member, SignedHistory};
+pub(crate) use side_effects::{DurableWrite, OutgoingMessage, ThrottledLogEvent};
 pub(crate) use votes::{AddVoteResult, BATCH as VOTED_TOGETHER};
 
 /// A contested exchange behind where it was ordered: the sequence of its entry, and how many before it are contested there. So the newest is
@@ -64,7 +64,7 @@ pub(crate) struct ClockReading {
 
 /// One member's protocol.
 pub(crate) struct Engine<F> {
-    past: SignedHistory<F>,
+    past: OwnSignedMessages<F>,
     now: ClockReading,
     /// Once it is closed for a reason other than a locked share, it is never opened again.
     state: SigningState,
@@ -89,21 +89,21 @@ pub(crate) struct Engine<F> {
     /// Since when this member has promised a round of these exchanges, without a token and without that round in the log.
     promised: BTreeMap<ContestedPosition, Instant>,
     /// The later rounds that came lately, the last of each exchange, and since when they are known here: also where their tallies are forgotten.
-    later: HashMap<ExchangeId, (Round, Instant)>,
+    later: HashMap<ExchangeId, (VotingRound, Instant)>,
     /// What the others have signed, as against this ledger.
     others: fork_detection::ForkDetector,
     /// The last entry of whose log a quorum has signed the root, whether or not that is on disk.
     vouched: u64,
     /// The next entry about which others are asked because no quorum has signed the log after it.
     unvouched: u64,
-    writes: VecDeque<Write>,
-    messages: Vec<Message>,
+    writes: VecDeque<DurableWrite>,
+    messages: Vec<OutgoingMessage>,
 }
 
 impl<F: EngineInputs> Engine<F> {
     /// The engine of a member that stands so after a start.
     pub(crate) fn new(
-        past: SignedHistory<F>,
+        past: OwnSignedMessages<F>,
         state: SigningState,
         incomplete: usize,
         now: ClockReading,
@@ -113,7 +113,7 @@ impl<F: EngineInputs> Engine<F> {
         let mut engine = Self {
             past,
             now,
-            state: rollback_check::begin(state, quorum),
+            state: disk_rollback_check::begin(state, quorum),
             told: BTreeMap::new(),
             edition,
             tallies: HashMap::new(),
@@ -133,7 +133,7 @@ impl<F: EngineInputs> Engine<F> {
         };
         // What else it has lost nobody knows.
         if matches!(engine.state, SigningState::Lost { .. } | SigningState::RolledBack { .. }) {
-            engine.messages.push(Message::SetBack);
+            engine.messages.push(OutgoingMessage::SetBack);
         }
         engine
     }
@@ -150,12 +150,12 @@ impl<F: EngineInputs> Engine<F> {
             self.tallies.clear();
             self.since.clear();
             // Each takes up again what it waits for.
-            self.messages.push(Message::WakeAll);
+            self.messages.push(OutgoingMessage::WakeAll);
         }
     }
 
     /// What must be on disk next.
-    pub(crate) fn take_write(&mut self) -> Option<Write> {
+    pub(crate) fn take_write(&mut self) -> Option<DurableWrite> {
         self.writes.pop_front()
     }
 
@@ -164,32 +164,32 @@ impl<F: EngineInputs> Engine<F> {
     }
 
     /// What is to be sent and told.
-    pub(crate) fn take_messages(&mut self) -> Vec<Message> {
+    pub(crate) fn take_messages(&mut self) -> Vec<OutgoingMessage> {
         std::mem::take(&mut self.messages)
     }
 
     /// This is on disk, synced. What follows from it is written and sent next.
-    pub(crate) fn synced(&mut self, write: Write) -> Result<(), F::Error> {
+    pub(crate) fn synced(&mut self, write: DurableWrite) -> Result<(), F::Error> {
         match write {
-            Write::Ballots { edition, blocks, .. } => self.have_voted(edition, blocks),
-            Write::Certificates { tallies, .. } => self.have_certified(tallies),
-            Write::Acknowledged { fresh, leaves } => {
+            DurableWrite::Ballots { edition, blocks, .. } => self.have_voted(edition, blocks),
+            DurableWrite::Certificates { tallies, .. } => self.have_certified(tallies),
+            DurableWrite::Acknowledged { fresh, leaves } => {
                 metrics::acknowledged(fresh.len());
                 self.send_acknowledgements(leaves)
             }
-            Write::Quorums(quorums) => {
+            DurableWrite::Quorums(quorums) => {
                 self.have_confirmed(quorums);
                 Ok(())
             }
-            Write::Statement { exchange, .. } => self.have_stated(&exchange),
-            Write::RolledBack { .. } => Ok(()),
+            DurableWrite::Statement { exchange, .. } => self.have_stated(&exchange),
+            DurableWrite::RolledBack { .. } => Ok(()),
         }
     }
 
     /// Keeps in mind that something was not signed, and why.
-    fn refuse(&mut self, asked: SignatureKind, exchange: &ExchangeId, round: Round, refusal: &Refusal) {
+    fn refuse(&mut self, asked: SignatureKind, exchange: &ExchangeId, round: VotingRound, refusal: &Refusal) {
         let (exchange, refusal) = (*exchange, refusal.clone());
-        self.messages.push(Message::Refused { asked, exchange, round, refusal });
+        self.messages.push(OutgoingMessage::Refused { asked, exchange, round, refusal });
     }
 
     /// For how long something has been so since then.

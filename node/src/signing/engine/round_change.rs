@@ -8,18 +8,21 @@ use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::ids::{ExchangeId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, NewRoundJustification};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
 use tracing::{error, info};
 
-use super::{ContestedPosition, Engine, EngineInputs, LogEvent, Message, SigningDisabled, Write};
-use crate::ledger::{Block, Exchange, ExchangeStatus, voting_round};
+use super::{
+    ContestedPosition, DurableWrite, Engine, EngineInputs, OutgoingMessage, SigningDisabled,
+    ThrottledLogEvent,
+};
+use crate::ledger::{DecidedMailRecord, DecidedMailStatus, VerdictBlock, voting_round};
 use crate::messages::signer::SignerError;
 use crate::signing::metrics;
 use crate::signing::records::{StoredRoundChange, UndecidedMailState};
 use crate::signing::refusals::SignatureKind;
 use crate::signing::safety_rules::{self, GroundsForNewRound, Refusal, VotingRoundStatus};
-use crate::signing::vote_tally::{Problem, Tally};
+use crate::signing::vote_tally::{InvalidVoteReason, Tally};
 
 /// How long a round gets to be decided before a statement for the next one is given.
 pub(crate) const ROUND_TIME: Duration = Duration::from_secs(1);
@@ -54,8 +57,8 @@ impl<F: EngineInputs> Engine<F> {
     }
 
     /// Where this entry gives an exchange a later round, nothing more is to come of the rounds before.
-    pub(super) fn supersede_earlier(&mut self, block: &Block) -> Result<(), F::Error> {
-        for leaf in block.leaves.iter().filter(|leaf| leaf.round > Round::FIRST) {
+    pub(super) fn supersede_earlier(&mut self, block: &VerdictBlock) -> Result<(), F::Error> {
+        for leaf in block.leaves.iter().filter(|leaf| leaf.round > VotingRound::FIRST) {
             for earlier in self.past.facts.rounds(&leaf.exchange)? {
                 if earlier.leaf.round < leaf.round {
                     self.supersede(earlier.sequence, &earlier.leaf);
@@ -74,10 +77,10 @@ impl<F: EngineInputs> Engine<F> {
     }
 
     /// The later rounds in this entry have their time from now on.
-    pub(super) fn begin_later(&mut self, block: &Block) {
+    pub(super) fn begin_later(&mut self, block: &VerdictBlock) {
         let now = self.now.instant;
         self.later.retain(|_, (_, since)| now.saturating_duration_since(*since) < LATELY);
-        let leaves = block.leaves.iter().filter(|leaf| leaf.round > Round::FIRST);
+        let leaves = block.leaves.iter().filter(|leaf| leaf.round > VotingRound::FIRST);
         self.later.extend(leaves.map(|leaf| (leaf.exchange, (leaf.round, now))));
     }
 
@@ -134,7 +137,7 @@ impl<F: EngineInputs> Engine<F> {
         if fresh.is_empty() {
             return self.send_acknowledgements(leaves);
         }
-        self.writes.push_back(Write::Acknowledged { fresh, leaves });
+        self.writes.push_back(DurableWrite::Acknowledged { fresh, leaves });
         Ok(())
     }
 
@@ -142,7 +145,7 @@ impl<F: EngineInputs> Engine<F> {
     pub(super) fn send_acknowledgements(&mut self, leaves: Vec<Leaf>) -> Result<(), F::Error> {
         let own = leaves.iter().filter_map(|leaf| self.past.own_acknowledgement(leaf).transpose());
         let own: Vec<Cose<CertificateAcknowledgement>> = own.collect::<Result<_, _>>()?;
-        self.messages.push(Message::Acknowledge(own.clone()));
+        self.messages.push(OutgoingMessage::Acknowledge(own.clone()));
         let mut quorums = Vec::new();
         for own in own {
             quorums.extend(self.confirm(self.past.member.index, own)?.ok().flatten());
@@ -158,8 +161,10 @@ impl<F: EngineInputs> Engine<F> {
         &mut self,
         from: u16,
         signed: Cose<CertificateAcknowledgement>,
-    ) -> Result<Result<Option<(ExchangeStatus, Vec<Cose<CertificateAcknowledgement>>)>, Problem>, F::Error>
-    {
+    ) -> Result<
+        Result<Option<(DecidedMailStatus, Vec<Cose<CertificateAcknowledgement>>)>, InvalidVoteReason>,
+        F::Error,
+    > {
         let view = Arc::clone(&self.past.member.view);
         let (exchange, signer) = (signed.payload().exchange, *signed.signer());
         // Those of a round that is not the last here come too early or too late: they will be asked for. Evidence isn't read: whoever
@@ -180,14 +185,19 @@ impl<F: EngineInputs> Engine<F> {
             Ok(None) => Ok(Ok(None)),
             Err(problem) => {
                 let said = problem.to_string();
-                let report = LogEvent::AcknowledgementIgnored { from, signer, exchange, problem: said };
-                self.messages.push(Message::Report(report));
-                let is_forged = matches!(problem, Problem::Signer(SignerError::Signature(_)));
+                let report =
+                    ThrottledLogEvent::AcknowledgementIgnored { from, signer, exchange, problem: said };
+                self.messages.push(OutgoingMessage::Report(report));
+                let is_forged = matches!(problem, InvalidVoteReason::Signer(SignerError::Signature(_)));
                 if is_forged {
                     let what = format!(
                         "an acknowledgement for exchange {exchange} with a forged signature of {signer}"
                     );
-                    self.messages.push(Message::Forged { from, what, bytes: signed.bytes().to_vec() });
+                    self.messages.push(OutgoingMessage::Forged {
+                        from,
+                        what,
+                        bytes: signed.bytes().to_vec(),
+                    });
                 }
                 Ok(if is_forged || problem.is_foreign() { Err(problem) } else { Ok(None) })
             }
@@ -197,17 +207,17 @@ impl<F: EngineInputs> Engine<F> {
     /// Has the acknowledgements of quorums stored.
     pub(crate) fn keep_quorums(
         &mut self,
-        quorums: Vec<(ExchangeStatus, Vec<Cose<CertificateAcknowledgement>>)>,
+        quorums: Vec<(DecidedMailStatus, Vec<Cose<CertificateAcknowledgement>>)>,
     ) {
         if !quorums.is_empty() {
-            self.writes.push_back(Write::Quorums(quorums));
+            self.writes.push_back(DurableWrite::Quorums(quorums));
         }
     }
 
     /// They are on disk.
     pub(super) fn have_confirmed(
         &mut self,
-        quorums: Vec<(ExchangeStatus, Vec<Cose<CertificateAcknowledgement>>)>,
+        quorums: Vec<(DecidedMailStatus, Vec<Cose<CertificateAcknowledgement>>)>,
     ) {
         for (last, _) in quorums {
             if let Some(tally) = self.tallies.get_mut(&last.sequence)
@@ -220,7 +230,7 @@ impl<F: EngineInputs> Engine<F> {
     }
 
     /// Decides to state for this round of an exchange, by the rules, if that is not done yet. Once it is on disk, [`Engine::statement`] has it.
-    pub(crate) fn state_round(&mut self, exchange: &ExchangeId, round: Round) -> Result<(), F::Error> {
+    pub(crate) fn state_round(&mut self, exchange: &ExchangeId, round: VotingRound) -> Result<(), F::Error> {
         self.check_open()?;
         if self.past.facts.stated(exchange, round)?.is_some() {
             return Ok(());
@@ -239,7 +249,7 @@ impl<F: EngineInputs> Engine<F> {
             vote in that mail's earlier rounds");
         metrics::stated();
         let openings = self.unvouched_openings(exchange)?;
-        self.writes.push_back(Write::Statement { exchange: *exchange, round, stated, openings });
+        self.writes.push_back(DurableWrite::Statement { exchange: *exchange, round, stated, openings });
         Ok(())
     }
 
@@ -247,7 +257,7 @@ impl<F: EngineInputs> Engine<F> {
     pub(crate) fn statement(
         &self,
         exchange: &ExchangeId,
-        round: Round,
+        round: VotingRound,
     ) -> Result<Option<Cose<RoundChangeStatement>>, F::Error> {
         self.check_open()?;
         self.past.own_statement(exchange, round)
@@ -266,7 +276,7 @@ impl<F: EngineInputs> Engine<F> {
         let (vouched, facts) = (self.checkpoint(), &self.past.facts);
         let mut openings = Vec::new();
         for later in facts.rounds(id)? {
-            if later.leaf.round > Round::FIRST && later.sequence > vouched {
+            if later.leaf.round > VotingRound::FIRST && later.sequence > vouched {
                 let entry = facts.block(later.sequence)?.and_then(|block| facts.entry(block.index));
                 let view = &self.past.member.view;
                 openings.extend(entry.and_then(|entry| voting_round::opening(view, &later.leaf, &entry)));
@@ -290,7 +300,7 @@ impl<F: EngineInputs> Engine<F> {
     fn awaits_round(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
         // Of a ledger that came about anew: it comes again.
         let Some(last) = self.past.facts.standing(exchange)? else { return Ok(true) };
-        let promised = self.past.facts.signed(exchange, Round::FIRST)?.promised;
+        let promised = self.past.facts.signed(exchange, VotingRound::FIRST)?.promised;
         Ok(promised.is_some_and(|promised| promised > last.round)
             && !self.past.facts.has_token(exchange)?
             && !self.past.facts.is_of_earlier_epoch(exchange)?)
@@ -323,7 +333,7 @@ impl<F: EngineInputs> Engine<F> {
     pub(crate) fn contested(
         &mut self,
         waited: Duration,
-        time: impl Fn(Round) -> Duration,
+        time: impl Fn(VotingRound) -> Duration,
         before: Option<ContestedPosition>,
         most: usize,
         is_due: impl Fn(&ExchangeId) -> bool,
@@ -384,7 +394,11 @@ impl<F: EngineInputs> Engine<F> {
 
     /// Whether an exchange's last round has been known here for as long as `time` gives it. The first has had it: it gets no more than what
     /// [`Self::contested`] waits for.
-    pub(crate) fn round_timed_out(&self, exchange: &ExchangeId, time: impl Fn(Round) -> Duration) -> bool {
+    pub(crate) fn round_timed_out(
+        &self,
+        exchange: &ExchangeId,
+        time: impl Fn(VotingRound) -> Duration,
+    ) -> bool {
         let later = self.later.get(exchange);
         if later.is_some_and(|(round, since)| self.elapsed(*since) < time(*round)) {
             return false;
@@ -422,7 +436,7 @@ impl<F: EngineInputs> Engine<F> {
     pub(crate) fn undecided(
         &self,
         id: &ExchangeId,
-        rounds: &[Exchange],
+        rounds: &[DecidedMailRecord],
     ) -> Result<UndecidedMailState, F::Error> {
         let certificate = self.past.highest_certificate(id, rounds, self.may_sign())?;
         let evidence = self.past.evidence(id)?;
@@ -436,7 +450,7 @@ impl<F: EngineInputs> Engine<F> {
     fn first_receipt(
         &self,
         id: &ExchangeId,
-        rounds: &[Exchange],
+        rounds: &[DecidedMailRecord],
         evidence: &[ClientCommand],
     ) -> Result<Option<Timestamp>, F::Error> {
         let (view, facts) = (&self.past.member.view, &self.past.facts);
@@ -446,7 +460,7 @@ impl<F: EngineInputs> Engine<F> {
             let leaf = &exchange.leaf;
             // Its vote in round 1 vouches for the time, within the skew.
             let voted =
-                leaf.round == Round::FIRST && facts.signed(id, leaf.round)?.voted == Some(leaf.hash());
+                leaf.round == VotingRound::FIRST && facts.signed(id, leaf.round)?.voted == Some(leaf.hash());
             let seen = logged.or(voted.then_some(leaf.time)).unwrap_or(self.now.clock);
             first = Some(first.map_or(seen, |first| first.min(seen)));
         }

@@ -5,19 +5,19 @@ use std::time::Duration;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::misconduct::VerdictVote;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 
 use super::{Engine, EngineInputs};
-use crate::ledger::{Block, ExchangeStatus};
+use crate::ledger::{DecidedMailStatus, VerdictBlock};
 use crate::signing::refusals::SignatureKind;
 use crate::signing::safety_rules::{self, AcknowledgementCount};
 use crate::signing::vote_tally::{ReceivedVote, Tally};
 
 impl<F: EngineInputs> Engine<F> {
     /// For which verdict this member may give its share of the token for an exchange that stands so.
-    pub(crate) fn release(&mut self, last: &ExchangeStatus) -> Result<Verdict, F::Error> {
+    pub(crate) fn release(&mut self, last: &DecidedMailStatus) -> Result<Verdict, F::Error> {
         self.check_open()?;
         // First the certificate, then the promise: whoever promised after that had the certificate, and stated it.
         let stored =
@@ -38,7 +38,7 @@ impl<F: EngineInputs> Engine<F> {
         {
             return self.release(&last);
         }
-        let round = handed.map_or(Round::FIRST, |leaf| leaf.round);
+        let round = handed.map_or(VotingRound::FIRST, |leaf| leaf.round);
         let acknowledged = self.past.facts.acknowledgements(exchange, round)?;
         let same = acknowledged
             .iter()
@@ -50,7 +50,7 @@ impl<F: EngineInputs> Engine<F> {
     /// By the rule, given the leaf whose certificate is stored, which was read before this, and how many have acknowledged it.
     fn release_on(
         &mut self,
-        asked: (ExchangeId, Round),
+        asked: (ExchangeId, VotingRound),
         certified: Option<&Leaf>,
         found: usize,
     ) -> Result<Verdict, F::Error> {
@@ -64,7 +64,7 @@ impl<F: EngineInputs> Engine<F> {
     }
 
     /// Whether all that a share for this exchange's last round takes is stored here.
-    pub(crate) fn is_releasable(&mut self, last: &ExchangeStatus) -> Result<bool, F::Error> {
+    pub(crate) fn is_releasable(&mut self, last: &DecidedMailStatus) -> Result<bool, F::Error> {
         Ok(self.look_up(last, |tally, place| tally.releasable(place).map(drop))?.is_some())
     }
 
@@ -96,19 +96,19 @@ impl<F: EngineInputs> Engine<F> {
         self.tallies.get(&sequence).map(|tally| tally.all_acknowledgements().cloned().collect())
     }
 
-    pub(crate) fn held_tally(&self, block: &Block) -> Option<Tally> {
+    pub(crate) fn held_tally(&self, block: &VerdictBlock) -> Option<Tally> {
         self.tallies.get(&block.sequence).filter(|tally| tally.block() == block).cloned()
     }
 
     /// The stored certificate of an exchange as it stood then, if its entry is in memory.
-    pub(crate) fn held_certificate(&self, stood: &ExchangeStatus) -> Option<Option<QuorumCertificate>> {
+    pub(crate) fn held_certificate(&self, stood: &DecidedMailStatus) -> Option<Option<QuorumCertificate>> {
         let tally = self.tallies.get(&stood.sequence)?;
         let place = tally.place_of(stood).filter(|place| tally.stored(*place).is_some())?;
         Some(tally.certificate(&self.past.member.view, place))
     }
 
     /// The votes for the leaf by which an exchange stands.
-    pub(crate) fn voted(&mut self, stood: &ExchangeStatus) -> Result<Vec<VerdictVote>, F::Error> {
+    pub(crate) fn voted(&mut self, stood: &DecidedMailStatus) -> Result<Vec<VerdictVote>, F::Error> {
         Ok(self.look_up(stood, |tally, place| Some(tally.voted(place)))?.unwrap_or_default())
     }
 }

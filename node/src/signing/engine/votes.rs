@@ -7,17 +7,17 @@ use std::time::Duration;
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
 use tracing::info;
 
-use super::{Engine, EngineInputs, LogEvent, Message, ROUND_TIME, Write};
-use crate::ledger::{Block, ExchangeStatus};
+use super::{DurableWrite, Engine, EngineInputs, OutgoingMessage, ROUND_TIME, ThrottledLogEvent};
+use crate::ledger::{DecidedMailStatus, VerdictBlock};
 use crate::messages::signer::SignerError;
 use crate::signing::metrics;
 use crate::signing::refusals::SignatureKind;
-use crate::signing::safety_rules::{self, LogHead, ObservedMailState, Refusal};
-use crate::signing::vote_tally::{CountedVote, Problem, ReceivedVote, Tally, VerdictBitmap};
+use crate::signing::safety_rules::{self, MerkleTreeHead, ObservedMailState, Refusal};
+use crate::signing::vote_tally::{CountedVote, InvalidVoteReason, ReceivedVote, Tally, VerdictBitmap};
 
 /// How many entries' tallies are kept in memory once they are complete; older ones are read from the store.
 const KEPT: usize = 256;
@@ -77,7 +77,7 @@ impl<F: EngineInputs> Engine<F> {
             last.saturating_sub(KEPT as u64).max(next)
         };
         if from > next {
-            self.messages.push(Message::WakeAll);
+            self.messages.push(OutgoingMessage::WakeAll);
             if self.may_sign() {
                 let to = from - 1;
                 info!(
@@ -105,7 +105,7 @@ impl<F: EngineInputs> Engine<F> {
             let done = sequence <= self.voted
                 && (facts.chose(sequence)? == Some(true) || facts.chosen(&block)?.is_some());
             if !done && let Some(leaves) = self.choose(&block, log, &mut receipts)? {
-                log = Some(LogHead::after(&block));
+                log = Some(MerkleTreeHead::after(&block));
                 choices.push((block.clone(), leaves));
             }
             blocks.push(block);
@@ -113,7 +113,7 @@ impl<F: EngineInputs> Engine<F> {
         if choices.is_empty() {
             self.have_voted(edition, blocks)?;
         } else {
-            self.writes.push_back(Write::Ballots { edition, blocks, choices, receipts });
+            self.writes.push_back(DurableWrite::Ballots { edition, blocks, choices, receipts });
         }
         Ok(end + 1)
     }
@@ -122,19 +122,20 @@ impl<F: EngineInputs> Engine<F> {
     /// has signed. Receipts among the other leaves go to `receipts`: what it does not vote for, it has seen all the same.
     fn choose(
         &mut self,
-        block: &Block,
-        log: Option<LogHead>,
+        block: &VerdictBlock,
+        log: Option<MerkleTreeHead>,
         receipts: &mut Vec<(ExchangeId, Timestamp)>,
     ) -> Result<Option<VerdictBitmap>, F::Error> {
         if !self.may_sign() {
             return Ok(None);
         }
-        if let Err(refusal) = safety_rules::may_sign_log(log, LogHead::after(block)) {
+        if let Err(refusal) = safety_rules::may_sign_log(log, MerkleTreeHead::after(block)) {
             for Leaf { exchange, round, .. } in &block.leaves {
                 self.refuse(SignatureKind::Vote, exchange, *round, &refusal);
             }
             let sequence = block.sequence;
-            self.messages.push(Message::Report(LogEvent::EntryRefused { sequence, refusal }));
+            self.messages
+                .push(OutgoingMessage::Report(ThrottledLogEvent::EntryRefused { sequence, refusal }));
             return Ok(None);
         }
         let mut leaves = VerdictBitmap::none(block.leaves.len());
@@ -159,7 +160,10 @@ impl<F: EngineInputs> Engine<F> {
                 Ok(()) => leaves.insert(place),
                 Err(refusal) => {
                     self.refuse(SignatureKind::Vote, &leaf.exchange, leaf.round, &refusal);
-                    self.messages.push(Message::Report(LogEvent::LeafRefused { leaf: *leaf, refusal }));
+                    self.messages.push(OutgoingMessage::Report(ThrottledLogEvent::LeafRefused {
+                        leaf: *leaf,
+                        refusal,
+                    }));
                     if let (Verdict::Released, Some(seen)) = (leaf.verdict, entry) {
                         receipts.push((leaf.exchange, seen));
                     }
@@ -170,7 +174,7 @@ impl<F: EngineInputs> Engine<F> {
     }
 
     /// The choices on these entries are on disk: has their tallies in memory, and sends the votes.
-    pub(super) fn have_voted(&mut self, edition: u64, blocks: Vec<Block>) -> Result<(), F::Error> {
+    pub(super) fn have_voted(&mut self, edition: u64, blocks: Vec<VerdictBlock>) -> Result<(), F::Error> {
         let (mut own, mut end) = (Vec::new(), self.known);
         for block in blocks {
             end = end.max(block.sequence);
@@ -187,7 +191,7 @@ impl<F: EngineInputs> Engine<F> {
         let cast: Vec<ReceivedVote> =
             own.iter().filter(|counted| !counted.leaves.is_empty()).map(ReceivedVote::from).collect();
         if !cast.is_empty() {
-            self.messages.push(Message::Cast(cast));
+            self.messages.push(OutgoingMessage::Cast(cast));
         }
         Ok(())
     }
@@ -231,7 +235,7 @@ impl<F: EngineInputs> Engine<F> {
                 self.note(signer, vote.payload().number, vote.bytes())?;
                 self.compare_logs(&vote, ours != theirs);
                 if ours != theirs {
-                    self.messages.push(Message::Report(LogEvent::Fork {
+                    self.messages.push(OutgoingMessage::Report(ThrottledLogEvent::Fork {
                         from,
                         signer,
                         sequence,
@@ -246,17 +250,24 @@ impl<F: EngineInputs> Engine<F> {
             Err(problem) => problem,
         };
         let said = problem.to_string();
-        self.messages.push(Message::Report(LogEvent::VoteIgnored { from, signer, sequence, problem: said }));
+        self.messages.push(OutgoingMessage::Report(ThrottledLogEvent::VoteIgnored {
+            from,
+            signer,
+            sequence,
+            problem: said,
+        }));
         match problem {
-            Problem::Equivocation { both } => self.messages.push(Message::Contradiction(both)),
-            Problem::Signer(SignerError::Signature(_)) => {
+            InvalidVoteReason::Equivocation { both } => {
+                self.messages.push(OutgoingMessage::Contradiction(both))
+            }
+            InvalidVoteReason::Signer(SignerError::Signature(_)) => {
                 let what = format!("a vote on entry {sequence} with a forged signature of {signer}");
-                self.messages.push(Message::Forged { from, what, bytes: vote.bytes().to_vec() });
+                self.messages.push(OutgoingMessage::Forged { from, what, bytes: vote.bytes().to_vec() });
                 return Ok(AddVoteResult::Forged);
             }
             problem if problem.is_foreign() => return Ok(AddVoteResult::Forged),
             // The signature holds, and the leaves are not this ledger's: it may be a vote in another log.
-            Problem::Ballot { .. } => {
+            InvalidVoteReason::Ballot { .. } => {
                 self.note(signer, vote.payload().number, vote.bytes())?;
                 self.compare_logs(&vote, ours != theirs);
                 self.compare_roots(&vote);
@@ -276,7 +287,7 @@ impl<F: EngineInputs> Engine<F> {
             held.log_size == said.log_size && held.log_root != said.log_root
         });
         if let Some(other) = other.cloned() {
-            self.messages.push(Message::Contradiction(Box::new([other, vote.clone()])));
+            self.messages.push(OutgoingMessage::Contradiction(Box::new([other, vote.clone()])));
         }
     }
 
@@ -295,7 +306,7 @@ impl<F: EngineInputs> Engine<F> {
         let tallies: Vec<(Tally, VerdictBitmap)> = written.collect();
         self.vouched = self.vouched.max(vouched.unwrap_or_default());
         if !tallies.is_empty() {
-            self.writes.push_back(Write::Certificates { tallies, vouched });
+            self.writes.push_back(DurableWrite::Certificates { tallies, vouched });
         }
     }
 
@@ -315,7 +326,7 @@ impl<F: EngineInputs> Engine<F> {
             let tally = self.tallies.get_mut(&sequence).filter(|tally| tally.block() == written.block());
             let Some(tally) = tally else { continue };
             let fresh = tally.keep(written, certified);
-            if fresh.iter().any(|leaf| leaf.round > Round::FIRST) {
+            if fresh.iter().any(|leaf| leaf.round > VotingRound::FIRST) {
                 later.push(sequence);
             }
             metrics::certified(fresh.len());
@@ -328,9 +339,9 @@ impl<F: EngineInputs> Engine<F> {
     /// Something came in that these exchanges lacked, all of this entry.
     pub(super) fn have_released(&mut self, sequence: u64, exchanges: impl IntoIterator<Item = ExchangeId>) {
         if self.tallies.get(&sequence).is_some_and(Tally::is_complete) {
-            self.messages.push(Message::Certified(sequence));
+            self.messages.push(OutgoingMessage::Certified(sequence));
         }
-        self.messages.extend(exchanges.into_iter().map(Message::Wake));
+        self.messages.extend(exchanges.into_iter().map(OutgoingMessage::Wake));
     }
 
     /// Asks for votes that have been missing for a while; tells whether there are any.
@@ -354,7 +365,7 @@ impl<F: EngineInputs> Engine<F> {
         let last = (last.saturating_sub(vouched) >= UNVOUCHED).then_some(last);
         // Who has voted is asked, too: it may have the votes of those who can't be reached.
         let all = asks.into_iter().map(|(_, sequence)| sequence).chain(unvouched).chain(last);
-        self.messages.extend(all.map(Message::Ask));
+        self.messages.extend(all.map(OutgoingMessage::Ask));
         any
     }
 
@@ -375,7 +386,11 @@ impl<F: EngineInputs> Engine<F> {
 
     /// Has an entry's tally in memory, with the own vote; gives that. Nothing, if there is another edition of the ledger by now than that of which
     /// the block is.
-    pub(crate) fn load(&mut self, edition: u64, block: Block) -> Result<Option<CountedVote>, F::Error> {
+    pub(crate) fn load(
+        &mut self,
+        edition: u64,
+        block: VerdictBlock,
+    ) -> Result<Option<CountedVote>, F::Error> {
         let own = if self.may_sign() { self.past.own_vote(&block)? } else { None };
         self.refresh();
         if self.edition != edition {
@@ -415,14 +430,14 @@ impl<F: EngineInputs> Engine<F> {
         }
         self.load(edition, block)?;
         self.mark_superseded(sequence)?;
-        self.messages.push(Message::TakenUp);
+        self.messages.push(OutgoingMessage::TakenUp);
         Ok(())
     }
 
     /// What `look` finds in the tally of a decided exchange's last round, where its leaf stands. Nothing if the ledger does not have it there any more.
     pub(super) fn look_up<T>(
         &mut self,
-        exchange: &ExchangeStatus,
+        exchange: &DecidedMailStatus,
         look: impl Fn(&Tally, usize) -> Option<T>,
     ) -> Result<Option<T>, F::Error> {
         self.load_tally(exchange.sequence)?;

@@ -6,7 +6,7 @@ use fairpost_proto::merkle;
 use fairpost_proto::misconduct::VerdictVote;
 
 use super::*;
-use crate::ledger::State;
+use crate::ledger::LedgerState;
 use crate::signing::round_validation;
 use crate::signing::tests::{Files, Opened, open};
 use crate::store::{Database, MemoryBudget};
@@ -111,7 +111,8 @@ async fn who_orders_an_opening_that_does_not_hold_is_blamed_and_nobody_else() {
     let node = Node::open(folder.path(), &world).await;
     let statements = |round| [0, 1, 2].map(|member| world.statement(member, (1, round), after(40), |_| {}));
     let opening = |round| world.opening(1, &statements(round), &[]);
-    let ordered = |leader, commands: &[Command]| world.entry(leader, &State::empty(), after(50), commands);
+    let ordered =
+        |leader, commands: &[Command]| world.entry(leader, &LedgerState::empty(), after(50), commands);
     let look = |bytes: &[u8]| round_validation::look(&world.view, &node.blame, bytes);
     let party = Command::from(world.command(1, Verdict::Released));
     // They are not the next rounds, and nothing is to be decided: that only the ledger knows.
@@ -211,7 +212,7 @@ async fn what_a_member_is_blamed_for_survives_a_restart_and_a_clearing_too() {
         (2, &b"bad"[..]),
         "the first is kept, and all are counted"
     );
-    let cleared = ClearedBlame { time: after(20), by: operator, records: 1 };
+    let cleared = ClearedMisbehavior { time: after(20), by: operator, records: 1 };
     assert_eq!(node.blame.cleared(), [(world.key(3), cleared)]);
     node.close().await;
 }

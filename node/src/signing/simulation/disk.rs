@@ -7,19 +7,21 @@ use std::sync::Arc;
 
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed as Cose;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command, Entry};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 
 use crate::ledger::tests::Memory;
-use crate::ledger::{Block, Exchange, ExchangeStatus};
+use crate::ledger::{DecidedMailRecord, DecidedMailStatus, VerdictBlock};
 use crate::messages::ReceivedVote;
-use crate::signing::engine::{EngineInputs, SigningDisabled, Write};
-use crate::signing::records::{ChosenBallot, QuorumCertificateLocation, Receipt, StoredRoundChange, name};
-use crate::signing::safety_rules::{LogHead, PriorSignatures, Refusal};
+use crate::signing::engine::{DurableWrite, EngineInputs, SigningDisabled};
+use crate::signing::records::{
+    ChosenBallot, ObservedReceipt, QuorumCertificateLocation, StoredRoundChange, name,
+};
+use crate::signing::safety_rules::{MerkleTreeHead, PriorSignatures, Refusal};
 use crate::signing::vote_tally::{self, CountedVote, VerdictBitmap};
 use crate::testing::World;
 
@@ -64,7 +66,7 @@ struct Written {
     ledger: Memory,
     entries: Vec<Entry>,
     /// Each exchange as its rounds had it.
-    rounds: HashMap<ExchangeId, Vec<Exchange>>,
+    rounds: HashMap<ExchangeId, Vec<DecidedMailRecord>>,
 }
 
 impl Logs {
@@ -86,7 +88,7 @@ impl Logs {
     }
 
     /// The last round of an exchange in this log.
-    pub(super) fn last(&self, log: usize, exchange: &ExchangeId) -> Option<Round> {
+    pub(super) fn last(&self, log: usize, exchange: &ExchangeId) -> Option<VotingRound> {
         self.0.borrow().logs[log].rounds.get(exchange)?.last().map(|last| last.leaf.round)
     }
 
@@ -97,10 +99,10 @@ impl Logs {
     }
 
     /// The newest entries of both logs, with all of their leaves.
-    pub(super) fn everything(&self) -> Vec<(Block, VerdictBitmap)> {
+    pub(super) fn everything(&self) -> Vec<(VerdictBlock, VerdictBitmap)> {
         let inner = self.0.borrow();
         let blocks = inner.logs.iter().flat_map(|log| log.ledger.blocks.iter().rev().take(NEWEST));
-        let all = |block: &Block| VerdictBitmap::of(block.leaves.len(), 0..block.leaves.len());
+        let all = |block: &VerdictBlock| VerdictBitmap::of(block.leaves.len(), 0..block.leaves.len());
         blocks.map(|block| (block.clone(), all(block))).collect()
     }
 
@@ -119,11 +121,11 @@ impl Logs {
 
     pub(super) fn later_leaves(&self) -> Vec<Leaf> {
         let leaves = self.everything().into_iter().flat_map(|(block, _)| block.leaves);
-        leaves.filter(|leaf| leaf.round > Round::FIRST).collect()
+        leaves.filter(|leaf| leaf.round > VotingRound::FIRST).collect()
     }
 }
 
-fn chosen<'b>(block: &'b Block, leaves: &VerdictBitmap) -> impl Iterator<Item = &'b Leaf> {
+fn chosen<'b>(block: &'b VerdictBlock, leaves: &VerdictBitmap) -> impl Iterator<Item = &'b Leaf> {
     (0..).zip(&block.leaves).filter(|(place, _)| leaves.contains(*place)).map(|(_, leaf)| leaf)
 }
 
@@ -131,18 +133,18 @@ fn chosen<'b>(block: &'b Block, leaves: &VerdictBitmap) -> impl Iterator<Item = 
 #[derive(Clone, Default)]
 pub(super) struct Disk {
     number: u64,
-    log: Option<LogHead>,
-    voted: HashMap<(ExchangeId, Round), Digest>,
+    log: Option<MerkleTreeHead>,
+    voted: HashMap<(ExchangeId, VotingRound), Digest>,
     /// By sequence: number, leaves, ballot and log.
     ballots: BTreeMap<u64, (u64, VerdictBitmap, Digest, Digest)>,
     votes: HashMap<(u64, Digest), Vec<CountedVote>>,
-    held: BTreeMap<(ExchangeId, Round), QuorumCertificateLocation>,
-    blocks: HashMap<(u64, Digest), Block>,
-    promised: BTreeMap<ExchangeId, Round>,
-    stated: HashMap<(ExchangeId, Round), StoredRoundChange>,
-    acknowledged: HashMap<(ExchangeId, Round), (u64, Digest)>,
-    quorums: HashMap<(ExchangeId, Round), Vec<Cose<CertificateAcknowledgement>>>,
-    receipts: HashMap<ExchangeId, Receipt>,
+    held: BTreeMap<(ExchangeId, VotingRound), QuorumCertificateLocation>,
+    blocks: HashMap<(u64, Digest), VerdictBlock>,
+    promised: BTreeMap<ExchangeId, VotingRound>,
+    stated: HashMap<(ExchangeId, VotingRound), StoredRoundChange>,
+    acknowledged: HashMap<(ExchangeId, VotingRound), (u64, Digest)>,
+    quorums: HashMap<(ExchangeId, VotingRound), Vec<Cose<CertificateAcknowledgement>>>,
+    receipts: HashMap<ExchangeId, ObservedReceipt>,
     newest: HashMap<KeyId, (u64, Vec<u8>)>,
     vouched: u64,
     tokens: BTreeSet<(ExchangeId, Verdict)>,
@@ -153,11 +155,11 @@ pub(super) struct Disk {
 
 impl Disk {
     /// Writes as the witness store does.
-    pub(super) fn write(&mut self, write: &Write) {
+    pub(super) fn write(&mut self, write: &DurableWrite) {
         match write {
-            Write::Ballots { choices, receipts, .. } => {
+            DurableWrite::Ballots { choices, receipts, .. } => {
                 for (exchange, seen) in receipts {
-                    let receipt = Receipt { seen: *seen, signed: None };
+                    let receipt = ObservedReceipt { seen: *seen, signed: None };
                     self.receipts.entry(*exchange).or_insert(receipt);
                 }
                 for (block, leaves) in choices {
@@ -165,14 +167,14 @@ impl Disk {
                     let ballot = vote_tally::root(block, leaves);
                     self.ballots
                         .insert(block.sequence, (self.number, leaves.clone(), ballot, block.log_root));
-                    let signed = LogHead::after(block);
+                    let signed = MerkleTreeHead::after(block);
                     self.log = self.log.filter(|log| log.size > signed.size).or(Some(signed));
                     for leaf in chosen(block, leaves) {
                         self.voted.insert((leaf.exchange, leaf.round), leaf.hash());
                     }
                 }
             }
-            Write::Certificates { tallies, vouched } => {
+            DurableWrite::Certificates { tallies, vouched } => {
                 for (tally, certified) in tallies {
                     let block = tally.block();
                     let (sequence, entry) = (block.sequence, name(block));
@@ -190,24 +192,24 @@ impl Disk {
                 }
                 self.vouched = self.vouched.max(vouched.unwrap_or_default());
             }
-            Write::Acknowledged { fresh, .. } => {
+            DurableWrite::Acknowledged { fresh, .. } => {
                 for leaf in fresh {
                     self.number += 1;
                     self.acknowledged.insert((leaf.exchange, leaf.round), (self.number, leaf.hash()));
                 }
             }
-            Write::Quorums(quorums) => {
+            DurableWrite::Quorums(quorums) => {
                 for (last, held) in quorums {
                     self.quorums.insert((last.exchange, last.round), held.clone());
                 }
             }
-            Write::Statement { exchange, round, stated, .. } => {
+            DurableWrite::Statement { exchange, round, stated, .. } => {
                 self.number += 1;
                 self.promised.insert(*exchange, *round);
                 self.stated
                     .insert((*exchange, *round), StoredRoundChange { number: self.number, ..stated.clone() });
             }
-            Write::RolledBack { own, found } => self.rolled_back = Some((*own, *found)),
+            DurableWrite::RolledBack { own, found } => self.rolled_back = Some((*own, *found)),
         }
     }
 
@@ -229,21 +231,25 @@ impl Disk {
         self.newest.get(member).map_or(0, |(number, _)| *number)
     }
 
-    pub(super) fn see_receipt(&mut self, exchange: &ExchangeId, receipt: Receipt) {
+    pub(super) fn see_receipt(&mut self, exchange: &ExchangeId, receipt: ObservedReceipt) {
         self.receipts.entry(*exchange).or_insert(receipt);
     }
 
     /// Forgets what was stated for an exchange; gives what was promised.
-    pub(super) fn forget_statement(&mut self, exchange: &ExchangeId, round: Round) -> Option<Round> {
+    pub(super) fn forget_statement(
+        &mut self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Option<VotingRound> {
         self.stated.remove(&(*exchange, round))?;
         self.promised.remove(exchange)
     }
 
     /// That these choices keep to what this member has seen.
-    pub(super) fn check_sight(&self, log: usize, write: &Write, skew: Span) {
-        let Write::Ballots { choices, .. } = write else { return };
+    pub(super) fn check_sight(&self, log: usize, write: &DurableWrite, skew: Span) {
+        let DurableWrite::Ballots { choices, .. } = write else { return };
         for (block, leaves) in choices {
-            for leaf in chosen(block, leaves).filter(|leaf| leaf.round == Round::FIRST) {
+            for leaf in chosen(block, leaves).filter(|leaf| leaf.round == VotingRound::FIRST) {
                 if self.voted.get(&(leaf.exchange, leaf.round)) == Some(&leaf.hash()) {
                     continue;
                 }
@@ -342,11 +348,11 @@ impl EngineInputs for Place {
         Ok(self.disk(|disk| disk.number))
     }
 
-    fn log(&self) -> Result<Option<LogHead>, Problem> {
+    fn log(&self) -> Result<Option<MerkleTreeHead>, Problem> {
         Ok(self.disk(|disk| disk.log).filter(|_| !self.is(Mutant::Log)))
     }
 
-    fn level(&self, view: &View) -> Level {
+    fn level(&self, view: &View) -> FeatureLevel {
         view.level()
     }
 
@@ -359,7 +365,7 @@ impl EngineInputs for Place {
         Ok(chose.filter(|_| !self.is(Mutant::Votes)))
     }
 
-    fn chosen(&self, block: &Block) -> Result<Option<ChosenBallot>, Problem> {
+    fn chosen(&self, block: &VerdictBlock) -> Result<Option<ChosenBallot>, Problem> {
         let held = self.disk(|disk| disk.ballots.get(&block.sequence).cloned());
         Ok(held.and_then(|(number, leaves, ballot, log)| {
             (leaves.as_bytes().len() == block.leaves.len().div_ceil(8)).then_some(())?;
@@ -367,7 +373,7 @@ impl EngineInputs for Place {
         }))
     }
 
-    fn signed(&self, exchange: &ExchangeId, round: Round) -> Result<PriorSignatures, Problem> {
+    fn signed(&self, exchange: &ExchangeId, round: VotingRound) -> Result<PriorSignatures, Problem> {
         let key = (*exchange, round);
         let signed = self.disk(|disk| PriorSignatures {
             voted: disk.voted.get(&key).copied(),
@@ -385,33 +391,41 @@ impl EngineInputs for Place {
         Ok(self.disk(|disk| disk.promised.keys().copied().collect()))
     }
 
-    fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<StoredRoundChange>, Problem> {
+    fn stated(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<Option<StoredRoundChange>, Problem> {
         Ok(self.disk(|disk| disk.stated.get(&(*exchange, round)).cloned()))
     }
 
-    fn acknowledged(&self, exchange: &ExchangeId, round: Round) -> Result<Option<(u64, Digest)>, Problem> {
+    fn acknowledged(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<Option<(u64, Digest)>, Problem> {
         Ok(self.disk(|disk| disk.acknowledged.get(&(*exchange, round)).copied()))
     }
 
-    fn votes(&self, block: &Block) -> Result<Vec<CountedVote>, Problem> {
+    fn votes(&self, block: &VerdictBlock) -> Result<Vec<CountedVote>, Problem> {
         Ok(self.disk(|disk| disk.votes.get(&(block.sequence, name(block))).cloned().unwrap_or_default()))
     }
 
-    fn checkpoint_votes(&self, _: &Block) -> Result<Vec<CountedVote>, Problem> {
+    fn checkpoint_votes(&self, _: &VerdictBlock) -> Result<Vec<CountedVote>, Problem> {
         Ok(Vec::new())
     }
 
     fn acknowledgements(
         &self,
         exchange: &ExchangeId,
-        round: Round,
+        round: VotingRound,
     ) -> Result<Vec<Cose<CertificateAcknowledgement>>, Problem> {
         Ok(self.disk(|disk| disk.quorums.get(&(*exchange, round)).cloned().unwrap_or_default()))
     }
 
     fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, Problem> {
         let of = |disk: &mut Disk| {
-            let all = disk.held.range((*exchange, Round::FIRST)..);
+            let all = disk.held.range((*exchange, VotingRound::FIRST)..);
             all.take_while(|((held, _), _)| held == exchange).last().map(|(_, held)| *held)
         };
         Ok(self.disk(of).filter(|_| !self.is(Mutant::Certificates)))
@@ -421,11 +435,11 @@ impl EngineInputs for Place {
         Ok(None)
     }
 
-    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<Block>, Problem> {
+    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<VerdictBlock>, Problem> {
         Ok(self.disk(|disk| disk.blocks.get(&(sequence, *entry)).cloned()))
     }
 
-    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<Receipt>, Problem> {
+    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ObservedReceipt>, Problem> {
         let receipt = self.disk(|disk| disk.receipts.get(exchange).cloned());
         Ok(receipt.filter(|_| !self.is(Mutant::Receipts)))
     }
@@ -438,7 +452,7 @@ impl EngineInputs for Place {
             let rounds = written.rounds.get(exchange).into_iter().flatten();
             rounds.filter(move |held| seen.contains_key(&(log, held.sequence)))
         });
-        let demand = |held: &Exchange| ClientCommand {
+        let demand = |held: &DecidedMailRecord| ClientCommand {
             verdict: held.leaf.verdict,
             nro: held.nro.clone(),
             evidence: held.evidence.clone(),
@@ -470,7 +484,7 @@ impl EngineInputs for Place {
         0
     }
 
-    fn block(&self, sequence: u64) -> Result<Option<Block>, Problem> {
+    fn block(&self, sequence: u64) -> Result<Option<VerdictBlock>, Problem> {
         let place = sequence.checked_sub(1).map(|place| place as usize);
         Ok(self.read(|log, applied| {
             let block = log.ledger.blocks.get(place?)?;
@@ -478,11 +492,11 @@ impl EngineInputs for Place {
         }))
     }
 
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<ExchangeStatus>, Problem> {
-        Ok(self.rounds(exchange)?.last().map(ExchangeStatus::from))
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailStatus>, Problem> {
+        Ok(self.rounds(exchange)?.last().map(DecidedMailStatus::from))
     }
 
-    fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<Exchange>, Problem> {
+    fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<DecidedMailRecord>, Problem> {
         Ok(self.read(|log, applied| {
             let rounds = log.rounds.get(exchange).into_iter().flatten();
             rounds.take_while(|held| held.sequence <= applied).cloned().collect()

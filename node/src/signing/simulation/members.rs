@@ -7,16 +7,17 @@ use std::time::{Duration, Instant};
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
 
 use super::MEMBERS;
 use super::disk::{Disk, Logs, Mutant, Place};
 use crate::messages::ReceivedVote;
 use crate::signing::engine::{
-    AddVoteResult, ClockReading, Engine, EngineInputs as _, Member, Message, SignedHistory, Write,
+    AddVoteResult, ClockReading, DurableWrite, Engine, EngineInputs as _, OutgoingMessage, OwnSignedMessages,
+    SigningIdentity,
 };
-use crate::signing::records::{Receipt, SigningState};
+use crate::signing::records::{ObservedReceipt, SigningState};
 use crate::testing::{World, after};
 
 /// How many tallies may be incomplete.
@@ -143,7 +144,7 @@ pub(super) struct Honest {
     world: Arc<World>,
     index: usize,
     place: Place,
-    past: SignedHistory<Place>,
+    past: OwnSignedMessages<Place>,
     engine: Engine<Place>,
     start: Instant,
     /// How far its clock is from the others', in milliseconds.
@@ -168,12 +169,12 @@ impl Honest {
         mutant: Option<Mutant>,
     ) -> Self {
         let place = Place::new(logs, log, mutant);
-        let member = Member {
+        let member = SigningIdentity {
             view: Arc::new(world.view.clone()),
             index: index as u16,
             identity: Arc::new(world.identities[index].clone()),
         };
-        let past = SignedHistory { member, facts: place.clone() };
+        let past = OwnSignedMessages { member, facts: place.clone() };
         let now = ClockReading { instant: start, clock: after(0) };
         let mut engine = Engine::new(past.clone(), SigningState::Open, INCOMPLETE, now);
         for other in (0..MEMBERS as u16).filter(|other| usize::from(*other) != index) {
@@ -255,8 +256,8 @@ impl Honest {
         true
     }
 
-    fn record(&self, write: &Write, post: &mut Post) {
-        if let Write::Ballots { choices, .. } = write {
+    fn record(&self, write: &DurableWrite, post: &mut Post) {
+        if let DurableWrite::Ballots { choices, .. } = write {
             for (block, _) in choices {
                 let own = self.past.own_vote(block).unwrap();
                 own.iter().for_each(|own| post.record(&own.into()));
@@ -278,15 +279,15 @@ impl Honest {
     fn send(&mut self, post: &mut Post) {
         for message in self.engine.take_messages() {
             match message {
-                Message::Cast(votes) => {
+                OutgoingMessage::Cast(votes) => {
                     votes.into_iter().for_each(|vote| post.send_all(self.index, &Parcel::vote(vote)));
                 }
-                Message::Acknowledge(all) => {
+                OutgoingMessage::Acknowledge(all) => {
                     all.into_iter()
                         .for_each(|said| post.send_all(self.index, &Parcel::acknowledgement(said)));
                 }
-                Message::Ask(sequence) => self.asked.push(sequence),
-                Message::Note { signer, number, bytes } => {
+                OutgoingMessage::Ask(sequence) => self.asked.push(sequence),
+                OutgoingMessage::Note { signer, number, bytes } => {
                     self.place.disk(|disk| disk.note(signer, number, bytes));
                 }
                 _ => {}
@@ -392,7 +393,7 @@ impl Honest {
     }
 
     /// Why it gives no share and no statement, for who reads of a failure.
-    pub(super) fn explain(&mut self, clock: u64, exchange: &ExchangeId, last: Round) -> String {
+    pub(super) fn explain(&mut self, clock: u64, exchange: &ExchangeId, last: VotingRound) -> String {
         self.engine.at(self.now(clock));
         let (share, state) = (self.engine.release_any(exchange), self.engine.state().clone());
         let stated = self.engine.state_round(exchange, last.next().unwrap());
@@ -405,7 +406,7 @@ impl Honest {
 
     pub(super) fn see_receipt(&self, clock: u64, exchange: &ExchangeId, demand: &ClientCommand) {
         let signed = demand.evidence.clone().map(|nrr| (demand.nro.clone(), nrr));
-        let receipt = Receipt { seen: self.now(clock).clock, signed };
+        let receipt = ObservedReceipt { seen: self.now(clock).clock, signed };
         self.place.disk(|disk| disk.see_receipt(exchange, receipt));
     }
 
@@ -414,7 +415,7 @@ impl Honest {
         &mut self,
         clock: u64,
         exchange: &ExchangeId,
-        round: Round,
+        round: VotingRound,
         crash: Option<u32>,
         post: &mut Post,
     ) -> Option<Cose<RoundChangeStatement>> {

@@ -25,10 +25,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -253,7 +253,7 @@ impl<'s> Run<'s> {
         }
         let now = self.time();
         if let Some((opening, _)) =
-            voting_rounds::assemble(Level::NEWEST, &world.view, exchange, last, &collected, now)
+            voting_rounds::assemble(FeatureLevel::NEWEST, &world.view, exchange, last, &collected, now)
         {
             let only = self.trouble.fork.then_some(log);
             self.append(only, &[Command::Round(opening)]);
@@ -401,7 +401,7 @@ impl<'s> Run<'s> {
     fn check(&self) {
         for exchange in &self.stage.exchanges {
             let certified = self.certified(exchange);
-            let rounds: BTreeSet<Round> = certified.iter().map(|leaf| leaf.round).collect();
+            let rounds: BTreeSet<VotingRound> = certified.iter().map(|leaf| leaf.round).collect();
             assert_eq!(certified.len(), rounds.len(), "two certificates for one round: {certified:?}");
             let tokens = self.tokens(exchange);
             assert!(tokens.len() <= 1, "two tokens for one exchange: {tokens:?}");

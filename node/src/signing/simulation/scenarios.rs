@@ -2,7 +2,7 @@
 
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::Command;
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 
 use super::disk::Mutant;
 use super::members::INCOMPLETE;
@@ -109,7 +109,7 @@ fn hidden_certificates_would_bring_a_second_token() {
 
 /// Whether a member states for the second round of the first exchange.
 fn states(run: &mut Run<'_>, member: usize) -> bool {
-    let (first, round) = (run.stage.exchanges[0], Round::new(2).unwrap());
+    let (first, round) = (run.stage.exchanges[0], VotingRound::new(2).unwrap());
     run.members[member].state(run.clock, &first, round, None, &mut run.post).is_some()
 }
 

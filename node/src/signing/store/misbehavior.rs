@@ -3,7 +3,7 @@
 use fairpost_proto::ids::KeyId;
 
 use super::{BLAMED, Error, Store, damaged};
-use crate::signing::misbehavior::{ClearedBlame, Kind, Record};
+use crate::signing::misbehavior::{ClearedMisbehavior, Kind, Record};
 use crate::store::{Durability, Order, WriteOps};
 
 /// In the place of a kind: when the member was last cleared.
@@ -16,10 +16,10 @@ pub(in crate::signing) enum Change<'a> {
     /// A member is not blamed for this any more.
     Remove(KeyId, Kind),
     /// A member was cleared.
-    Cleared(KeyId, &'a ClearedBlame),
+    Cleared(KeyId, &'a ClearedMisbehavior),
 }
 
-type Blamed = (Vec<Record>, Vec<(KeyId, ClearedBlame)>);
+type Blamed = (Vec<Record>, Vec<(KeyId, ClearedMisbehavior)>);
 
 impl Store {
     /// Everything that anybody is blamed for, and who was cleared.
@@ -33,7 +33,7 @@ impl Store {
             let member = KeyId::from_slice(member)
                 .ok_or_else(|| damaged("the database key of a misbehaviour record"))?;
             match kind {
-                [CLEARED] => cleared.push((member, ClearedBlame::parse(&value)?)),
+                [CLEARED] => cleared.push((member, ClearedMisbehavior::parse(&value)?)),
                 [kind] => {
                     let kind =
                         Kind::from_code(*kind).ok_or_else(|| damaged("the kind of a misbehaviour record"))?;

@@ -4,13 +4,13 @@
 use fairpost_proto::cbor::{Reader, Writer};
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::log_entry::ClientCommand;
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::vote::QuorumCertificate;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::truncated_forks::{left_key, write_demand};
-use super::{Error, HANDED, HELD, LEFT, META, RECEIPTS, Receipt, Store, VOTED, put_receipt};
+use super::{Error, HANDED, HELD, LEFT, META, ObservedReceipt, RECEIPTS, Store, VOTED, put_receipt};
 use crate::ledger::read_time;
 use crate::signing::records::StateFromEarlierEpochs;
 use crate::store::{Durability, IdPage, WriteOps};
@@ -28,7 +28,7 @@ pub(super) struct PendingImports {
 
 /// One of the ways in which this store knows exchanges.
 #[derive(Clone, Copy, Debug)]
-pub enum Index {
+pub enum MailIndex {
     Voted,
     Certified,
     Handed,
@@ -36,7 +36,7 @@ pub enum Index {
     Inherited,
 }
 
-impl Index {
+impl MailIndex {
     pub const ALL: [Self; 5] = [Self::Voted, Self::Certified, Self::Handed, Self::Receipts, Self::Inherited];
 }
 
@@ -45,13 +45,13 @@ fn key(exchange: &ExchangeId) -> Vec<u8> {
 }
 
 impl Store {
-    pub fn exchange_ids(&self, index: Index, from: &ExchangeId) -> Result<IdPage, Error> {
+    pub fn exchange_ids(&self, index: MailIndex, from: &ExchangeId) -> Result<IdPage, Error> {
         let (column, prefix) = match index {
-            Index::Voted => (VOTED, &[][..]),
-            Index::Certified => (HELD, &[][..]),
-            Index::Handed => (HANDED, &[][..]),
-            Index::Receipts => (RECEIPTS, &[][..]),
-            Index::Inherited => (META, INHERITED),
+            MailIndex::Voted => (VOTED, &[][..]),
+            MailIndex::Certified => (HELD, &[][..]),
+            MailIndex::Handed => (HANDED, &[][..]),
+            MailIndex::Receipts => (RECEIPTS, &[][..]),
+            MailIndex::Inherited => (META, INHERITED),
         };
         Ok(self.database.exchange_ids(column, prefix, from)?)
     }
@@ -61,7 +61,7 @@ impl Store {
         let mut reader = Reader::new(&bytes);
         reader.array_of("an inherited exchange", 4, "4")?;
         let (since, is_blocked) = (read_time(&mut reader)?, reader.uint()? != 0);
-        let voted = Round::new(u32::try_from(reader.uint()?).unwrap_or(u32::MAX));
+        let voted = VotingRound::new(u32::try_from(reader.uint()?).unwrap_or(u32::MAX));
         let certificate = reader.bytes_or_null()?.map(QuorumCertificate::parse).transpose();
         let certificate = certificate.map_err(|error| Error::Damaged(error.to_string()))?;
         reader.finish()?;
@@ -75,18 +75,18 @@ impl Store {
         exchange: &ExchangeId,
         inherited: &StateFromEarlierEpochs,
         evidence: &[ClientCommand],
-        receipt: Option<Receipt>,
+        receipt: Option<ObservedReceipt>,
     ) -> Result<(), Error> {
         let (StateFromEarlierEpochs { since, is_blocked, voted, certificate }, mut ops) =
             (inherited, WriteOps::new());
         let mut writer = Writer::new();
         writer.array(4).uint(since.millis()).uint(u64::from(*is_blocked));
-        writer.uint(voted.map_or(0, Round::get).into());
+        writer.uint(voted.map_or(0, VotingRound::get).into());
         writer.bytes_or_null(certificate.as_ref().map(QuorumCertificate::to_bytes).as_deref());
         ops.put(META, key(exchange), writer.finish());
         for ClientCommand { verdict, nro, evidence } in evidence {
             let record = write_demand(*verdict, nro, evidence.as_deref());
-            ops.put(LEFT, left_key(exchange, Round::FIRST, &record), record);
+            ops.put(LEFT, left_key(exchange, VotingRound::FIRST, &record), record);
         }
         if let Some(receipt) = receipt
             && self.receipt(exchange)?.is_none_or(|own| own.seen > receipt.seen)

@@ -6,7 +6,7 @@ use fairpost_proto::vote::QuorumCertificate;
 
 use super::truncated_forks::{read_demand, write_demand};
 use super::{ACKNOWLEDGEMENTS, Error, HANDED, HANDED_EVIDENCE, Store, round_key, write_acknowledgements};
-use crate::signing::quorum_certificate::CertificateBundle;
+use crate::signing::quorum_certificate::QuorumCertificateBundle;
 use crate::store::{Durability, Order, WriteOps};
 
 impl Store {
@@ -34,7 +34,7 @@ impl Store {
     }
 
     /// Writes, synced and as a whole, what was handed over. There is one certificate for an exchange and round, so nothing else is replaced.
-    pub async fn take_over(&self, all: &[CertificateBundle]) -> Result<(), Error> {
+    pub async fn take_over(&self, all: &[QuorumCertificateBundle]) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for handed in all {
             let (leaf, ClientCommand { verdict, nro, evidence }) = (handed.leaf(), handed.demand());

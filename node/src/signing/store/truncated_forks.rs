@@ -9,14 +9,14 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command, NewRoundJustification};
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::voting_round::RoundChangeStatement;
 
 use super::{
-    COMMAND, Error, HEARD, LEFT, LEFT_BLOCKS, LEFT_OPENINGS, META, Receipt, Store, TIMES, VAIN, VOUCHED,
-    certificate_key, damaged, parse_round, put_receipt, round_key,
+    COMMAND, Error, HEARD, LEFT, LEFT_BLOCKS, LEFT_OPENINGS, META, ObservedReceipt, Store, TIMES, VAIN,
+    VOUCHED, certificate_key, damaged, parse_round, put_receipt, round_key,
 };
-use crate::ledger::{Block, Exchange};
+use crate::ledger::{DecidedMailRecord, VerdictBlock};
 use crate::store::{Durability, Order, WriteOps};
 
 const OPENING: &str = "a voting round from a truncated fork";
@@ -32,10 +32,10 @@ pub(super) struct Checkpoint {
 
 /// What is left of one entry: its block, when it was first seen, and its exchanges.
 pub struct TruncatedEntry {
-    pub block: Block,
+    pub block: VerdictBlock,
     /// When this server first saw it.
     pub seen: Timestamp,
-    pub exchanges: Vec<Exchange>,
+    pub exchanges: Vec<DecidedMailRecord>,
     /// What opened its leaves' later rounds.
     pub openings: Vec<NewRoundJustification>,
     /// What operators had ordered there.
@@ -45,9 +45,11 @@ pub struct TruncatedEntry {
 impl TruncatedEntry {
     /// About how many bytes it takes in memory.
     pub fn size(&self) -> usize {
-        let signed =
-            |exchange: &Exchange| exchange.nro.len() + exchange.evidence.as_ref().map_or(0, Vec::len);
-        let exchanges = self.exchanges.iter().map(|exchange| size_of::<Exchange>() + signed(exchange));
+        let signed = |exchange: &DecidedMailRecord| {
+            exchange.nro.len() + exchange.evidence.as_ref().map_or(0, Vec::len)
+        };
+        let exchanges =
+            self.exchanges.iter().map(|exchange| size_of::<DecidedMailRecord>() + signed(exchange));
         let openings = self.openings.iter().map(NewRoundJustification::size);
         let commands = self.commands.iter().map(Command::size);
         size_of::<Self>() + exchanges.chain(openings).chain(commands).sum::<usize>()
@@ -110,7 +112,7 @@ impl Store {
                 ops.put(META, [COMMAND, Digest::of(&bytes).as_bytes()].concat(), bytes);
             }
             for exchange in exchanges.iter().filter(|exchange| exchange.dropped.is_none()) {
-                let Exchange { leaf, nro, evidence, .. } = exchange;
+                let DecidedMailRecord { leaf, nro, evidence, .. } = exchange;
                 let record = write_demand(leaf.verdict, nro, evidence.as_deref());
                 ops.put(LEFT, left_key(&leaf.exchange, leaf.round, &record), record);
                 if let (Verdict::Released, Some(nrr)) = (leaf.verdict, evidence) {
@@ -118,7 +120,7 @@ impl Store {
                     let first = held.as_ref().map_or(*seen, |held| held.seen.min(*seen));
                     let signed =
                         held.and_then(|held| held.signed).or_else(|| Some((nro.clone(), nrr.clone())));
-                    put_receipt(&mut ops, &leaf.exchange, &Receipt { seen: first, signed });
+                    put_receipt(&mut ops, &leaf.exchange, &ObservedReceipt { seen: first, signed });
                 }
             }
         }
@@ -179,9 +181,9 @@ impl Store {
     }
 
     /// The block of a branch that this server left, or of a certificate, by its [`name`](super::name).
-    pub fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<Block>, Error> {
+    pub fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<VerdictBlock>, Error> {
         let key = [&sequence.to_be_bytes()[..], entry.as_bytes()].concat();
-        let block = self.database.get(LEFT_BLOCKS, key)?.map(|bytes| Block::parse(&bytes)).transpose();
+        let block = self.database.get(LEFT_BLOCKS, key)?.map(|bytes| VerdictBlock::parse(&bytes)).transpose();
         block.map_err(|error| Error::Damaged(error.to_string()))
     }
 
@@ -198,7 +200,7 @@ impl Store {
     }
 
     /// Which later rounds were opened in branches that this server left. Only that: what opened them may be more than memory holds.
-    pub fn left_openings(&self) -> Result<Vec<(ExchangeId, Round)>, Error> {
+    pub fn left_openings(&self) -> Result<Vec<(ExchangeId, VotingRound)>, Error> {
         let mut all = Vec::new();
         for entry in self.database.range(LEFT_OPENINGS, &[], None, Order::Ascending)? {
             let (key, _) = entry?;
@@ -213,7 +215,7 @@ impl Store {
     pub fn left_opening(
         &self,
         exchange: &ExchangeId,
-        round: Round,
+        round: VotingRound,
     ) -> Result<Option<NewRoundJustification>, Error> {
         let bytes = self.database.get(LEFT_OPENINGS, round_key(exchange, round))?;
         bytes.map(|bytes| read_opening(&bytes)).transpose()
@@ -251,14 +253,14 @@ pub(super) fn read_opening(bytes: &[u8]) -> Result<NewRoundJustification, Error>
 }
 
 /// The exchange and the round that an opening is for, as it says.
-fn place(opening: &NewRoundJustification) -> Option<(ExchangeId, Round)> {
+fn place(opening: &NewRoundJustification) -> Option<(ExchangeId, VotingRound)> {
     let nro = Signed::<Nro>::parse(&opening.nro).ok()?;
     let first = Signed::<RoundChangeStatement>::parse(opening.statements.first()?).ok()?;
     Some((nro.payload().terms.exchange(), first.payload().round))
 }
 
 /// Two branches may have had different evidence for one round, and certificates that were given there name either.
-pub(super) fn left_key(exchange: &ExchangeId, round: Round, record: &[u8]) -> Vec<u8> {
+pub(super) fn left_key(exchange: &ExchangeId, round: VotingRound, record: &[u8]) -> Vec<u8> {
     [&round_key(exchange, round)[..], Digest::of(record).as_bytes()].concat()
 }
 

@@ -18,13 +18,13 @@ use tokio::sync::RwLock;
 
 use super::*;
 use crate::consensus::state_machine_trait::{CommittedEntry, ReplicatedStateMachine as _};
-use crate::ledger::State;
+use crate::ledger::LedgerState;
 use crate::members::{CallFuture, NoMembers};
 use crate::messages::{
-    CertificateBundle, PartialOrFullSignature, ReceivedVote, ReplicatedVerdictSignature, RoundChangeReply,
-    ShareReply, ShareRequestError,
+    PartialOrFullSignature, QuorumCertificateBundle, ReceivedVote, ReplicatedVerdictSignature,
+    RoundChangeReply, ShareReply, ShareRequestError,
 };
-use crate::signing::collect_shares::{self, Collector};
+use crate::signing::collect_shares::{self, SignatureShareCollector};
 use crate::signing::combine_shares;
 use crate::signing::verdict_signature_replication::{Handle as Copies, Service as Copying};
 use crate::signing::voting_rounds::{self, LeaderAccess};
@@ -66,7 +66,7 @@ pub(super) struct Net {
     /// The members' machines, and when each entry was first seen by those that are not late.
     pub(super) machines: Mutex<Vec<(LedgerMachine, Ledger)>>,
     pub(super) seen: Mutex<Vec<Timestamp>>,
-    pub(super) ordering: tokio::sync::Mutex<Option<State>>,
+    pub(super) ordering: tokio::sync::Mutex<Option<LedgerState>>,
     /// What calls for statements hold that a hasty member has under way.
     calls: Arc<RwLock<()>>,
     pub(super) rounds: Mutex<usize>,
@@ -88,7 +88,7 @@ impl Net {
     ) -> CommandResult {
         let mut ordering = self.ordering.lock().await;
         let machines = self.machines.lock().clone();
-        let state = ordering.take().unwrap_or_else(State::empty);
+        let state = ordering.take().unwrap_or_else(LedgerState::empty);
         let time = after(10).max(state.time);
         let entry = Bytes::from(world.entry(0, &state, time, &[command]));
         let index = self.see(time.plus(late));
@@ -214,7 +214,12 @@ impl Members for Link {
         })
     }
 
-    fn statement(&self, member: u16, exchange: ExchangeId, round: Round) -> CallFuture<RoundChangeReply> {
+    fn statement(
+        &self,
+        member: u16,
+        exchange: ExchangeId,
+        round: VotingRound,
+    ) -> CallFuture<RoundChangeReply> {
         self.net.asked_to_state.lock().push((self.own, member, Instant::now()));
         let (handle, net, world) = (self.handle(member), Arc::clone(&self.net), Arc::clone(&self.world));
         let hasty = net.has(Fault::Hasty, self.own);
@@ -261,7 +266,7 @@ impl Members for Link {
         })
     }
 
-    fn hand_over(&self, member: u16, handed: CertificateBundle) -> BoxFuture<'static, ShareReply> {
+    fn hand_over(&self, member: u16, handed: QuorumCertificateBundle) -> BoxFuture<'static, ShareReply> {
         let exchange = handed.leaf().exchange;
         let (handle, lie) = (self.handle(member), self.lie(member, exchange));
         Box::pin(async move {
@@ -319,7 +324,7 @@ impl LeaderAccess for Link {
 
 pub(super) struct Member {
     pub(super) ledger: Ledger,
-    pub(super) collector: Collector,
+    pub(super) collector: SignatureShareCollector,
     pub(super) witness: Handle,
     stuck: voting_rounds::Handle,
     rounds: Mutex<Option<voting_rounds::Service>>,
@@ -436,7 +441,7 @@ impl Cluster {
             let decided = self.members[member].ledger.exchange(exchange).unwrap().unwrap();
             let certificate = self.members[member].witness.certificate(&decided).unwrap().unwrap();
             certificate.check(&self.world.view).unwrap();
-            assert!(decided.leaf.round > Round::FIRST && certificate.leaf().verdict == verdict);
+            assert!(decided.leaf.round > VotingRound::FIRST && certificate.leaf().verdict == verdict);
         }
     }
 }
@@ -468,7 +473,7 @@ async fn member(
     tokio::spawn(combining.run());
     let (copying, copies) =
         Copying::new(Arc::clone(&view), own, ledger.clone(), witness.blame().clone(), link());
-    let collector = Collector::new(witness.clone(), combiner, copies.clone(), link());
+    let collector = SignatureShareCollector::new(witness.clone(), combiner, copies.clone(), link());
     let rounds = voting_rounds::Options {
         witness: witness.clone(),
         collector: collector.clone(),

@@ -8,15 +8,15 @@ use super::cluster::{Cluster, Fault, MEMBERS, Member, commit};
 use super::*;
 use crate::api::peer;
 use crate::consensus::state_machine_trait::{AppliedPosition, SnapshotRecords, SnapshotStager as _};
-use crate::ledger::{DecidedMails as _, State};
+use crate::ledger::{DecidedMails as _, LedgerState};
 use crate::signing::collect_shares;
-use crate::signing::store::{Receipt, TruncatedEntry};
+use crate::signing::store::{ObservedReceipt, TruncatedEntry};
 
 impl Cluster {
     /// These members' logs get an entry of their own with this command, in one place of the log: each group its own.
     async fn fork(&self, groups: &[(&[usize], (u8, Verdict))]) {
         let mut ordering = self.net.ordering.lock().await;
-        let before = ordering.take().unwrap_or_else(State::empty);
+        let before = ordering.take().unwrap_or_else(LedgerState::empty);
         let index = self.net.see(after(10));
         for (members, (number, verdict)) in groups {
             let entry = self.world.entry(0, &before, after(10), &[self.world.command(*number, *verdict)]);
@@ -120,7 +120,7 @@ async fn an_entry_that_follows_nothing_here_shows_that_this_is_a_branch() {
         // changes nothing there either.
         let state = cluster.members[3].ledger.state();
         let head = if ahead == 0 { Digest::of(b"another history") } else { state.head };
-        let strange = State { head, sequence: state.sequence + ahead, ..state };
+        let strange = LedgerState { head, sequence: state.sequence + ahead, ..state };
         let command = cluster.world.command(2, Verdict::Released);
         let entry = cluster.world.entry(0, &strange, after(10), &[command]);
         cluster.apply(&[3], 2, entry).await;
@@ -144,7 +144,7 @@ async fn who_refuses_a_snapshot_because_of_a_fork_asks_the_others_and_goes_back(
     let (machine, _) = cluster.net.machines.lock()[3].clone();
     let (feed, records) = SnapshotRecords::channel();
     // A snapshot's first record, the state: here of a ledger that is shorter.
-    let state = [&[3][..], &State::empty().to_bytes()].concat();
+    let state = [&[3][..], &LedgerState::empty().to_bytes()].concat();
     feed.try_send(Some(Bytes::from(state))).unwrap();
     let refused = machine.stage(AppliedPosition::default(), records).await.err().expect("a fork");
     assert!(refused.to_string().contains("fork detected"), "{refused}");
@@ -180,7 +180,7 @@ async fn an_entry_that_follows_nothing_anywhere_moves_nobody() {
     // Whether anything that is right comes after it, before member 3 is left behind.
     for more in [true, false] {
         let cluster = Cluster::start().await;
-        let far = State { sequence: u64::MAX - 1, ..State::empty() };
+        let far = LedgerState { sequence: u64::MAX - 1, ..LedgerState::empty() };
         let entry = cluster.world.entry(0, &far, after(10), &[cluster.world.command(2, Verdict::Released)]);
         cluster.net.see(after(10));
         cluster.apply(&[0, 1, 2, 3], 1, entry).await;
@@ -226,7 +226,7 @@ async fn what_was_in_a_branch_that_was_left_is_still_there() {
     });
     let number = store.number().unwrap();
     // It had heard of the receipt alone, and later.
-    store.put_receipt(&exchange, &Receipt { seen: after(15), signed: None }).await.unwrap();
+    store.put_receipt(&exchange, &ObservedReceipt { seen: after(15), signed: None }).await.unwrap();
     store.leave(&left).await.unwrap();
     store.count_left().await.unwrap();
     ledger.undo(0, Bytes::from_static(b"position")).await.unwrap();
@@ -314,7 +314,7 @@ async fn who_has_another_log_gives_its_share_on_a_certificate_that_is_handed_ove
         let stands = ledger.standing(&exchange).unwrap().unwrap();
         assert_eq!(
             (stands.verdict, stands.round),
-            (Verdict::Withdrawn, Round::FIRST),
+            (Verdict::Withdrawn, VotingRound::FIRST),
             "its log stays as it is"
         );
         assert!(witness.evidence(&exchange).unwrap().contains(&cluster.world.command(1, Verdict::Released)));
@@ -369,7 +369,11 @@ async fn who_has_an_earlier_verdict_gives_its_share_on_a_later_certificate_that_
     cluster.set(Fault::Lost, &[0]);
     assert_eq!(cluster.token(1, &exchange).await.unwrap(), Verdict::Released);
     let stands = ledger.standing(&exchange).unwrap().unwrap();
-    assert_eq!((stands.verdict, stands.round), (Verdict::Withdrawn, Round::FIRST), "its log stays as it is");
+    assert_eq!(
+        (stands.verdict, stands.round),
+        (Verdict::Withdrawn, VotingRound::FIRST),
+        "its log stays as it is"
+    );
     let again = peer::given(witness, exchange).await;
     assert_eq!(again.verdict, u32::from(Verdict::Released.code()), "without being handed it again");
 }

@@ -11,9 +11,11 @@ use futures::future::BoxFuture;
 use super::single_member::{Node, all, counted, counted_for, idle};
 use super::*;
 use crate::consensus::state_machine_trait::{AppliedPosition, SnapshotRecords, SnapshotStager as _};
-use crate::ledger::ClaimedPosition;
+use crate::ledger::UnverifiedSnapshotPosition;
 use crate::ledger::tests::Memory as LedgerMemory;
-use crate::ledger::{self, Block, DecidedMails as _, Exchange, LogRoot, Rebuild, State};
+use crate::ledger::{
+    self, DecidedMailRecord, DecidedMails as _, LedgerRebuilder, LedgerState, MerkleRootAtEntry, VerdictBlock,
+};
 use crate::messages::ReceivedVote;
 use crate::signing::checkpoint;
 use crate::signing::store::TruncatedEntry;
@@ -32,7 +34,7 @@ async fn what_shows_that_the_log_is_vouched_for_is_there_after_a_restart() {
     service.certify(touched).await.unwrap();
     assert_eq!(node.witness.checkpoint(), 2);
     // What a member signs later takes nothing from that.
-    let longer = Block { log_size: block.log_size + 1, ..block.clone() };
+    let longer = VerdictBlock { log_size: block.log_size + 1, ..block.clone() };
     let touched = service.count(vec![(3, counted(&world, &longer, 3, 2))]).unwrap();
     assert_eq!(touched, BTreeSet::from([2]), "it counts");
     assert_eq!(signers(&world, &block, &node.witness.votes(2).unwrap()), BTreeSet::from([1, 2, 3]));
@@ -42,8 +44,8 @@ async fn what_shows_that_the_log_is_vouched_for_is_there_after_a_restart() {
 }
 
 /// Who has signed just the log that ends in this block, as these votes show.
-fn signers(world: &World, block: &Block, votes: &[ReceivedVote]) -> BTreeSet<u16> {
-    checkpoint::signers(&world.view, &LogRoot::from(block), votes)
+fn signers(world: &World, block: &VerdictBlock, votes: &[ReceivedVote]) -> BTreeSet<u16> {
+    checkpoint::signers(&world.view, &MerkleRootAtEntry::from(block), votes)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -52,8 +54,8 @@ async fn who_signs_a_longer_log_as_well_takes_nothing_from_what_vouches_for_this
     let block = node.order(&world, 1).await;
     let exchange = block.leaves[0].exchange;
     // Member 3 votes for nothing first. Its second vote is the last that the leaf lacks, so that all are written anew.
-    let nothing = Block { leaves: Vec::new(), ..block.clone() };
-    let longer = Block { log_size: block.log_size + 1, ..block.clone() };
+    let nothing = VerdictBlock { leaves: Vec::new(), ..block.clone() };
+    let longer = VerdictBlock { log_size: block.log_size + 1, ..block.clone() };
     let first = vec![
         (1, counted(&world, &block, 1, 1)),
         (2, counted(&world, &block, 2, 1)),
@@ -87,7 +89,7 @@ impl Members for All {
         Box::pin(async { votes })
     }
 
-    fn committed(&self, _: ClaimedPosition) -> BoxFuture<'static, usize> {
+    fn committed(&self, _: UnverifiedSnapshotPosition) -> BoxFuture<'static, usize> {
         Box::pin(async { 3 })
     }
 }
@@ -125,7 +127,7 @@ async fn who_has_taken_a_snapshot_can_show_that_the_log_is_vouched_for() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_ledger_knows_what_it_had_when_the_log_was_applied_so_far() {
     let (world, _folder, node, service) = idle().await;
-    let (none, first) = (State::empty().history, node.order(&world, 1).await.history);
+    let (none, first) = (LedgerState::empty().history, node.order(&world, 1).await.history);
     let second = node.order(&world, 2).await.history;
     let had = |index, sequence, history| node.ledger.had(index, sequence, &history).unwrap();
     // Each stands in the place of its number.
@@ -172,10 +174,14 @@ async fn no_share_rests_on_what_stood_in_the_same_place_of_another_ledger() {
 }
 
 /// A snapshot of another ledger, as it was read and checked.
-async fn stage(ledger: &Ledger, other: &LedgerMemory, world: &World) -> (store::StagingGeneration, State) {
+async fn stage(
+    ledger: &Ledger,
+    other: &LedgerMemory,
+    world: &World,
+) -> (store::PartialReplacementLedger, LedgerState) {
     let retention = world.view.parameters().retention;
     let mut staging = ledger.stage().await.unwrap();
-    let mut rebuild = Rebuild::toward(&other.state.to_bytes(), retention, after(20)).unwrap();
+    let mut rebuild = LedgerRebuilder::toward(&other.state.to_bytes(), retention, after(20)).unwrap();
     for block in &other.blocks {
         staging.put_block(&rebuild.block(&block.to_bytes()).unwrap()).await.unwrap();
         for leaf in &block.leaves {
@@ -234,14 +240,14 @@ async fn a_snapshot_has_every_round_of_an_exchange() {
         Ok(())
     });
     read.unwrap();
-    let mut rebuild = Rebuild::toward(&state, retention, after(20)).unwrap();
+    let mut rebuild = LedgerRebuilder::toward(&state, retention, after(20)).unwrap();
     let mut staging = to.stage().await.unwrap();
     for (is_block, bytes) in records {
         if is_block {
             staging.put_block(&rebuild.block(&bytes).unwrap()).await.unwrap();
         } else {
             let exchange = rebuild.exchange(&bytes).unwrap();
-            let before = staging.round(&exchange.leaf.exchange).unwrap().map_or(0, Round::get);
+            let before = staging.round(&exchange.leaf.exchange).unwrap().map_or(0, VotingRound::get);
             assert_eq!(before + 1, exchange.leaf.round.get());
             staging.put_exchange(&exchange).await.unwrap();
         }
@@ -261,7 +267,7 @@ async fn a_snapshot_has_every_round_of_an_exchange() {
     while to.drop_due(retention, 1).await.unwrap().more {}
     let dropped = to.rounds(&contested).unwrap();
     assert!(dropped.iter().all(|held| held.dropped == Some(late) && held.nro.is_empty()), "{dropped:?}");
-    let leaves = |rounds: &[Exchange]| rounds.iter().map(|held| held.leaf).collect::<Vec<_>>();
+    let leaves = |rounds: &[DecidedMailRecord]| rounds.iter().map(|held| held.leaf).collect::<Vec<_>>();
     assert_eq!(leaves(&dropped), leaves(&rounds));
     node.end(service).await;
 }
@@ -286,7 +292,7 @@ async fn who_waits_is_woken_by_an_entry_that_comes_again_with_its_certificate_he
 }
 
 /// Has an exchange certified in a ledger that is lost then; gives its entry.
-async fn certify_and_lose(folder: &Path, world: &World) -> Block {
+async fn certify_and_lose(folder: &Path, world: &World) -> VerdictBlock {
     let (node, mut service) = Node::idle(folder, world).await;
     let block = node.order(world, 1).await;
     let touched = service.count(all(world, &block)).unwrap();
@@ -309,7 +315,7 @@ async fn a_certificate_is_stated_although_the_ledger_that_had_it_is_lost() {
     let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
     let block = certify_and_lose(folder.path(), &world).await;
     // In a branch the same log ended with an entry that decided nothing.
-    let empty = Block { leaves: Vec::new(), ..block.clone() };
+    let empty = VerdictBlock { leaves: Vec::new(), ..block.clone() };
     let left = TruncatedEntry {
         block: empty,
         seen: after(10),
@@ -341,7 +347,7 @@ async fn a_certificate_that_the_ledger_does_not_have_is_not_passed_over_in_a_sta
         let node = Node::signing(folder.path(), &world).await;
         let exchange = node.order(&world, 1).await.leaves[0].exchange;
         let stated = node.witness.statement(&exchange, round(2)).await;
-        let elsewhere = Refusal::Elsewhere { round: Round::FIRST };
+        let elsewhere = Refusal::Elsewhere { round: VotingRound::FIRST };
         assert!(matches!(&stated, Err(Error::Refused(refusal)) if *refusal == elsewhere), "{stated:?}");
         node.close().await;
     }

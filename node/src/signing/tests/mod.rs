@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::voting_round::RoundChangeStatement;
 use tokio::sync::watch;
 
@@ -107,8 +107,8 @@ fn witness(
     (actor, witness, service)
 }
 
-fn round(number: u32) -> Round {
-    Round::new(number).unwrap()
+fn round(number: u32) -> VotingRound {
+    VotingRound::new(number).unwrap()
 }
 
 /// What a member answers when it is asked to state for this round, once the one before has had its time.

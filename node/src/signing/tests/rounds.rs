@@ -6,10 +6,10 @@ use fairpost_proto::log_entry::ClientCommand;
 use super::cluster::{Cluster, Fault, Member};
 use super::*;
 use crate::api::peer;
-use crate::ledger::State;
-use crate::recovery::retention;
+use crate::ledger::LedgerState;
+use crate::recovery::evidence_retention;
 use crate::signing::misbehavior::Kind;
-use crate::signing::store::Receipt;
+use crate::signing::store::ObservedReceipt;
 use crate::signing::voting_rounds::LIMIT;
 use crate::testing::LIFETIME;
 
@@ -52,12 +52,12 @@ async fn who_asks_only_after_the_retention_gets_expired_although_a_receipt_was_s
     }
     // From here on entries are stamped when it is due.
     let state = cluster.members[0].ledger.state();
-    *cluster.net.ordering.lock().await = Some(State { time: due(), ..state });
+    *cluster.net.ordering.lock().await = Some(LedgerState { time: due(), ..state });
     cluster.order(2, Verdict::Expired).await;
     for Member { ledger, store, .. } in &cluster.members {
-        let service = retention::Service::new(ledger.clone(), store.clone(), Span::from_millis(0));
+        let service = evidence_retention::Service::new(ledger.clone(), store.clone(), Span::from_millis(0));
         service.drop_undecided(1).await.unwrap();
-        let bare = Receipt { seen: after(990), signed: None };
+        let bare = ObservedReceipt { seen: after(990), signed: None };
         assert_eq!(store.receipt(&exchange).unwrap(), Some(bare));
     }
     cluster.order(1, Verdict::Expired).await;
@@ -71,7 +71,7 @@ async fn after_the_retention_a_lack_of_shares_takes_no_token_away() {
     let exchange = cluster.order(1, Verdict::Released).await;
     cluster.certified(&[0, 1, 2, 3], &exchange).await;
     for Member { ledger, store, .. } in &cluster.members {
-        let service = retention::Service::new(ledger.clone(), store.clone(), Span::from_millis(0));
+        let service = evidence_retention::Service::new(ledger.clone(), store.clone(), Span::from_millis(0));
         service.drop_due().await.unwrap();
         assert!(ledger.exchange(&exchange).unwrap().unwrap().dropped.is_some());
     }
@@ -136,7 +136,8 @@ async fn a_round_that_was_promised_is_opened_although_nobody_asks_for_a_share() 
     }
     cluster.open_rounds();
     let round = |member: &Member| member.ledger.exchange(&exchange).unwrap().unwrap().leaf.round;
-    until("the second round", || cluster.members.iter().all(|member| round(member) > Round::FIRST)).await;
+    until("the second round", || cluster.members.iter().all(|member| round(member) > VotingRound::FIRST))
+        .await;
     assert_eq!(cluster.settled(2, &exchange).await, Verdict::Released);
 }
 
@@ -159,7 +160,7 @@ async fn who_has_the_token_hands_it_to_those_that_promised_a_later_round() {
     // The other comes to it although nobody asks for it, by asking for statements; also if those are refused before it has it.
     let member = &cluster.members[1];
     until("the token", || member.witness.token(&exchange).unwrap().is_some()).await;
-    assert_eq!(member.ledger.exchange(&exchange).unwrap().unwrap().leaf.round, Round::FIRST);
+    assert_eq!(member.ledger.exchange(&exchange).unwrap().unwrap().leaf.round, VotingRound::FIRST);
     // Over the wire, too: this one has promised the next round, and gives no share for the first.
     let given = peer::given(&cluster.members[0].witness, exchange).await;
     assert!(!given.token.is_empty(), "the token, whatever was promised");

@@ -13,13 +13,13 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::consensus::state_machine_trait::{CommittedEntry, ReplicatedStateMachine as _};
-use crate::ledger::Block;
+use crate::ledger::VerdictBlock;
 use crate::members::NoMembers;
 use crate::messages::ReceivedVote;
 use crate::signing::engine::AddVoteResult;
 use crate::signing::vote_tally::VerdictBitmap;
 use crate::state_machine::LedgerMachine;
-use crate::store::Column;
+use crate::store::ColumnFamilySpec;
 
 /// The others: each tells what it is told to tell, and nothing before.
 #[derive(Default)]
@@ -118,12 +118,12 @@ impl Node {
     }
 
     /// Its log gets an entry with a new exchange.
-    pub(super) async fn order(&self, world: &World, number: u8) -> Block {
+    pub(super) async fn order(&self, world: &World, number: u8) -> VerdictBlock {
         self.decide(world, world.command(number, Verdict::Released)).await
     }
 
     /// Its log gets an entry with this command.
-    pub(super) async fn decide(&self, world: &World, command: impl Clone + Into<Command>) -> Block {
+    pub(super) async fn decide(&self, world: &World, command: impl Clone + Into<Command>) -> VerdictBlock {
         let state = self.ledger.state();
         let entry = Bytes::from(world.entry(0, &state, after(10), &[command]));
         let (index, position) = (state.sequence + 1, Bytes::from_static(b"position"));
@@ -177,14 +177,14 @@ fn shown(world: &World, number: u64) -> Vec<u8> {
 }
 
 /// The vote of a member on this entry, for all of its leaves.
-pub(super) fn counted(world: &World, block: &Block, member: usize, number: u64) -> ReceivedVote {
+pub(super) fn counted(world: &World, block: &VerdictBlock, member: usize, number: u64) -> ReceivedVote {
     counted_for(world, block, member, number, 0..block.leaves.len())
 }
 
 /// The same for the leaves at these places alone.
 pub(super) fn counted_for(
     world: &World,
-    block: &Block,
+    block: &VerdictBlock,
     member: usize,
     number: u64,
     places: std::ops::Range<usize>,
@@ -193,7 +193,7 @@ pub(super) fn counted_for(
 }
 
 /// The votes of all others on this entry, each with who sent it.
-pub(super) fn all(world: &World, block: &Block) -> Vec<(u16, ReceivedVote)> {
+pub(super) fn all(world: &World, block: &VerdictBlock) -> Vec<(u16, ReceivedVote)> {
     [1, 2, 3].map(|member| (member, counted(world, block, member.into(), 1))).into()
 }
 
@@ -353,7 +353,7 @@ async fn an_acknowledgement_counts_also_where_the_evidence_cannot_be_read() {
     let mut record = store::pack(&decided).record;
     record.pop();
     let mut ops = store::WriteOps::new();
-    ops.put(Column::new("exchanges"), leaf.exchange.as_bytes(), record);
+    ops.put(ColumnFamilySpec::new("exchanges"), leaf.exchange.as_bytes(), record);
     node.ledger.raw().1.write(ops, store::Durability::Buffered).await.unwrap();
     assert!(node.ledger.exchange(&leaf.exchange).is_err());
     let said = world.acknowledgement(1, &leaf, |_| {});

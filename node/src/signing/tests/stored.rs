@@ -9,12 +9,12 @@ use fairpost_proto::verdict_leaf::Leaf;
 use super::*;
 use crate::host::clock;
 use crate::keys::KeySource as _;
-use crate::ledger::Block;
+use crate::ledger::VerdictBlock;
 use crate::ledger::tests::Memory as LedgerMemory;
 use crate::signing::safety_rules;
-use crate::signing::store::{ChosenBallot, Receipt, StoredRoundChange, name};
+use crate::signing::store::{ChosenBallot, ObservedReceipt, StoredRoundChange, name};
 use crate::signing::vote_tally::{Tally, VerdictBitmap};
-use crate::store::Column;
+use crate::store::ColumnFamilySpec;
 
 /// A new store, in a folder that goes with what is given.
 async fn new(world: &World) -> (Store, tempfile::TempDir) {
@@ -23,14 +23,14 @@ async fn new(world: &World) -> (Store, tempfile::TempDir) {
 }
 
 /// The block of an entry that decides exchange 1 so.
-fn decided(world: &World, verdict: Verdict) -> Block {
+fn decided(world: &World, verdict: Verdict) -> VerdictBlock {
     let mut ledger = LedgerMemory::new();
     ledger.order(world, after(10), &[world.command(1, verdict)]);
     ledger.blocks.remove(0)
 }
 
 /// The certificate of a block's only leaf.
-async fn certify(store: &Store, block: &Block) {
+async fn certify(store: &Store, block: &VerdictBlock) {
     store.put_certificates(&[(Tally::new(block.clone()), VerdictBitmap::of(1, [0]))]).await.unwrap();
 }
 
@@ -77,11 +77,11 @@ async fn a_choice_is_for_the_leaves_it_was_made_for() {
     store.choose(&[(chosen.clone(), leaves.clone())], &[]).await.unwrap();
     assert_eq!(store.chosen(&chosen).unwrap(), Some(ChosenBallot { number: 1, leaves }));
     assert_eq!(store.chosen(&other).unwrap(), None, "the same sequence, another block");
-    let elsewhere = Block { log_root: Digest::of(b"other leaves before"), ..chosen.clone() };
+    let elsewhere = VerdictBlock { log_root: Digest::of(b"other leaves before"), ..chosen.clone() };
     assert_eq!(store.chosen(&elsewhere).unwrap(), None, "the same leaves, another log");
     assert_eq!(store.last_chosen().unwrap(), 1);
     let exchange = chosen.leaves[0].exchange;
-    assert_eq!(store.signed(&exchange, Round::FIRST).unwrap().voted, Some(chosen.leaves[0].hash()));
+    assert_eq!(store.signed(&exchange, VotingRound::FIRST).unwrap().voted, Some(chosen.leaves[0].hash()));
 }
 
 #[tokio::test]
@@ -90,7 +90,8 @@ async fn the_first_sight_of_a_receipt_stands() {
     let exchange = ExchangeId::new([9; 32]);
     assert_eq!(store.receipt(&exchange).unwrap(), None);
     let now = clock::now();
-    let receipt = |seen, signed: &[u8]| Receipt { seen, signed: Some((b"nro".to_vec(), signed.to_vec())) };
+    let receipt =
+        |seen, signed: &[u8]| ObservedReceipt { seen, signed: Some((b"nro".to_vec(), signed.to_vec())) };
     for (seen, signed) in [(now, &b"first"[..]), (after(0), b"second")] {
         store.put_receipt(&exchange, &receipt(seen, signed)).await.unwrap();
         assert_eq!(store.receipt(&exchange).unwrap(), Some(receipt(now, b"first")));
@@ -98,7 +99,7 @@ async fn the_first_sight_of_a_receipt_stands() {
     // Nor does a ballot's own sight of another change it.
     store.choose(&[], &[(exchange, after(5)), (ExchangeId::new([8; 32]), after(6))]).await.unwrap();
     assert_eq!(store.receipt(&exchange).unwrap(), Some(receipt(now, b"first")));
-    let bare = Receipt { seen: after(6), signed: None };
+    let bare = ObservedReceipt { seen: after(6), signed: None };
     assert_eq!(store.receipt(&ExchangeId::new([8; 32])).unwrap(), Some(bare));
 }
 
@@ -129,7 +130,7 @@ async fn votes_on_an_entry_are_not_taken_for_those_on_another_after_which_the_lo
     ledger.order(&world, after(1), &[1, 2].map(|number| world.command(number, Verdict::Released)));
     // In another branch the first of both came with the entry before.
     let whole = ledger.blocks[0].clone();
-    let second = Block { leaves: whole.leaves[1..].to_vec(), ..whole.clone() };
+    let second = VerdictBlock { leaves: whole.leaves[1..].to_vec(), ..whole.clone() };
     certify(&store, &second).await;
     let held = store.held(&second.leaves[0].exchange).unwrap().unwrap();
     assert_eq!(store.left_block(held.sequence, &held.entry).unwrap(), Some(second));
@@ -158,7 +159,7 @@ async fn votes_statements_and_acknowledgements_share_one_counter() {
         promised: Some(second),
     };
     assert_eq!(store.signed(&leaf.exchange, second).unwrap(), expected);
-    assert_eq!(store.signed(&leaf.exchange, Round::FIRST).unwrap().acknowledged, None);
+    assert_eq!(store.signed(&leaf.exchange, VotingRound::FIRST).unwrap().acknowledged, None);
 }
 
 #[tokio::test]
@@ -182,7 +183,7 @@ async fn what_others_signed_last_goes_to_disk_with_what_is_written_anyway() {
 async fn a_store_of_before_opens() {
     let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
     let before = Store::COLUMNS.iter().copied().filter(|column| column.name() != "newest");
-    let before: Vec<Column> = before.collect();
+    let before: Vec<ColumnFamilySpec> = before.collect();
     drop(Database::open(&folder.path().join("witness"), &before, &MemoryBudget::new(8 << 20)).unwrap());
     let store = open(folder.path(), &world, 0).await.store;
     assert_eq!((store.newest(&world.key(1)), store.log().unwrap()), (None, None));

@@ -33,9 +33,9 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::spawn_blocking;
 use tracing::debug;
 
-use super::collect_shares::Collector;
+use super::collect_shares::SignatureShareCollector;
 use super::misbehavior;
-use crate::host::background;
+use crate::host::background_work;
 use crate::host::shutdown::halted;
 use crate::ledger::DecidedMails as _;
 use crate::members::Members;
@@ -139,7 +139,8 @@ impl Handle {
         let all = self.0.pending.all();
         for copies in all.chunks(verification::TOGETHER) {
             let (view, copies) = (Arc::clone(&self.0.view), copies.to_vec());
-            let checked = background::spawn_for(all.len() as u64, move || verification::check(&view, copies));
+            let checked =
+                background_work::spawn_for(all.len() as u64, move || verification::check(&view, copies));
             // What stays unchecked here is checked in idle time.
             let Ok(checked) = checked.await else { return Ok(()) };
             self.0.settle(checked).await?;
@@ -206,7 +207,12 @@ impl Service {
         (Self { inner: Arc::clone(&inner), made, index, members }, Handle(inner))
     }
 
-    pub async fn run(self, collector: Collector, witness: signing::Handle, mut stop: watch::Receiver<bool>) {
+    pub async fn run(
+        self,
+        collector: SignatureShareCollector,
+        witness: signing::Handle,
+        mut stop: watch::Receiver<bool>,
+    ) {
         let Self { inner, made, index, members } = self;
         let survey = RepairScan::new(Arc::clone(&inner), index, Arc::clone(&members), collector, witness);
         let others = (0..inner.view.quorum().n() as u16).filter(|member| *member != index).collect();

@@ -27,7 +27,7 @@ use crate::ledger::DecidedMails as _;
 use crate::members::Members;
 use crate::messages::TOKENS;
 use crate::signing;
-use crate::signing::collect_shares::Collector;
+use crate::signing::collect_shares::SignatureShareCollector;
 use crate::store::{self, without_caching};
 
 /// How often it is looked.
@@ -85,7 +85,7 @@ pub(super) struct RepairScan {
     inner: Arc<Inner>,
     index: u16,
     members: Arc<dyn Members>,
-    collector: Collector,
+    collector: SignatureShareCollector,
     witness: signing::Handle,
     /// Which of the ledger's databases it looks at.
     database: u32,
@@ -102,7 +102,7 @@ impl RepairScan {
         inner: Arc<Inner>,
         index: u16,
         members: Arc<dyn Members>,
-        collector: Collector,
+        collector: SignatureShareCollector,
         witness: signing::Handle,
     ) -> Self {
         Self {

@@ -120,7 +120,7 @@ mod tests {
     use std::collections::BTreeSet;
     use std::ops::Bound;
 
-    use fairpost_proto::verdict_leaf::Round;
+    use fairpost_proto::verdict_leaf::VotingRound;
 
     use super::*;
     use crate::signing::voting_rounds::{self, LEADER, OTHERS};
@@ -229,7 +229,7 @@ mod tests {
     /// How long each round of one exchange lasts where none is finished, and these members see to it, each after so long in the first ones.
     fn lasted(waits: &[Duration], is_refused: bool) -> Vec<Duration> {
         let (mut now, contested, mut lasted) = (Instant::now(), ordered(1, 0), Vec::new());
-        let (mut opened, mut round) = (now, Round::FIRST);
+        let (mut opened, mut round) = (now, VotingRound::FIRST);
         let mut members: Vec<(Duration, RoundScheduler)> =
             waits.iter().map(|wait| (*wait, RoundScheduler::default())).collect();
         while lasted.len() < 10 {

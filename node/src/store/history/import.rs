@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::evidence_log::{Entry, VerdictRecord};
 use fairpost_proto::ids::{Digest, ExchangeId};
-use fairpost_proto::merkle::Frontier;
+use fairpost_proto::merkle::MerkleFrontier;
 
 use super::{
-    Completeness, ENTRIES, EpochState, FRONTIER_EVERY, FRONTIERS, History, INDEX, KEPT, Location,
+    ENTRIES, EpochCompleteness, EpochState, FRONTIER_EVERY, FRONTIERS, History, INDEX, KEPT, Location,
     LoggedEntry, RECORDS, key, record_key,
 };
 use crate::store::{Error, WriteOps};
@@ -104,7 +104,7 @@ impl Import<'_> {
     /// Appends the entry, or returns it if it does not continue the stored log.
     fn append(
         &mut self,
-        frontier: &mut Option<Frontier>,
+        frontier: &mut Option<MerkleFrontier>,
         logged: LoggedEntry,
     ) -> Result<Option<LoggedEntry>, Error> {
         if frontier.is_none() {
@@ -259,7 +259,7 @@ impl Import<'_> {
             Some(entry) => self.ends_with(&entry),
             None => (self.state.origin, self.state.sequence, self.state.log_size) = (None, 0, 0),
         }
-        self.state.completeness = Completeness::Unfinished;
+        self.state.completeness = EpochCompleteness::Unfinished;
         self.state.proved_until = self.state.proved_until.min(stays);
         self.state.retention.rewind_log(stays, self.state.log_size);
         Ok(())

@@ -7,7 +7,7 @@ use crate::testing::{World, after};
 
 /// A log with one leaf in each entry, for the exchanges with these numbers, with so many votes, and with tokens or not.
 fn log(world: &World, numbers: &[u8], voters: &[usize], has_tokens: bool) -> Vec<LoggedEntry> {
-    let mut frontier = Frontier::new();
+    let mut frontier = MerkleFrontier::new();
     let logged = |(number, sequence): (&u8, u64)| {
         let (exchange, time) = (world.exchange(*number), after(sequence));
         let leaf = Leaf { exchange, ..world.leaf(1, Verdict::Released, time) };

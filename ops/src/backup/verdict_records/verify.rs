@@ -9,7 +9,7 @@ use rand::rngs::OsRng;
 
 use super::super::Error;
 use super::{Reader, damaged};
-use crate::evidence::parallel;
+use crate::evidence::parallel_jobs;
 use crate::operator::now;
 
 /// So many records are verified together.
@@ -58,7 +58,7 @@ pub(crate) fn verify(
             batch.map(|batch| Some(batch).filter(|batch| !batch.is_empty())).transpose()
         });
         let mut last = None;
-        parallel::in_order(
+        parallel_jobs::in_order(
             batches,
             |batch| check(view, batch?).map_err(|problem| damaged(path, problem)),
             |batch| {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ed25519_dalek::VerifyingKey;
 use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cluster_proposal::Draft;
+use fairpost_proto::cluster_proposal::ProposedClusterConfig;
 use fairpost_proto::cluster_view::{Member, Parameters, View};
 use fairpost_proto::config_change::Change;
 use fairpost_proto::ids::Digest;
@@ -60,8 +60,8 @@ pub(super) fn differences(view: &View, change: &Change) -> Vec<Difference> {
 type Values = BTreeMap<String, String>;
 
 /// All that a view says. The patterns are exhaustive, so that a new field can't be left out.
-fn values(draft: &Draft, quorum: Quorum) -> [(&'static str, Values); 13] {
-    let Draft { members, faults, operators, agreeing, anchors, auditors, parameters } = draft;
+fn values(draft: &ProposedClusterConfig, quorum: Quorum) -> [(&'static str, Values); 13] {
+    let ProposedClusterConfig { members, faults, operators, agreeing, anchors, auditors, parameters } = draft;
     let Parameters { skew, grace, shortest_lifetime, longest_lifetime, feature_level, retention } =
         parameters;
     let one = |value: &dyn ToString| Values::from([(String::new(), value.to_string())]);
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn every_changed_field_is_shown() {
-        type Edit = fn(&mut Draft);
+        type Edit = fn(&mut ProposedClusterConfig);
         let edits: [(&str, Edit); 20] = [
             ("no difference", |_| {}),
             ("-> n1 at elsewhere:1", |draft| draft.members[0].address = "elsewhere:1".into()),

@@ -11,9 +11,9 @@ use fairpost_proto::ids::KeyId;
 /// Whom an address stands for: an IPv4 address for itself, an IPv6 address for its network of 64 bits, which is what
 /// one customer gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Source(IpAddr);
+pub struct ClientNetwork(IpAddr);
 
-impl From<IpAddr> for Source {
+impl From<IpAddr> for ClientNetwork {
     fn from(address: IpAddr) -> Self {
         match address.to_canonical() {
             IpAddr::V4(address) => Self(address.into()),
@@ -24,7 +24,7 @@ impl From<IpAddr> for Source {
     }
 }
 
-impl std::fmt::Display for Source {
+impl std::fmt::Display for ClientNetwork {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.0 {
             IpAddr::V4(address) => write!(f, "{address}"),
@@ -48,7 +48,7 @@ impl<K: Copy + Eq + Hash> ConcurrencyLimit<K> {
     }
 
     /// A place for `key`, free again when it is dropped; none if there is none.
-    pub fn take(self: &Arc<Self>, key: K) -> Option<Slot<K>> {
+    pub fn take(self: &Arc<Self>, key: K) -> Option<ConcurrencyPermit<K>> {
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let (of, all) = &mut *taken;
         if *all >= self.all || of.get(&key).is_some_and(|count| *count >= self.each) {
@@ -56,7 +56,7 @@ impl<K: Copy + Eq + Hash> ConcurrencyLimit<K> {
         }
         *of.entry(key).or_default() += 1;
         *all += 1;
-        Some(Slot { places: Arc::clone(self), key })
+        Some(ConcurrencyPermit { places: Arc::clone(self), key })
     }
 
     /// Who has most, if all are taken and it would not have fewer than `key` after giving one up for it.
@@ -80,19 +80,19 @@ impl<K: Copy + Eq + Hash> ConcurrencyLimit<K> {
 
 /// One of the [`ConcurrencyLimit`].
 #[derive(Debug)]
-pub struct Slot<K: Copy + Eq + Hash> {
+pub struct ConcurrencyPermit<K: Copy + Eq + Hash> {
     places: Arc<ConcurrencyLimit<K>>,
     key: K,
 }
 
-impl<K: Copy + Eq + Hash> Slot<K> {
+impl<K: Copy + Eq + Hash> ConcurrencyPermit<K> {
     /// Who has it.
     pub const fn key(&self) -> K {
         self.key
     }
 }
 
-impl<K: Copy + Eq + Hash> Drop for Slot<K> {
+impl<K: Copy + Eq + Hash> Drop for ConcurrencyPermit<K> {
     fn drop(&mut self) {
         let mut taken = self.places.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let (of, all) = &mut *taken;
@@ -110,21 +110,21 @@ impl<K: Copy + Eq + Hash> Drop for Slot<K> {
 #[derive(Debug)]
 pub(super) enum ConnectionSlot {
     /// Of a connection from that address.
-    Of(#[expect(dead_code, reason = "kept until the connection ends")] Slot<Source>),
+    Of(#[expect(dead_code, reason = "kept until the connection ends")] ConcurrencyPermit<ClientNetwork>),
     /// Of a member's or an operator's.
-    Known(#[expect(dead_code, reason = "kept until the connection ends")] Slot<KeyId>),
+    Known(#[expect(dead_code, reason = "kept until the connection ends")] ConcurrencyPermit<KeyId>),
 }
 
 /// How many connections there are.
 #[derive(Clone, Debug)]
-pub struct Connections {
-    pub(super) strangers: Arc<ConcurrencyLimit<Source>>,
+pub struct ConnectionCounts {
+    pub(super) strangers: Arc<ConcurrencyLimit<ClientNetwork>>,
     pub(super) known: Arc<ConcurrencyLimit<KeyId>>,
     pub(super) handshakes: Arc<AtomicU64>,
     pub(super) refused: Arc<AtomicU64>,
 }
 
-impl Connections {
+impl ConnectionCounts {
     /// Of those whom nobody knows.
     pub fn strangers(&self) -> usize {
         self.strangers.taken()
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn an_ipv6_network_is_one_source_and_a_mapped_address_is_ipv4() {
-        let source = |text: &str| Source::from(text.parse::<IpAddr>().unwrap());
+        let source = |text: &str| ClientNetwork::from(text.parse::<IpAddr>().unwrap());
         assert_eq!(source("2001:db8:1:2::1"), source("2001:db8:1:2:ffff::9"));
         assert_ne!(source("2001:db8:1:2::1"), source("2001:db8:1:3::1"));
         assert_eq!(source("::ffff:192.0.2.1"), source("192.0.2.1"));

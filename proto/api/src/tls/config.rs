@@ -29,7 +29,7 @@ const VERSIONS: Versions = &[&TLS13, &TLS12];
 
 /// Whom a client wants at the other end.
 #[derive(Clone, Debug)]
-pub enum Pin {
+pub enum ExpectedPeer {
     /// The holder of this identity key.
     Identity(VerifyingKey),
     /// The holder of one of these: for an address behind which any member may answer.
@@ -39,7 +39,7 @@ pub enum Pin {
     FirstContact,
 }
 
-impl Pin {
+impl ExpectedPeer {
     fn check(&self, peer: &PeerCertificate) -> Result<(), Error> {
         let identities = match self {
             Self::Identity(identity) => std::slice::from_ref(identity),
@@ -71,14 +71,14 @@ pub fn server_config(credentials: &Credentials) -> Result<Arc<ServerConfig>, rus
 
 /// How a client shakes hands: with whom `pin` says, showing `credentials` if there are any and the server asks.
 pub fn client_config(
-    pin: Pin,
+    pin: ExpectedPeer,
     credentials: Option<&Credentials>,
 ) -> Result<Arc<ClientConfig>, rustls::Error> {
     client(pin, credentials, VERSIONS)
 }
 
 fn client(
-    pin: Pin,
+    pin: ExpectedPeer,
     credentials: Option<&Credentials>,
     versions: Versions,
 ) -> Result<Arc<ClientConfig>, rustls::Error> {
@@ -107,7 +107,7 @@ fn refuse(error: Error) -> rustls::Error {
 
 /// A client's check of the server's certificate.
 #[derive(Debug)]
-struct Pinned(Pin);
+struct Pinned(ExpectedPeer);
 
 impl ServerCertVerifier for Pinned {
     fn verify_server_cert(
@@ -205,8 +205,8 @@ mod tests {
         Credentials::generate(&SigningKey::from_bytes(&[seed; 32]), &[], Timestamp::EPOCH).unwrap()
     }
 
-    fn pin(seed: u8) -> Pin {
-        Pin::Identity(SigningKey::from_bytes(&[seed; 32]).verifying_key())
+    fn pin(seed: u8) -> ExpectedPeer {
+        ExpectedPeer::Identity(SigningKey::from_bytes(&[seed; 32]).verifying_key())
     }
 
     /// Lets both ends talk, in memory, until neither has more to say.

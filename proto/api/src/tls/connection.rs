@@ -69,11 +69,11 @@ impl Connection {
 
     /// Notes that a request has come. It is in progress until what this gives is dropped; a connection with none in
     /// progress for long is cut.
-    pub fn begin(self: &Arc<Self>) -> InFlightGuard {
+    pub fn begin(self: &Arc<Self>) -> InFlightRequestGuard {
         let mut usage = self.usage.lock().unwrap_or_else(PoisonError::into_inner);
         usage.open += 1;
         usage.begun = true;
-        InFlightGuard(Arc::clone(self))
+        InFlightRequestGuard(Arc::clone(self))
     }
 
     /// Notes that a request that came over this connection was signed by `key`, and the signature holds.
@@ -144,9 +144,9 @@ impl Connection {
 
 /// A request that is in progress.
 #[derive(Debug)]
-pub struct InFlightGuard(Arc<Connection>);
+pub struct InFlightRequestGuard(Arc<Connection>);
 
-impl Drop for InFlightGuard {
+impl Drop for InFlightRequestGuard {
     fn drop(&mut self) {
         let mut usage = self.0.usage.lock().unwrap_or_else(PoisonError::into_inner);
         usage.open = usage.open.saturating_sub(1);

@@ -8,7 +8,7 @@ use ed25519_dalek::SigningKey;
 use fairpost_proto::cert_chain;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, KeyId, Span, Timestamp};
-use fairpost_proto::tls_binding::{self, Binding};
+use fairpost_proto::tls_binding::{self, TlsKeyBinding};
 use rcgen::{
     CertificateParams, CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData as _,
@@ -85,7 +85,7 @@ impl Credentials {
         let mut key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let tls_key = KeyId::new(*Digest::of(&key.subject_public_key_info()).as_bytes());
         let signer = cert_chain::key_id(&identity.verifying_key());
-        let binding = Signed::sign(Binding { tls_key, created: now }, signer, identity);
+        let binding = Signed::sign(TlsKeyBinding { tls_key, created: now }, signer, identity);
         let certificate = parameters(names, signer, &binding, now)?.self_signed(&key)?.der().clone();
         let secret = Zeroizing::new(key.serialize_der());
         key.zeroize();
@@ -180,7 +180,7 @@ impl fmt::Debug for Credentials {
 fn parameters(
     names: &[String],
     signer: KeyId,
-    binding: &Signed<Binding>,
+    binding: &Signed<TlsKeyBinding>,
     now: Timestamp,
 ) -> Result<CertificateParams, CredentialsError> {
     let mut parameters = CertificateParams::default();

@@ -21,11 +21,11 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tonic::transport::server::Connected;
 
-use super::batching::BatchingStream;
-use super::concurrency::{ConcurrencyLimit, ConnectionSlot, Connections, Source};
+use super::concurrency::{ClientNetwork, ConcurrencyLimit, ConnectionCounts, ConnectionSlot};
 use super::connection::Connection;
+use super::io_batching::BatchingStream;
 use super::peer::{Error, PeerCertificate};
-use super::yielding::YieldingReader;
+use super::yielding_reader::YieldingReader;
 
 /// How long to wait when the system has no file or no memory for a connection: none of them tells when it has.
 const EXHAUSTED: Duration = Duration::from_millis(100);
@@ -44,11 +44,11 @@ pub struct IncomingOptions {
     /// How many handshakes may be in progress; at least 1. One more, and the oldest gives way: a flood of silent
     /// connections then costs its sender more than a honest client, which is done in a round trip or two. 512.
     pub max_handshakes: usize,
-    /// How many of them may come from one [`Source`]; one more, and the oldest of that source gives way. 64.
+    /// How many of them may come from one [`ClientNetwork`]; one more, and the oldest of that source gives way. 64.
     pub max_handshakes_per_source: usize,
     /// How many connections of strangers may be open. One more is closed at once. 4,096.
     pub max_connections: usize,
-    /// How many of them may come from one [`Source`]. 128.
+    /// How many of them may come from one [`ClientNetwork`]. 128.
     pub max_connections_per_source: usize,
     /// How many connections each of those may have that are [`IsKnownPeer`]: they count for nothing else. 64.
     pub max_connections_per_known: usize,
@@ -95,7 +95,7 @@ pub struct ConnectInfo {
 /// debug; this stream never ends and yields no error. Dropping it closes the listener and all unfinished handshakes.
 pub struct Incoming {
     streams: Pin<Box<dyn Stream<Item = TlsStream> + Send>>,
-    connections: Connections,
+    connections: ConnectionCounts,
 }
 
 impl Incoming {
@@ -121,7 +121,7 @@ impl Incoming {
         options: IncomingOptions,
         known: IsKnownPeer,
     ) -> Self {
-        let connections = Connections {
+        let connections = ConnectionCounts {
             strangers: ConcurrencyLimit::new(options.max_connections_per_source, options.max_connections),
             known: ConcurrencyLimit::new(options.max_connections_per_known, usize::MAX),
             handshakes: Arc::default(),
@@ -145,7 +145,7 @@ impl Incoming {
     }
 
     /// How many there are, at any time.
-    pub fn connections(&self) -> Connections {
+    pub fn connections(&self) -> ConnectionCounts {
         self.connections.clone()
     }
 }
@@ -165,7 +165,7 @@ struct Acceptor {
     /// Each in a task of its own, so that none waits for another.
     handshakes: JoinSet<Option<TlsStream>>,
     /// Oldest first. Some may have finished since.
-    unfinished: VecDeque<(Source, AbortHandle)>,
+    unfinished: VecDeque<(ClientNetwork, AbortHandle)>,
 }
 
 /// Who may sit down.
@@ -173,11 +173,11 @@ struct Acceptor {
 struct Seating {
     options: IncomingOptions,
     known: IsKnownPeer,
-    connections: Connections,
+    connections: ConnectionCounts,
 }
 
 impl Seating {
-    fn seat(&self, source: Source, peer: Option<&PeerCertificate>) -> Option<ConnectionSlot> {
+    fn seat(&self, source: ClientNetwork, peer: Option<&PeerCertificate>) -> Option<ConnectionSlot> {
         let key: Option<KeyId> = peer.filter(|peer| (self.known)(peer)).map(PeerCertificate::identity_key_id);
         let seat = match key {
             Some(key) => self.connections.known.take(key).map(ConnectionSlot::Known),
@@ -212,7 +212,7 @@ impl Acceptor {
     }
 
     fn begin(&mut self, socket: TcpStream, remote_addr: SocketAddr) {
-        let source = Source::from(remote_addr.ip());
+        let source = ClientNetwork::from(remote_addr.ip());
         self.make_room(source);
         let (config, limit) = (self.config.load_full(), self.seating.options.handshake_timeout);
         let (seating, under_way) = (self.seating.clone(), Handshake::new(&self.seating.connections));
@@ -236,14 +236,14 @@ impl Acceptor {
     /// Ends the oldest handshake of the source, or of the busiest source, if there are too many.
     ///
     /// Who comes is known only at a handshake's end. So nobody is turned away before it: members would be too.
-    fn make_room(&mut self, source: Source) {
+    fn make_room(&mut self, source: ClientNetwork) {
         let options = &self.seating.options;
         let (each, all) = (options.max_handshakes_per_source.max(1), options.max_handshakes.max(1));
         if self.unfinished.len() < each.min(all) {
             return;
         }
         self.unfinished.retain(|(_, handshake)| !handshake.is_finished());
-        let mut counts: HashMap<Source, usize> = HashMap::new();
+        let mut counts: HashMap<ClientNetwork, usize> = HashMap::new();
         for (of, _) in &self.unfinished {
             *counts.entry(*of).or_default() += 1;
         }
@@ -267,7 +267,7 @@ impl Acceptor {
 struct Handshake(Arc<AtomicU64>);
 
 impl Handshake {
-    fn new(connections: &Connections) -> Self {
+    fn new(connections: &ConnectionCounts) -> Self {
         connections.handshakes.fetch_add(1, Ordering::Relaxed);
         Self(Arc::clone(&connections.handshakes))
     }

@@ -6,7 +6,8 @@
 //! ([`fairpost_proto::tls_binding`]); a self-signed certificate for that TLS key carries it. TLS proves possession of
 //! the TLS key, and the binding says which identity it speaks for.
 //!
-//! - A client names the identity that it wants at the other end ([`Pin`]), and gets a connection to nobody else.
+//! - A client names the identity that it wants at the other end ([`ExpectedPeer`]), and gets a connection to nobody
+//!   else.
 //! - A server asks for a certificate but does not require one. It accepts any that proves possession and carries a
 //!   binding; each service authorizes each call, from [`ConnectInfo`] and the current view.
 //!
@@ -31,20 +32,20 @@
 //!   `a_connection_without_a_request_is_cut`), also where nothing can be written (test
 //!   `a_connection_that_takes_nothing_is_cut_as_well`).
 
-mod batching;
 mod channel;
 mod concurrency;
 mod config;
 mod connection;
 mod credentials;
 mod incoming;
+mod io_batching;
 mod peer;
-mod yielding;
+mod yielding_reader;
 
 pub use channel::{ChannelOptions, ConnectError, Target, TargetError, channel, connect_error};
-pub use concurrency::{ConcurrencyLimit, Connections, Slot, Source};
-pub use config::{Pin, client_config, server_config};
-pub use connection::{Connection, InFlightGuard};
+pub use concurrency::{ClientNetwork, ConcurrencyLimit, ConcurrencyPermit, ConnectionCounts};
+pub use config::{ExpectedPeer, client_config, server_config};
+pub use connection::{Connection, InFlightRequestGuard};
 pub use credentials::{Credentials, CredentialsError};
 pub use incoming::{ConnectInfo, Incoming, IncomingOptions, IsKnownPeer, TlsStream};
 pub use peer::{Error, PeerCertificate};

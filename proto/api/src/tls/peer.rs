@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use ed25519_dalek::VerifyingKey;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, KeyId};
-use fairpost_proto::tls_binding::{self, Binding};
+use fairpost_proto::tls_binding::{self, TlsKeyBinding};
 use rustls_pki_types::CertificateDer;
 use webpki::EndEntityCert;
 use x509_cert::der::{self, AnyRef, Decode, Reader as _, SliceReader, Tag, TagNumber, Tagged as _};
@@ -61,7 +61,7 @@ fn one_of(keys: &[KeyId]) -> String {
 #[derive(Clone, Debug)]
 pub struct PeerCertificate {
     tls_key: KeyId,
-    binding: Signed<Binding>,
+    binding: Signed<TlsKeyBinding>,
     /// The identity that was found to have signed the binding: a connection makes many calls.
     spoken_for: OnceLock<VerifyingKey>,
 }
@@ -80,7 +80,7 @@ impl PeerCertificate {
         let found = bindings(der).map_err(Error::Extensions)?;
         let [content] = found.as_slice() else { return Err(Error::Bindings { found: found.len() }) };
         let content = unwrap(content).map_err(Error::Extensions)?;
-        let binding = Signed::<Binding>::parse(content).map_err(tls_binding::Error::from)?;
+        let binding = Signed::<TlsKeyBinding>::parse(content).map_err(tls_binding::Error::from)?;
         let bound = binding.payload().tls_key;
         if bound != tls_key {
             return Err(tls_binding::Error::Key { expected: tls_key, found: bound }.into());
@@ -108,13 +108,13 @@ impl PeerCertificate {
     }
 
     /// The binding.
-    pub const fn binding(&self) -> &Signed<Binding> {
+    pub const fn binding(&self) -> &Signed<TlsKeyBinding> {
         &self.binding
     }
 }
 
 /// The extension's value for a binding: a DER OCTET STRING, as X.509 wants DER in every extension.
-pub(super) fn wrap(binding: &Signed<Binding>) -> Result<Vec<u8>, der::Error> {
+pub(super) fn wrap(binding: &Signed<TlsKeyBinding>) -> Result<Vec<u8>, der::Error> {
     use x509_cert::der::Encode as _;
     der::asn1::OctetStringRef::new(binding.bytes())?.to_der()
 }

@@ -9,24 +9,28 @@ use super::*;
 #[test]
 fn later_levels_take_all_of_the_first() {
     for vector in CHAINS.iter() {
-        let later = judge(Level::NEWEST, byte_strings(vector, "chain"), vector).is_ok();
+        let later = judge(FeatureLevel::NEWEST, byte_strings(vector, "chain"), vector).is_ok();
         let is_new = || SECOND.iter().any(|other| other.valid() && is_same(other, vector));
         assert_eq!(later, vector.valid() || is_new(), "{}", vector.name);
     }
     for vector in ANCHORS.iter().filter(|vector| vector.valid()) {
         let anchor = Anchor::parse(vector.bytes("certificate")).unwrap();
-        assert_eq!(anchor.level(), Level::FIRST, "{}", vector.name);
+        assert_eq!(anchor.level(), FeatureLevel::FIRST, "{}", vector.name);
     }
 }
 
 #[test]
 fn the_first_level_takes_nothing_new() {
     for vector in SECOND.iter() {
-        assert!(judge(Level::FIRST, byte_strings(vector, "chain"), vector).is_err(), "{}", vector.name);
+        assert!(
+            judge(FeatureLevel::FIRST, byte_strings(vector, "chain"), vector).is_err(),
+            "{}",
+            vector.name
+        );
     }
     for vector in SECOND_ANCHORS.iter().filter(|vector| vector.valid()) {
         let anchor = Anchor::parse(vector.bytes("certificate")).unwrap();
-        assert_eq!(anchor.level(), Level::SECOND, "{}", vector.name);
+        assert_eq!(anchor.level(), FeatureLevel::SECOND, "{}", vector.name);
     }
 }
 
@@ -36,7 +40,10 @@ fn a_path_is_remembered_for_its_level() {
     let (chain, anchors) = (Chain::parse(byte_strings(vector, "chain")).unwrap(), anchors(vector));
     let memo = VerifyCache::default();
     let judge = |level| chain.verify_once_at(level, &anchors, &memo, ALICE, time(vector, "at")).is_ok();
-    assert_eq!([Level::NEWEST, Level::FIRST, Level::NEWEST].map(judge), [true, false, true]);
+    assert_eq!(
+        [FeatureLevel::NEWEST, FeatureLevel::FIRST, FeatureLevel::NEWEST].map(judge),
+        [true, false, true]
+    );
 }
 
 fn is_same(one: &Vector, other: &Vector) -> bool {
@@ -226,8 +233,8 @@ proptest! {
         let Ok(anchors) = anchors.into_iter().map(Anchor::parse).collect::<Result<Vec<_>, _>>() else { return Ok(()) };
         let Ok(chain) = Chain::parse(certificates) else { return Ok(()) };
         let judge = |level| chain.verify_at(level, &anchors, vector.text("address"), time(vector, "at"));
-        if judge(Level::FIRST).is_ok() {
-            prop_assert_eq!(judge(Level::NEWEST), Ok(()));
+        if judge(FeatureLevel::FIRST).is_ok() {
+            prop_assert_eq!(judge(FeatureLevel::NEWEST), Ok(()));
         }
     }
 }

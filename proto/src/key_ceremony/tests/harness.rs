@@ -13,7 +13,7 @@ use super::super::*;
 use super::resharing::OldKey;
 use super::rogues::Rogue;
 use crate::cert_chain::key_id;
-use crate::cluster_proposal::{Draft, Proposal};
+use crate::cluster_proposal::{Proposal, ProposedClusterConfig};
 use crate::cluster_view::{Member, Parameters};
 use crate::cose::{Payload, Signed};
 use crate::threshold_signing::{KeyShare, combine};
@@ -27,17 +27,17 @@ pub(super) fn operator() -> SigningKey {
     SigningKey::from_bytes(&[0xaa; 32])
 }
 
-pub(super) fn draft(n: u16, f: usize) -> Draft {
+pub(super) fn draft(n: u16, f: usize) -> ProposedClusterConfig {
     draft_of(0..n, f)
 }
 
-pub(super) fn draft_of(members: Range<u16>, f: usize) -> Draft {
+pub(super) fn draft_of(members: Range<u16>, f: usize) -> ProposedClusterConfig {
     let member = |index| Member {
         name: format!("server-{index:02}"),
         address: format!("server-{index:02}.example.net:7443"),
         identity: identity(index).verifying_key(),
     };
-    Draft {
+    ProposedClusterConfig {
         members: members.map(member).collect(),
         faults: f,
         operators: vec![operator().verifying_key()],
@@ -334,7 +334,7 @@ impl Harness {
         }
     }
 
-    fn check_key(&self, outcome: &Outcome<'_>) {
+    fn check_key(&self, outcome: &CeremonyOutput<'_>) {
         let (genesis, token) = (outcome.genesis, outcome.token.unwrap());
         genesis.public_key().verify(&genesis.message(), token).unwrap();
         Trust::new(genesis.clone(), *token).unwrap();
@@ -365,7 +365,7 @@ impl Harness {
     }
 
     /// A ceremony without a key says why, and never waits for an honest member that could go on.
-    fn check_reason(&self, progress: &Progress) {
+    fn check_reason(&self, progress: &KeyGenerationProgress) {
         assert!(progress.dead.is_some() || !progress.awaited.is_empty(), "{progress:?}");
         let mut rogues = 0;
         for awaited in &progress.awaited {

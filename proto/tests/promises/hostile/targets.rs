@@ -16,22 +16,22 @@ use fairpost_proto::key_ceremony::{
     self, Action, Ceremony, Kind, MemberSecrets, Message, NewShares, ResharingTranscript, Transcript,
 };
 use fairpost_proto::key_encryption::{self, EncryptedFileKey};
-use fairpost_proto::key_share_escrow::{Escrow, KeyPart};
+use fairpost_proto::key_share_escrow::{Escrow, OperatorKeyShare};
 use fairpost_proto::leader_suspicion::Suspicion;
 use fairpost_proto::leader_transfer::Transfer;
 use fairpost_proto::log_entry::{self, ClientCommand, Command, Entry, EntryHeader};
 use fairpost_proto::mail_sealing::{self, SealingPublicKey};
-use fairpost_proto::merkle::{self, ConsistencyProof, Frontier, InclusionProof};
+use fairpost_proto::merkle::{self, ConsistencyProof, InclusionProof, MerkleFrontier};
 use fairpost_proto::misconduct::{self, Misconduct};
 use fairpost_proto::node_identity_card::{self, NodeCard};
 use fairpost_proto::proof::Proof;
 use fairpost_proto::proposal_approval::{Approval, ApprovedProposal};
-use fairpost_proto::public_key_card::{self, Card};
+use fairpost_proto::public_key_card::{self, PublicKeyCard};
 use fairpost_proto::request::Request;
 use fairpost_proto::threshold_signing::{
-    self, Commitment, KeyShare, PublicKey, SharePublicKey, SignatureShare, Token,
+    self, KeyShare, PolynomialCommitment, PublicKey, SharePublicKey, SignatureShare, Token,
 };
-use fairpost_proto::tls_binding::Binding;
+use fairpost_proto::tls_binding::TlsKeyBinding;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verdict_leaf::Leaf;
 use fairpost_proto::vote::{QuorumCertificate, Vote};
@@ -190,12 +190,12 @@ fn what_people_and_servers_sign() {
     let nro = world.nro(|_| {});
     let receipt = world.answer(Verdict::Released, &nro).unwrap();
     let answer = MailReference::to(&nro);
-    let card = Card {
+    let card = PublicKeyCard {
         address: world.recipient.address.clone(),
         sealing_key: world.recipient.sealing.public(),
         created: now(),
     };
-    let binding = Binding { tls_key: KeyId::new([7; 32]), created: now() };
+    let binding = TlsKeyBinding { tls_key: KeyId::new([7; 32]), created: now() };
     run(vec![
         Target::one_encoding("terms", |bytes| {
             ExchangeTerms::parse(bytes)
@@ -208,18 +208,15 @@ fn what_people_and_servers_sign() {
         signed::<Withdrawal>("withdrawal", world.sender.sign(Withdrawal(answer)).bytes()),
         signed::<Refusal>("refusal", world.recipient.sign(Refusal(answer)).bytes()),
         signed::<Request>("request", world.recipient.sign(request(world, &nro, Some(&receipt))).bytes()),
-        signed::<Card>("card", world.recipient.sign(card).bytes()),
-        signed::<Binding>("tls-binding", &by_server(binding)),
+        signed::<PublicKeyCard>("card", world.recipient.sign(card).bytes()),
+        signed::<TlsKeyBinding>("tls-binding", &by_server(binding)),
         signed::<VoteGrant>("grant", &a_grant()),
         signed::<Suspicion>("suspicion", &a_suspicion()),
         signed::<Transfer>("transfer", &a_transfer()),
         signed::<log_reset::ResetVote>("era-call", vectors::call(1, 0).bytes())
             .places(&["era", "landmark", "history"]),
-        signed::<log_reset::EraStart>("era-start", vectors::start(1, &[0, 1, 2]).bytes()).places(&[
-            "era",
-            "calls",
-            "log reset",
-        ]),
+        signed::<log_reset::LogResetAnnouncement>("era-start", vectors::start(1, &[0, 1, 2]).bytes())
+            .places(&["era", "calls", "log reset"]),
         signed::<EpochStart>("epoch-start", vectors::epoch_start(0, now()).bytes())
             .places(&["the start", "epoch"]),
         signed::<Vote>("vote", world.vote(0, &world.leaf(Verdict::Released), |_| {}).0.bytes()),
@@ -369,7 +366,7 @@ fn what_operators_open_together() {
         }))
         .seed(escrow),
         escrow_of(Target::one_encoding("key-part", |bytes| {
-            KeyPart::parse(bytes).map(|part| part.to_bytes().to_vec())
+            OperatorKeyShare::parse(bytes).map(|part| part.to_bytes().to_vec())
         }))
         .seed(part),
     ]);
@@ -509,7 +506,7 @@ fn what_a_judge_and_a_server_check() {
     let world = world();
     let nro = world.nro(|_| {});
     let receipt = world.answer(Verdict::Released, &nro).unwrap();
-    let card = Card {
+    let card = PublicKeyCard {
         address: world.recipient.address.clone(),
         sealing_key: world.recipient.sealing.public(),
         created: now(),
@@ -660,7 +657,7 @@ fn what_is_a_point_a_key_or_a_certificate() {
         }))
         .seed(share.to_bytes()),
         small(Target::one_encoding("commitment", |bytes| {
-            Commitment::parse(bytes, 3).map(|commitment| commitment.to_bytes())
+            PolynomialCommitment::parse(bytes, 3).map(|commitment| commitment.to_bytes())
         }))
         .seed(world.commitment.to_bytes()),
         small(Target::one_encoding("key-share", |bytes| {
@@ -722,7 +719,7 @@ fn what_proves_that_a_leaf_is_in_a_log() {
     };
     let inclusion = merkle::inclusion(&leaves, 4).unwrap();
     let leaf = leaves[4];
-    let mut frontier = Frontier::new();
+    let mut frontier = MerkleFrontier::new();
     leaves.iter().for_each(|leaf| drop(frontier.push(*leaf)));
     let places: &[&str] =
         &["Merkle tree of", "the Merkle", "there is no leaf", "an empty tree", "the frontier"];
@@ -741,7 +738,7 @@ fn what_proves_that_a_leaf_is_in_a_log() {
         .places(places),
         Target::new("frontier", |bytes| {
             let (numbers, path) = numbers(bytes);
-            let mut frontier = Frontier::from_parts(numbers[0], path)?;
+            let mut frontier = MerkleFrontier::from_parts(numbers[0], path)?;
             if numbers[0] < merkle::MAX_SIZE {
                 frontier.push(Digest::of(b"one more"));
             }

@@ -3,7 +3,7 @@
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{ClusterId, Digest, Timestamp, Verdict};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use serde_json::json;
 
@@ -24,7 +24,7 @@ fn leaves_are_taken_as_in_the_vectors() {
         valid(name, "Such a verdict, in the first round.", &world.leaf(verdict));
     }
     let leaf = world.leaf(Verdict::Released);
-    let last = Leaf { round: Round::new(u32::MAX).unwrap(), time: Timestamp::MAX, ..leaf };
+    let last = Leaf { round: VotingRound::new(u32::MAX).unwrap(), time: Timestamp::MAX, ..leaf };
     valid("greatest", "The last round, in the last millisecond.", &last);
 
     let fields = |bytes: &[u8]| json!({ "leaf": hex::encode(bytes) });
@@ -122,7 +122,7 @@ fn leaf_swaps(world: &World, certificate: &Item) -> Vec<Fault> {
     vec![
         swap("leaf-refused", "Votes for another verdict.", Leaf { verdict: Verdict::Refused, ..leaf }),
         swap("leaf-later", "Votes for another time.", Leaf { time: after(3601), ..leaf }),
-        swap("leaf-round-2", "Votes of another round.", Leaf { round: Round::new(2).unwrap(), ..leaf }),
+        swap("leaf-round-2", "Votes of another round.", Leaf { round: VotingRound::new(2).unwrap(), ..leaf }),
         swap("leaf-exchange", "Votes on another exchange.", Leaf { exchange: world.cmp1.id(), ..leaf }),
         fault(
             "leaf-verdict-5",

@@ -2,7 +2,7 @@
 
 use ed25519_dalek::SigningKey;
 use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cluster_proposal::Draft;
+use fairpost_proto::cluster_proposal::ProposedClusterConfig;
 use fairpost_proto::config_change::{ApprovedChange, Change, ChangeApproval};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, Verdict};
@@ -18,7 +18,7 @@ use crate::world::{after, expires, signing_key, world};
 const OPERATORS: [u8; 2] = [0x41, 0x42];
 
 /// What the cluster of four is to be once its last server is replaced.
-fn next() -> Draft {
+fn next() -> ProposedClusterConfig {
     let mut next = world().constitution().draft();
     let new = &mut next.members[3];
     new.name = "server-5".into();

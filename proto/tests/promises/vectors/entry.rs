@@ -6,7 +6,7 @@ use fairpost_proto::election_vote::{self, VoteGrant};
 use fairpost_proto::ids::{Digest, KeyId, Verdict};
 use fairpost_proto::leader_suspicion::{self, Suspicion};
 use fairpost_proto::log_entry::{self, ClientCommand, Command, Entry, EntryHeader};
-use fairpost_proto::tls_binding::{self, Binding};
+use fairpost_proto::tls_binding::{self, TlsKeyBinding};
 use serde_json::json;
 
 use super::envelope::Envelope;
@@ -295,7 +295,8 @@ fn bindings_are_believed_as_in_the_vectors() {
     let tls_key = KeyId::new([0x71; 32]);
     let identity = hex::encode(key.verifying_key().as_bytes());
     let fields = |bytes: &[u8]| json!({ "identity": identity, "tls_key": tls_key.to_string(), "binding": hex::encode(bytes) });
-    let signed = Signed::sign(Binding { tls_key, created: after(0) }, key_id(&key.verifying_key()), key);
+    let signed =
+        Signed::sign(TlsKeyBinding { tls_key, created: after(0) }, key_id(&key.verifying_key()), key);
     made.valid("binding", "A member's TLS key.", fields(signed.bytes()));
     let opened = Envelope::open(signed.bytes(), key);
     made.faults("", opened.faults(), fields);
@@ -320,7 +321,7 @@ fn bindings_are_believed_as_in_the_vectors() {
     let error = "the signed object is of type \"application/vnd.fairpost.vote+cose\"";
     made.invalid("vote-as-binding", "A vote binds nothing.", error, fields(vote.bytes()));
     made.keep("binding.json", |vector| {
-        let binding = Signed::<Binding>::parse(&field(vector, "binding")).map_err(show)?;
+        let binding = Signed::<TlsKeyBinding>::parse(&field(vector, "binding")).map_err(show)?;
         let identity = field(vector, "identity").try_into().unwrap();
         let identity = ed25519_dalek::VerifyingKey::from_bytes(&identity).unwrap();
         let tls_key = KeyId::from_slice(&field(vector, "tls_key")).unwrap();

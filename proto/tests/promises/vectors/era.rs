@@ -3,7 +3,7 @@
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
-use fairpost_proto::log_reset::{self, EraId, EraStart, LedgerPoint, ResetVote};
+use fairpost_proto::log_reset::{self, EraId, LedgerPoint, LogResetAnnouncement, ResetVote};
 use serde_json::json;
 
 use super::envelope::Envelope;
@@ -26,16 +26,16 @@ pub(crate) fn call(number: u32, member: usize) -> Signed<ResetVote> {
 }
 
 /// The start of an era with these members' calls, by the first that has come furthest.
-pub(crate) fn start(number: u32, members: &[usize]) -> Signed<EraStart> {
+pub(crate) fn start(number: u32, members: &[usize]) -> Signed<LogResetAnnouncement> {
     let furthest = members.iter().map(|member| FURTHEST[*member]).max();
     let chosen = members.iter().position(|member| Some(FURTHEST[*member]) == furthest).unwrap() as u64;
     let calls = members.iter().map(|member| call(number, *member).bytes().to_vec()).collect();
     begin(number, chosen, calls)
 }
 
-fn begin(number: u32, chosen: u64, calls: Vec<Vec<u8>>) -> Signed<EraStart> {
+fn begin(number: u32, chosen: u64, calls: Vec<Vec<u8>>) -> Signed<LogResetAnnouncement> {
     let (world, starter) = (world(), number as usize % 4);
-    let start = EraStart { era: EraId::new(&world.genesis, number), chosen, calls };
+    let start = LogResetAnnouncement { era: EraId::new(&world.genesis, number), chosen, calls };
     Signed::sign(start, key_id(&world.members[starter].verifying_key()), &world.members[starter])
 }
 
@@ -92,7 +92,7 @@ fn eras_begin_as_in_the_vectors() {
     *spoiled[2].last_mut().unwrap() ^= 1;
     refused("call-forged", "A call that its member has not signed.", "is not by key", 1, spoiled);
     made.keep("era.json", |vector| {
-        let signed = Signed::<EraStart>::parse(&field(vector, "start")).map_err(show)?;
+        let signed = Signed::<LogResetAnnouncement>::parse(&field(vector, "start")).map_err(show)?;
         let beginning = log_reset::check(&world.genesis, &signed).map_err(show)?;
         same(vector, "era", beginning.era)?;
         same(vector, "sequence", beginning.landmarks[0].sequence)

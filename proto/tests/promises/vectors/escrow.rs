@@ -1,6 +1,6 @@
 //! How the operators open a member's secret together.
 
-use fairpost_proto::key_share_escrow::{Escrow, KeyPart};
+use fairpost_proto::key_share_escrow::{Escrow, OperatorKeyShare};
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 use serde_json::json;
@@ -55,7 +55,8 @@ fn escrows_open_as_in_the_vectors() {
     made.keep("escrow.json", |vector| {
         let escrow = Escrow::parse(&field(vector, "escrow")).map_err(show)?;
         let parts = vector["parts"].as_array().unwrap().iter();
-        let parts = parts.map(|part| KeyPart::parse(&hex::decode(part.as_str().unwrap()).unwrap()).unwrap());
+        let parts =
+            parts.map(|part| OperatorKeyShare::parse(&hex::decode(part.as_str().unwrap()).unwrap()).unwrap());
         let secret = escrow.open(&world().genesis, &parts.collect::<Vec<_>>()).map_err(show)?;
         same(vector, "secret", hex::encode(&*secret))
     });

@@ -8,7 +8,7 @@ use fairpost_proto::log_entry::EntryHeader;
 use fairpost_proto::misconduct::{self, Culprit, Equivocation, Misconduct, VerdictSignature, VerdictVote};
 use fairpost_proto::threshold_signing::{Message, combine, deal};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
@@ -119,7 +119,7 @@ fn servers_are_convicted_as_in_the_vectors() {
         "must be from the same member, but have different signers",
         act,
     );
-    let next = Leaf { round: Round::new(2).unwrap(), ..withdrawn };
+    let next = Leaf { round: VotingRound::new(2).unwrap(), ..withdrawn };
     let act = leaves(one(released), one(next));
     innocent("other-round", "Another round.", "round 1, the other about exchange", act);
     let act = leaves(one(released), one(Leaf { exchange: world.cmp1.id(), ..withdrawn }));

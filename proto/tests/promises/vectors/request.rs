@@ -3,7 +3,7 @@
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{Timestamp, Verdict};
-use fairpost_proto::public_key_card::{self, Card};
+use fairpost_proto::public_key_card::{self, PublicKeyCard};
 use fairpost_proto::request::{self, Method, Request};
 use serde_json::json;
 
@@ -171,7 +171,7 @@ fn requests_are_taken_as_in_the_vectors() {
 #[test]
 fn cards_are_believed_as_in_the_vectors() {
     let (world, mut made) = (world(), Made::default());
-    let card = Card {
+    let card = PublicKeyCard {
         address: world.recipient.address.clone(),
         sealing_key: world.recipient.sealing.public(),
         created: after(0),

@@ -5,7 +5,7 @@ use fairpost_proto::cose::{Payload, Signed};
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ExchangeId, KeyId, Verdict};
 use fairpost_proto::log_entry::NewRoundJustification;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
 use serde_json::{Value, json};
 
@@ -15,8 +15,8 @@ use super::{Made, bytes as field, show};
 use crate::item::{Item, bytes};
 use crate::world::{World, after, now, world};
 
-fn second() -> Round {
-    Round::new(2).unwrap()
+fn second() -> VotingRound {
+    VotingRound::new(2).unwrap()
 }
 
 fn signed<P: Payload<Signer = KeyId>>(world: &World, member: usize, payload: P) -> Signed<P> {
@@ -86,9 +86,9 @@ fn statements_are_taken_as_in_the_vectors() {
     let bare = statement(world, 0, |statement| (statement.certificate, statement.receipt) = (None, None));
     made.valid("bare", "Without either.", fields(bare.bytes()));
     let last = statement(world, 0, |statement| {
-        let leaf = Leaf { round: Round::new(u32::MAX - 1).unwrap(), ..world.leaf(Verdict::Expired) };
+        let leaf = Leaf { round: VotingRound::new(u32::MAX - 1).unwrap(), ..world.leaf(Verdict::Expired) };
         (statement.round, statement.certificate) =
-            (Round::new(u32::MAX).unwrap(), Some(world.certificate(leaf, &[1, 2, 3])));
+            (VotingRound::new(u32::MAX).unwrap(), Some(world.certificate(leaf, &[1, 2, 3])));
     });
     made.valid("last-round", "For the last round that there is.", fields(last.bytes()));
 

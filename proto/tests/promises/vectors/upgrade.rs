@@ -2,7 +2,7 @@
 
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::upgrade::{ApprovedUpgrade, Upgrade};
 use serde_json::json;
 
@@ -17,7 +17,7 @@ const OPERATORS: [u8; 2] = [0x41, 0x42];
 
 /// The upgrade of the world's cluster, approved by its operators.
 pub(super) fn upgrade(world: &World) -> ApprovedUpgrade {
-    approved(Upgrade::new(&world.genesis, Level::SECOND))
+    approved(Upgrade::new(&world.genesis, FeatureLevel::SECOND))
 }
 
 fn approved(upgrade: Upgrade) -> ApprovedUpgrade {

@@ -12,10 +12,10 @@
 //! a round decides, is for the server's own rules to say ([`combine`], [`choose`], [`may_vote_on_inherited`]).
 
 use fairpost_node::ledger::voting_round::{RoundChangeContent, RoundDecision, choose};
-use fairpost_node::reconfiguration::state_transfer::combine::{MemberSummary, combine};
+use fairpost_node::reconfiguration::state_transfer::merge_member_reports::{MemberMailReport, combine};
 use fairpost_node::signing::safety_rules::may_vote_on_inherited;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
 
 const EPOCHS: u32 = 3;
@@ -105,8 +105,8 @@ fn time() -> Timestamp {
     Timestamp::from_seconds(1_800_000_000).unwrap()
 }
 
-fn round(is_later: bool) -> Round {
-    Round::new(1 + u32::from(is_later)).unwrap()
+fn round(is_later: bool) -> VotingRound {
+    VotingRound::new(1 + u32::from(is_later)).unwrap()
 }
 
 fn index(verdict: Verdict) -> usize {
@@ -147,7 +147,7 @@ fn false_words(certificates: impl Iterator<Item = Certificate>) -> Vec<Knowledge
 
 impl Machine {
     fn inherit(&self, closings: &[Knowledge]) -> Knowledge {
-        let summary = |closing: &Knowledge| MemberSummary {
+        let summary = |closing: &Knowledge| MemberMailReport {
             certified: closing.certificate.map(|it| {
                 (if self.0 == Without::EpochOrder { 0 } else { it.epoch }, round(it.is_later_round))
             }),
@@ -223,8 +223,8 @@ impl Machine {
     fn steps(&self, state: &State, server: Server) -> Vec<Server> {
         let (knows, mut steps) = (server.knows, Vec::new());
         let is_inherited = knows.certificate.is_some_and(|it| it.epoch < state.epoch);
-        let abstains =
-            self.0 != Without::Abstaining && may_vote_on_inherited(is_inherited, None, Round::FIRST).is_err();
+        let abstains = self.0 != Without::Abstaining
+            && may_vote_on_inherited(is_inherited, None, VotingRound::FIRST).is_err();
         if !knows.is_blocked && server.statement.is_none() && state.later_round.is_none() {
             steps.push(Server { statement: Some(knows), ..server });
         }

@@ -6,7 +6,7 @@
 //! whose command was cut off. Time passes in steps of ten seconds, and in each an exchange is created. Whether a server may sign is for the server's own rules to say
 //! ([`sign_next_config::is_in_time`]), and whose exchange it is ([`EpochOwnership`]).
 
-use fairpost_node::ledger::{EpochEnd, EpochOwnership, Owner};
+use fairpost_node::ledger::{DecidingEpoch, EpochEnd, EpochOwnership};
 use fairpost_node::reconfiguration::sign_next_config;
 use fairpost_proto::ids::{Span, Timestamp};
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
@@ -58,7 +58,7 @@ impl Server {
         let ends =
             |next: Option<Next>, is_agreed| next.map(|next| EpochEnd { with: time(next.from), is_agreed });
         ends(self.signed, false).into_iter().chain(ends(self.heard, true)).for_each(|end| tenure.end(end));
-        tenure.owner(time(created)) == Owner::This
+        tenure.owner(time(created)) == DecidingEpoch::This
     }
 }
 

@@ -14,7 +14,7 @@ use fairpost_node::config::Config;
 use fairpost_node::keys::read_private;
 use fairpost_proto::evidence_log::{Entry, Header, frame};
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::merkle::Frontier;
+use fairpost_proto::merkle::MerkleFrontier;
 use fairpost_tests::{Cluster, eventually};
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
@@ -36,7 +36,7 @@ struct Liar {
 
 /// An entry that decided nothing, at the beginning of the log.
 fn entry(sequence: u64) -> Result<ExportEvidenceResponse, Status> {
-    let (time, log_root) = (Timestamp::EPOCH, Frontier::new().root());
+    let (time, log_root) = (Timestamp::EPOCH, MerkleFrontier::new().root());
     let entry = Entry { sequence, time, log_size: 0, log_root, leaves: vec![], votes: vec![] };
     Ok(ExportEvidenceResponse { records: frame(&entry.to_bytes()) })
 }
@@ -89,7 +89,7 @@ pub(super) async fn a_log_without_an_end_keeps_no_audit_from_its_own(cluster: &C
         view: view.digest(),
         node: node.name.clone(),
         sequence: 0,
-        log: Frontier::new(),
+        log: MerkleFrontier::new(),
         until: u64::MAX,
         size: u64::MAX,
     };

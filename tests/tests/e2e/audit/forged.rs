@@ -9,7 +9,7 @@ use fairpost_ops::settings::read_trust;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::{Reader, Record, Writer};
 use fairpost_proto::ids::{Digest, Span};
-use fairpost_proto::merkle::{self, Frontier};
+use fairpost_proto::merkle::{self, MerkleFrontier};
 use fairpost_proto::vote::Vote;
 use fairpost_tests::run;
 use serde_json::Value;
@@ -33,7 +33,7 @@ fn forge(desk: &Desk) -> String {
     let (_, member) = trust.view().member_by_key(signer).unwrap();
     let config = desk.cluster.join(&member.name).join("fairpostd.toml");
     let key = read_key(&Config::load(&config).unwrap().identity).unwrap();
-    let mut log = Frontier::new();
+    let mut log = MerkleFrontier::new();
     for record in &records[..last] {
         if let Record::Entry(entry) = record {
             entry.leaves.iter().for_each(|leaf| drop(log.push(leaf.hash())));

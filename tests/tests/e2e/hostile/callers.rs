@@ -3,7 +3,7 @@
 use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::DecodePrivateKey as _;
 use fairpost_api::tls::{
-    ChannelOptions, ConnectError, Credentials, Pin, Target, channel, client_config, connect_error,
+    ChannelOptions, ConnectError, Credentials, ExpectedPeer, Target, channel, client_config, connect_error,
 };
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::cluster_client::ClusterClient;
@@ -69,14 +69,14 @@ fn assert_all(what: &str, answers: &[Status], count: usize, code: Code, words: &
     }
 }
 
-fn connect(cluster: &Cluster, pin: Pin, credentials: Option<&Credentials>) -> Channel {
+fn connect(cluster: &Cluster, pin: ExpectedPeer, credentials: Option<&Credentials>) -> Channel {
     let target: Target = cluster.trust.view().members()[0].address.parse().unwrap();
     channel(&target, client_config(pin, credentials).unwrap(), ChannelOptions::default())
 }
 
 pub(super) async fn only_those_who_may_are_let_in(cluster: &Cluster) {
     let members = cluster.trust.view().members();
-    let node = || Pin::Identity(members[0].identity);
+    let node = || ExpectedPeer::Identity(members[0].identity);
     let group = cluster.trust.cluster();
 
     let nobody = ask(&connect(cluster, node(), None), group).await;
@@ -176,7 +176,7 @@ async fn leads_on(cluster: &Cluster, people: &People) -> bool {
     let term = cluster.status(leader).await.unwrap().term;
     let member = &cluster.trust.view().members()[leader];
     let credentials = Credentials::generate(&identity(cluster, (leader + 1) % 4), &[], fairpost::now());
-    let config = client_config(Pin::Identity(member.identity), Some(&credentials.unwrap())).unwrap();
+    let config = client_config(ExpectedPeer::Identity(member.identity), Some(&credentials.unwrap())).unwrap();
     let target: Target = member.address.parse().unwrap();
     let mut peer = PeerClient::new(channel(&target, config, ChannelOptions::default()));
 
@@ -210,7 +210,7 @@ async fn pins_are_kept(cluster: &Cluster, stranger: &SigningKey) {
     let members = cluster.trust.view().members();
     let hello = async |channel: Channel| ClusterClient::new(channel).get_node(GetNodeRequest {}).await;
     for other in [members[1].identity, stranger.verifying_key()] {
-        let status = hello(connect(cluster, Pin::Identity(other), None)).await.unwrap_err();
+        let status = hello(connect(cluster, ExpectedPeer::Identity(other), None)).await.unwrap_err();
         match connect_error(&status) {
             Some(ConnectError::Refused { source, .. }) => {
                 let text = source.to_string();
@@ -222,7 +222,7 @@ async fn pins_are_kept(cluster: &Cluster, stranger: &SigningKey) {
         }
     }
     // Who has no pin yet may fetch what everybody may know, and nothing else.
-    let node = hello(connect(cluster, Pin::FirstContact, None)).await.unwrap().into_inner();
+    let node = hello(connect(cluster, ExpectedPeer::FirstContact, None)).await.unwrap().into_inner();
     assert_eq!(node.name, cluster.nodes[0].name);
     assert_eq!(node.cluster, cluster.trust.cluster().as_bytes());
 }

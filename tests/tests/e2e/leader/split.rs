@@ -6,7 +6,7 @@ use std::time::Duration;
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::{Command, NewRoundJustification};
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_tests::rogue::{Branch, Page, Reign};
 use fairpost_tests::{Settings, eventually, stage};
 
@@ -141,7 +141,7 @@ async fn a_vote_that_an_elected_leader_keeps_back_brings_about_no_second_token()
         tokio::time::sleep(Duration::from_millis(SKEW)).await;
         reign.show(third, &withdrawn).await.unwrap();
 
-        let (exchange, second) = (sealed.exchange(), Round::FIRST.next().unwrap());
+        let (exchange, second) = (sealed.exchange(), VotingRound::FIRST.next().unwrap());
         let mut statements = Vec::new();
         for node in stage.honest.iter().copied() {
             let stated = eventually("a statement", async || {

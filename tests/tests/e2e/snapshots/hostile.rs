@@ -6,12 +6,12 @@ use fairpost_api::v1::consensus_client::ConsensusClient;
 use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_api::v1::{GetVotesRequest, RaftMessage};
 use fairpost_node::config::Config;
-use fairpost_node::ledger::{Block, Exchange, State};
+use fairpost_node::ledger::{DecidedMailRecord, LedgerState, VerdictBlock};
 use fairpost_node::store::{self, Record};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::election_vote::VoteGrant;
-use fairpost_proto::merkle::Frontier;
+use fairpost_proto::merkle::MerkleFrontier;
 use fairpost_tests::{Cluster, Settings, about, eventually, member_channel, open_ledger, stage};
 use sha2::{Digest as _, Sha256};
 use tonic::transport::Channel;
@@ -26,7 +26,7 @@ const STATE: u8 = 3;
 /// A snapshot's records, as a liar may put them together.
 #[derive(Clone)]
 struct Told {
-    state: State,
+    state: LedgerState,
     records: Vec<(u8, Vec<u8>)>,
     /// Up to where in Raft's log it goes, and who takes part, as the consensus layer writes it down.
     position: Vec<u8>,
@@ -34,7 +34,7 @@ struct Told {
 }
 
 /// A block, and its exchanges.
-type Page = (Block, Vec<Exchange>);
+type Page = (VerdictBlock, Vec<DecidedMailRecord>);
 
 impl Told {
     /// What an honest node has; it must not run.
@@ -60,13 +60,13 @@ impl Told {
         let mut pages: Vec<Page> = Vec::new();
         for (kind, record) in self.records.drain(..) {
             if kind == BLOCK {
-                pages.push((Block::parse(&record).unwrap(), Vec::new()));
+                pages.push((VerdictBlock::parse(&record).unwrap(), Vec::new()));
             } else {
-                pages.last_mut().unwrap().1.push(Exchange::parse(&record).unwrap());
+                pages.last_mut().unwrap().1.push(DecidedMailRecord::parse(&record).unwrap());
             }
         }
         change(&mut pages);
-        self.state = State::empty();
+        self.state = LedgerState::empty();
         for (block, exchanges) in pages {
             for leaf in &block.leaves {
                 self.state.log.push(leaf.hash());
@@ -205,8 +205,8 @@ async fn a_snapshot_that_does_not_hold_is_refused_and_the_node_goes_on() {
     cluster.stop(3).await.unwrap();
     let whole = Told::of(&cluster, 3);
     let (block, exchange) = (whole.last(BLOCK), whole.last(EXCHANGE));
-    let edit_exchange = |told: &mut Told, edit: &dyn Fn(&mut Exchange)| {
-        let mut parsed = Exchange::parse(&told.records[exchange].1).unwrap();
+    let edit_exchange = |told: &mut Told, edit: &dyn Fn(&mut DecidedMailRecord)| {
+        let mut parsed = DecidedMailRecord::parse(&told.records[exchange].1).unwrap();
         edit(&mut parsed);
         told.records[exchange].1 = parsed.to_bytes();
     };
@@ -219,7 +219,7 @@ async fn a_snapshot_that_does_not_hold_is_refused_and_the_node_goes_on() {
         ("a missing exchange", "but has no record", &|told| _ = told.records.remove(exchange)),
         ("a missing block", "expected", &|told| _ = told.records.remove(block)),
         ("another leaf", "its leaves give", &|told| {
-            let mut parsed = Block::parse(&told.records[block].1).unwrap();
+            let mut parsed = VerdictBlock::parse(&told.records[block].1).unwrap();
             let leaf = parsed.leaves.first_mut().unwrap();
             leaf.nro = fairpost_proto::ids::Digest::of(b"another");
             told.records[block].1 = parsed.to_bytes();
@@ -252,7 +252,7 @@ async fn a_snapshot_that_does_not_hold_is_refused_and_the_node_goes_on() {
     let refused = send(&cluster, 0, whole.pack(), None).await;
     assert!(refused.message().contains("0 other members have committed entry 1000000"), "{refused:?}");
     let mut beyond = whole.clone();
-    let mut last = Block::parse(&beyond.records[block].1).unwrap();
+    let mut last = VerdictBlock::parse(&beyond.records[block].1).unwrap();
     last.index = 1_000_001;
     beyond.records[block].1 = last.to_bytes();
     let refused = send(&cluster, 0, beyond.pack(), None).await;
@@ -275,7 +275,7 @@ async fn a_snapshot_that_does_not_hold_is_refused_and_the_node_goes_on() {
     // A log that nobody has signed, longer than any. A node that waited for signatures would let the call run out, and say something else.
     let mut unsigned = whole.clone();
     unsigned.state.sequence += 1;
-    let mut log = Frontier::new();
+    let mut log = MerkleFrontier::new();
     log.push(fairpost_proto::ids::Digest::of(b"a leaf of my own"));
     unsigned.state.log = log;
     let refused = send(&cluster, 1, unsigned.pack(), None).await;

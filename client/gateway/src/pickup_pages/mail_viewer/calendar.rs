@@ -5,7 +5,7 @@ use time::macros::format_description;
 use time::{Date, Duration, PrimitiveDateTime, Time};
 
 use super::plain::linked;
-use crate::i18n::Texts;
+use crate::i18n::LocalizedTexts;
 use crate::mime::charset;
 
 #[derive(Default, PartialEq)]
@@ -124,7 +124,7 @@ impl Event {
         Some(last).filter(|last| Some(last) != self.start.as_ref())
     }
 
-    pub(crate) fn render(&self, texts: &Texts) -> Markup {
+    pub(crate) fn render(&self, texts: &LocalizedTexts) -> Markup {
         let moment = |moment: Option<Moment>| moment.map(|moment| moment.text(texts));
         let rows = [
             (texts.get("read-event-start"), moment(self.start.clone()).unwrap_or_default()),
@@ -174,7 +174,7 @@ impl Moment {
         }
     }
 
-    fn text(&self, texts: &Texts) -> String {
+    fn text(&self, texts: &LocalizedTexts) -> String {
         let day = |date| texts.day(date);
         match self {
             Self::Day(date) => day(*date),

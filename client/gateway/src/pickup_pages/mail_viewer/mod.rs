@@ -4,8 +4,8 @@
 //! |---|---|
 //! | [`mime_walk`] | decides for each part whether it is shown, listed or unwrapped |
 //! | [`tnef`], [`rtf`], [`smime`], [`plain`], [`data_urls`], [`calendar`] | read one format each |
-//! | [`render`], [`html`], [`resources`] | turn the text into sanitized markup |
-//! | [`blob`], [`attachment_names`] | content on disk; file names and media types |
+//! | [`render`], [`html`], [`images_and_links`] | turn the text into sanitized markup |
+//! | [`temp_file_ranges`], [`attachment_names`] | content on disk; file names and media types |
 //!
 //! # Guarantees
 //!
@@ -17,16 +17,16 @@
 //! - HTML reads as it does in the original (`tests::chromium`).
 
 pub(super) mod attachment_names;
-mod blob;
 pub(super) mod calendar;
 mod data_urls;
 mod html;
+mod images_and_links;
 mod mime_walk;
 mod plain;
 pub(super) mod render;
-mod resources;
 mod rtf;
 mod smime;
+mod temp_file_ranges;
 mod tnef;
 
 use std::collections::BTreeSet;
@@ -35,10 +35,10 @@ use std::io::{self, Read};
 use fairpost::Timestamp;
 use fairpost::spool::Spool;
 
-use crate::i18n::Texts;
+use crate::i18n::LocalizedTexts;
 use crate::mime::{Encoding, Entity, TransferDecoder};
-use blob::Blob;
 use calendar::Event;
+use temp_file_ranges::Blob;
 
 /// How many mailboxes of an address field are shown.
 const MAX_MAILBOXES: usize = 50;
@@ -125,7 +125,7 @@ pub(super) enum AttachmentRole {
 
 impl MailStructure {
     /// Reads a mail. None if it has too many parts to be shown.
-    pub(super) fn read(mail: Spool, texts: &Texts) -> io::Result<Option<Self>> {
+    pub(super) fn read(mail: Spool, texts: &LocalizedTexts) -> io::Result<Option<Self>> {
         let mail = Blob::new(mail)?;
         let Some(entity) = Entity::read(mail.reader())? else { return Ok(None) };
         mime_walk::outline(&entity, &mail, texts).map(Some)

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use maud::{Markup, PreEscaped, html};
 
 use super::html::{self, ParseLimits};
+use super::images_and_links::Resources;
 use super::plain::{directed, linked};
-use super::resources::Resources;
 use super::{Attachment, AttachmentRole, Block, Heading, MailStructure, OmittedContent};
-use crate::i18n::Texts;
+use crate::i18n::LocalizedTexts;
 
 /// What the mail's page shows of the text, and says about it.
 pub(crate) struct RenderedMail {
@@ -55,7 +55,7 @@ impl RenderedMail {
 
 impl MailStructure {
     /// The text for the mail's page. HTML is sanitized only to learn what the frame draws and omits.
-    pub(crate) fn page(&self, texts: &Texts) -> RenderedMail {
+    pub(crate) fn page(&self, texts: &LocalizedTexts) -> RenderedMail {
         let has_html = self.blocks.iter().any(|block| matches!(block, Block::Html { .. }));
         let mut resources = Resources::new(&self.files, !has_html);
         let body = if self.blocks.is_empty() {
@@ -72,11 +72,11 @@ impl MailStructure {
     }
 
     /// The text for the sandboxed frame.
-    pub(crate) fn frame(&self, texts: &Texts) -> Document {
+    pub(crate) fn frame(&self, texts: &LocalizedTexts) -> Document {
         self.document(&mut Resources::new(&self.files, true), texts)
     }
 
-    fn document(&self, resources: &mut Resources<'_>, texts: &Texts) -> Document {
+    fn document(&self, resources: &mut Resources<'_>, texts: &LocalizedTexts) -> Document {
         let [Block::Html { source, message }] = self.blocks.as_slice() else {
             return Document::with(&self.sections(resources, texts));
         };
@@ -84,7 +84,7 @@ impl MailStructure {
         html::document(source, resources, &mut ParseLimits::default())
     }
 
-    fn sections(&self, resources: &mut Resources<'_>, texts: &Texts) -> Markup {
+    fn sections(&self, resources: &mut Resources<'_>, texts: &LocalizedTexts) -> Markup {
         let mut budget = ParseLimits::default();
         html! {
             @for (number, block) in self.blocks.iter().enumerate() {
@@ -100,7 +100,7 @@ impl MailStructure {
         number: usize,
         resources: &mut Resources<'_>,
         budget: &mut ParseLimits,
-        texts: &Texts,
+        texts: &LocalizedTexts,
     ) -> Markup {
         match block {
             Block::Plain(text) => html! { div.plain dir="auto" { (linked(&directed(text))) } },
@@ -129,7 +129,7 @@ impl MailStructure {
 
 impl Heading {
     /// Sender, recipients and date.
-    pub(crate) fn render(&self, texts: &Texts) -> Markup {
+    pub(crate) fn render(&self, texts: &LocalizedTexts) -> Markup {
         html! {
             dl {
                 @for (name, mailboxes) in [(texts.get("label-from"), &self.from), (texts.get("label-to"), &self.to), (texts.get("label-copy"), &self.copy)] {

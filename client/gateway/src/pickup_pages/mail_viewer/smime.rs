@@ -4,7 +4,7 @@
 
 use std::io::{self, BufReader, ErrorKind, Read};
 
-use super::blob::{Blob, bytes};
+use super::temp_file_ranges::{Blob, bytes};
 
 const INTEGER: u8 = 0x02;
 const OCTET_STRING: u8 = 0x04;

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufReader, ErrorKind, Read as _};
 
-use super::blob::{Blob, bytes, is_malformed};
+use super::temp_file_ranges::{Blob, bytes, is_malformed};
 use crate::mime::{charset, find};
 
 pub(super) const SIGNATURE: &[u8] = b"\x78\x9f\x3e\x22";

@@ -8,7 +8,7 @@ use tokio::task::spawn_blocking;
 use crate::Gateway;
 use crate::brand::Brand;
 use crate::files::Content;
-use crate::i18n::Texts;
+use crate::i18n::LocalizedTexts;
 use crate::message::{Attachment, Block, Message};
 use crate::model::{Mail, display_line};
 use crate::smtp::{self, Relay};
@@ -20,7 +20,7 @@ pub(super) struct Notification<'n> {
     gateway: &'n Gateway,
     mail: &'n Mail,
     brand: Arc<Brand>,
-    texts: Texts,
+    texts: LocalizedTexts,
     message: Message,
     has_certificate: bool,
     /// Whether the mail's content is attached, so that there is a smaller form to fall back on.

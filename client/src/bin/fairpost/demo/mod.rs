@@ -1,8 +1,8 @@
 //! `fairpost demo`: a guided tour on a temporary cluster.
 //!
-//! [`story`] is the main story and [`extras`] what `--all` adds. [`exchange`] has the steps of one mail,
-//! [`narrated_commands`] runs and prints commands, [`fairpost::local_cluster`] owns the server processes, and [`mail`]
-//! is the sample mail.
+//! [`main_scenario`] is the main story and [`extra_scenarios`] what `--all` adds. [`exchange`] has the steps of one
+//! mail, [`narrated_commands`] runs and prints commands, [`fairpost::local_cluster`] owns the server processes, and
+//! [`mail`] is the sample mail.
 //!
 //! # Guarantees
 //!
@@ -13,10 +13,10 @@
 //!   nohup, SIGHUP is ignored.
 
 mod exchange;
-mod extras;
+mod extra_scenarios;
 mod mail;
+mod main_scenario;
 mod narrated_commands;
-mod story;
 
 use std::path::{Path, PathBuf};
 
@@ -57,7 +57,7 @@ impl Demo {
                 // A signal may also have killed the running command, which is not a failure of the story.
                 biased;
                 ended = interrupt::wait() => ended.map(|()| false).map_err(anyhow::Error::from),
-                finished = Box::pin(story::tell(&scene)) => finished.map(|()| true),
+                finished = Box::pin(main_scenario::tell(&scene)) => finished.map(|()| true),
             }
         });
         match (finished, temporary) {

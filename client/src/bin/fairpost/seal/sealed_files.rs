@@ -8,14 +8,14 @@ use anyhow::{Context as _, bail};
 use fairpost::Address;
 use fairpost::secret_file::Destination;
 
-use crate::exit::Usage;
+use crate::exit::UsageError;
 use crate::files::{not_in_place, write};
 
 /// The longest name that file systems take, in bytes.
 const LONGEST_NAME: usize = 255;
 
 /// Where the sealed mails of one command go.
-pub(crate) enum SealedFiles {
+pub(crate) enum OutputDestination {
     /// The only one: to this file, or to standard output.
     One(Option<Destination>),
     /// Each to a file that is named after its recipient.
@@ -27,7 +27,7 @@ pub(crate) enum SealedFiles {
     },
 }
 
-impl SealedFiles {
+impl OutputDestination {
     /// Finds the place for `count` sealed mails, and changes nothing. `inputs` is what they are made from; none of it
     /// is replaced.
     pub(crate) fn find(
@@ -43,12 +43,12 @@ impl SealedFiles {
         }
         if count > 1 {
             let message = "each recipient gets a separate sealed mail: give --output an existing directory";
-            return Err(Usage(message.to_owned()).into());
+            return Err(UsageError(message.to_owned()).into());
         }
         if is_bare && file.is_none() && io::stdout().is_terminal() {
             let message =
                 "refusing to write this to a terminal: give --output FILE, or redirect standard output";
-            return Err(Usage(message.to_owned()).into());
+            return Err(UsageError(message.to_owned()).into());
         }
         not_in_place(file.unwrap_or(Path::new("-")), inputs)?;
         Ok(Self::One(file.map(Destination::find).transpose()?))
@@ -65,14 +65,14 @@ impl SealedFiles {
             return Ok(Self::Folder { folder: path.to_owned(), extension: "opening", written: Vec::new() });
         }
         if count > 1 {
-            return Err(Usage(
+            return Err(UsageError(
                 "each recipient gets a separate opening (the file that proves a mail's content): give --opening an \
                  existing directory".to_owned(),
             )
             .into());
         }
         if outputs.any(|output| std::path::absolute(output).ok() == std::path::absolute(path).ok()) {
-            return Err(Usage(
+            return Err(UsageError(
                 "--opening must name a different file than the one that the sealed mail is written to"
                     .to_owned(),
             )
@@ -93,7 +93,7 @@ impl SealedFiles {
     pub(crate) fn check(&self, recipients: &[&Address]) -> anyhow::Result<()> {
         for (place, recipient) in recipients.iter().enumerate() {
             if recipients.iter().take(place).any(|other| other == recipient) {
-                return Err(Usage(format!(
+                return Err(UsageError(format!(
                     "{recipient} is given twice as a recipient, by address or by card (public key file): give only \
                      the one that you mean"
                 ))
@@ -163,7 +163,7 @@ mod tests {
         let domain = [63, 63, 63, 50].map(|length| "x".repeat(length)).join(".");
         let addresses = ["ben@example.net", "a/b@example.net", &format!("long@{domain}")];
         let recipients = addresses.map(|address| Address::parse(address).unwrap());
-        let mut files = SealedFiles::find(Some(folder.path()), 3, false, &[]).unwrap();
+        let mut files = OutputDestination::find(Some(folder.path()), 3, false, &[]).unwrap();
         files.check(&recipients.each_ref()).unwrap();
         for recipient in &recipients {
             let path = files.write(recipient, &mut &b"sealed"[..]).unwrap().unwrap();

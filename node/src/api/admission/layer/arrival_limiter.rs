@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use fairpost_api::limits;
-use fairpost_api::tls::{ConcurrencyLimit, ConnectInfo, Connection, Slot, Source};
+use fairpost_api::tls::{ClientNetwork, ConcurrencyLimit, ConcurrencyPermit, ConnectInfo, Connection};
 use fairpost_proto::ids::KeyId;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SetOnce};
@@ -37,8 +37,8 @@ pub struct ArrivalLimiter(pub(super) Arc<LimiterState>);
 pub(super) struct LimiterState {
     pub(super) admission: Arc<Admission>,
     pub(super) gate: Authenticator,
-    strangers: Arc<ConcurrencyLimit<Source>>,
-    endless: Arc<ConcurrencyLimit<Source>>,
+    strangers: Arc<ConcurrencyLimit<ClientNetwork>>,
+    endless: Arc<ConcurrencyLimit<ClientNetwork>>,
     known: Arc<ConcurrencyLimit<KeyId>>,
     allowances: Mutex<HashMap<KeyId, MemoryAllowance>>,
     /// Strangers' requests, in order; and at how many those that are over are forgotten.
@@ -82,8 +82,8 @@ impl LimiterState {
         &self,
         info: &ConnectInfo,
         path: &str,
-    ) -> (Option<ArrivalPermit>, Option<MemoryAllowance>) {
-        let arrival = |taken| ArrivalPermit::new(&info.connection, taken);
+    ) -> (Option<InFlightRequestPermit>, Option<MemoryAllowance>) {
+        let arrival = |taken| InFlightRequestPermit::new(&info.connection, taken);
         if let Some(peer) = info.peer.as_deref().filter(|peer| self.gate.knows(peer)) {
             let key = peer.identity_key_id();
             return (self.known.take(key).map(MemoryInUse::Known).map(arrival), Some(self.allowance(key)));
@@ -105,7 +105,7 @@ impl LimiterState {
 
     /// Has requests give way that have taken too long: only this source's, if others have room. And if all places are taken still, the oldest
     /// of whichever source has most, if that is more than this one has.
-    fn make_room(&self, source: Source) {
+    fn make_room(&self, source: ClientNetwork) {
         let (noted, _) = &*self.noted.lock();
         let oldest_first = || noted.iter().filter_map(Weak::upgrade);
         let full = self.strangers.is_full();
@@ -122,7 +122,7 @@ impl LimiterState {
     }
 
     /// Keeps a stranger's request in mind, in case that it must give way.
-    fn note(&self, arrival: &ArrivalPermit) {
+    fn note(&self, arrival: &InFlightRequestPermit) {
         let (noted, most) = &mut *self.noted.lock();
         if noted.len() >= *most {
             let has_place =
@@ -147,14 +147,14 @@ fn is_endless(path: &str) -> bool {
 }
 
 pub(super) enum MemoryInUse {
-    Known(#[expect(dead_code, reason = "kept until the answer has gone out")] Slot<KeyId>),
-    Stranger(Slot<Source>),
+    Known(#[expect(dead_code, reason = "kept until the answer has gone out")] ConcurrencyPermit<KeyId>),
+    Stranger(ConcurrencyPermit<ClientNetwork>),
     Watching(#[expect(dead_code, reason = "kept until the answer has gone out")] WatchPermit),
 }
 
 /// A request that has arrived, and its place: free when all of its answer has gone out, or the service gives it up.
 #[derive(Clone)]
-pub(crate) struct ArrivalPermit(pub(super) Arc<ArrivedRequest>);
+pub(crate) struct InFlightRequestPermit(pub(super) Arc<ArrivedRequest>);
 
 pub(super) struct ArrivedRequest {
     since: Instant,
@@ -164,7 +164,7 @@ pub(super) struct ArrivedRequest {
     pub(super) settled: SetOnce<()>,
 }
 
-impl ArrivalPermit {
+impl InFlightRequestPermit {
     pub(super) fn new(connection: &Arc<Connection>, taken: MemoryInUse) -> Self {
         Self(Arc::new(ArrivedRequest {
             since: Instant::now(),
@@ -187,7 +187,7 @@ impl ArrivalPermit {
 
 impl ArrivedRequest {
     /// Whether it has a place, of this source's.
-    fn is_of(&self, source: Source) -> bool {
+    fn is_of(&self, source: ClientNetwork) -> bool {
         matches!(&*self.taken.lock(), Some(MemoryInUse::Stranger(place)) if place.key() == source)
     }
 

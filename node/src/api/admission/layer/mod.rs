@@ -16,7 +16,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use fairpost_api::tls::{ConnectInfo, InFlightGuard};
+use fairpost_api::tls::{ConnectInfo, InFlightRequestGuard};
 use fairpost_api::v1::{admin_server, audit_server, ceremony_server, consensus_server, peer_server};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::body::Body;
@@ -25,12 +25,12 @@ use tonic::{Status, codegen::BoxFuture};
 use tower::Layer;
 
 pub use self::arrival_limiter::ArrivalLimiter;
-pub(crate) use self::arrival_limiter::ArrivalPermit;
+pub(crate) use self::arrival_limiter::InFlightRequestPermit;
 use self::arrival_limiter::MemoryAllowance;
 use super::Client;
 use super::retry_backoff::RETRY;
-use crate::api::body_inspection::{BodyPart, seen};
 use crate::api::error;
+use crate::api::http_body_inspection::{BodyPart, seen};
 
 /// The services for members and operators alone.
 const APART: [&str; 6] = [
@@ -160,12 +160,12 @@ where
     }
 }
 
-fn answer(status: Status, under_way: InFlightGuard) -> http::Response<Body> {
+fn answer(status: Status, under_way: InFlightRequestGuard) -> http::Response<Body> {
     status.into_http::<Body>().map(|body| sent(body, None, under_way))
 }
 
 /// An answer, with what its request holds until it has gone out: nothing if it is a refusal.
-fn sent(body: Body, leaving: Option<Arc<Leaving>>, under_way: InFlightGuard) -> Body {
+fn sent(body: Body, leaving: Option<Arc<Leaving>>, under_way: InFlightRequestGuard) -> Body {
     seen(body, move |part, _| {
         let _under_way = &under_way;
         let Some(leaving) = &leaving else { return part };
@@ -175,7 +175,7 @@ fn sent(body: Body, leaving: Option<Arc<Leaving>>, under_way: InFlightGuard) -> 
 
 /// Gives a request's place up when the last part of its answer has gone out.
 struct Leaving {
-    arrival: ArrivalPermit,
+    arrival: InFlightRequestPermit,
     /// For how many bytes more there is room, if it is a member's or an operator's.
     untaken: Option<Arc<Semaphore>>,
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
-use fairpost_api::tls::{ConcurrencyLimit, Connection, Credentials, PeerCertificate, Source};
+use fairpost_api::tls::{ClientNetwork, ConcurrencyLimit, Connection, Credentials, PeerCertificate};
 use fairpost_proto::ids::KeyId;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -15,7 +15,7 @@ use tonic::Code;
 use tonic_types::StatusExt as _;
 
 use super::super::tests::{at_once, hurry};
-use super::super::{BEGINNING, ClientKey, REFUSALS_PER_SOURCE};
+use super::super::{BEGINNING, ClientQuotaKey, REFUSALS_PER_SOURCE};
 use super::arrival_limiter::{ENDLESS_PLACES, KNOWN, MemoryInUse, NOTED, READ, UNTAKEN};
 use super::*;
 use crate::api::auth::Authenticator;
@@ -34,7 +34,7 @@ struct Tried {
     /// What requests and answers consist of.
     body: fn() -> Body,
     /// Whose places requests take that watch, and for how long at most.
-    watched: Option<(Arc<ConcurrencyLimit<ClientKey>>, Duration)>,
+    watched: Option<(Arc<ConcurrencyLimit<ClientQuotaKey>>, Duration)>,
     begun: Arc<Mutex<Vec<&'static str>>>,
 }
 
@@ -53,8 +53,8 @@ impl Tried {
         let service = tower::service_fn(move |request: http::Request<Body>| {
             begun.lock().push(name);
             if let Some((places, longest)) = &watched {
-                let place = places.take(ClientKey::Certified(KeyId::new([1; 32]))).unwrap();
-                request.extensions().get::<ArrivalPermit>().unwrap().watch(place, *longest);
+                let place = places.take(ClientQuotaKey::Certified(KeyId::new([1; 32]))).unwrap();
+                request.extensions().get::<InFlightRequestPermit>().unwrap().watch(place, *longest);
             }
             async move {
                 if !answers {
@@ -345,9 +345,10 @@ async fn answers_without_end_take_no_place_of_others() {
 async fn who_is_refused_takes_nobodys_place() {
     let limits = Limits { requests_per_party: 1, ..Limits::default() };
     let admission = at_once(&limits);
-    let (places, source) = (ConcurrencyLimit::new(1, 1), Source::from(IpAddr::from([192, 0, 2, 1])));
+    let (places, source) = (ConcurrencyLimit::new(1, 1), ClientNetwork::from(IpAddr::from([192, 0, 2, 1])));
     let connection = Connection::new();
-    let arrival = ArrivalPermit::new(&connection, MemoryInUse::Stranger(places.take(source).unwrap()));
+    let arrival =
+        InFlightRequestPermit::new(&connection, MemoryInUse::Stranger(places.take(source).unwrap()));
     let client = Client { source, connection: Some(connection), arrival: Some(arrival) };
     let _working = admission.work(&client, client.claims(b"")).await.unwrap();
     assert_eq!(places.taken(), 1);

@@ -7,7 +7,7 @@ use fairpost_node::signing::safety_rules::{
 };
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict as Decided};
 use fairpost_proto::quorum::Quorum;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 use super::state::{EXPIRED, HONEST, Member, RELEASED, ROUNDS, Statement, Verdict, WITHDRAWN};
 
@@ -132,8 +132,8 @@ fn deadline() -> Timestamp {
     time().plus(Span::from_seconds(1000))
 }
 
-fn number(round: usize) -> Option<Round> {
-    Round::new(round as u32)
+fn number(round: usize) -> Option<VotingRound> {
+    VotingRound::new(round as u32)
 }
 
 fn leaf(round: usize, verdict: usize) -> Leaf {

@@ -3,10 +3,10 @@
 
 use cssparser::{Delimiter, ParseError, Parser, ToCss as _, Token, serialize_identifier};
 
-use super::allowed::{ElementPolicy, element_name, is_allowed_function, support};
+use super::allowlist::{ElementPolicy, element_name, is_allowed_function, support};
 use super::dark_background::Backgrounds;
 use crate::pickup_pages::mail_viewer::OmittedContent;
-use crate::pickup_pages::mail_viewer::resources::Resources;
+use crate::pickup_pages::mail_viewer::images_and_links::Resources;
 
 /// Replaces a background picture that is not shown. `text.css` then gives the element and all within it a background
 /// that contrasts with their own text.

@@ -5,7 +5,7 @@
 //! Apart from `<style>`, none of these elements changes how a browser tokenizes its content, so the output can't be
 //! parsed into anything active. The frame's sandbox and content security policy are a second line of defense.
 
-mod allowed;
+mod allowlist;
 mod css;
 mod dark_background;
 mod dom;
@@ -18,8 +18,8 @@ use mail_parser::decoders::html::html_to_text;
 use maud::{Markup, PreEscaped, html};
 
 use super::OmittedContent;
+use super::images_and_links::Resources;
 use super::render::Document;
-use super::resources::Resources;
 use crate::mime::find;
 pub(super) use dom::ParseLimits;
 use dom::{Data, Dom};

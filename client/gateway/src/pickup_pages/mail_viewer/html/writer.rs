@@ -6,12 +6,12 @@ use html5ever::ns;
 use maud::Render as _;
 use url::Url;
 
-use super::allowed::element_name;
+use super::allowlist::element_name;
 use super::css::{BACKDROP, Css};
 use super::dark_background::Backgrounds;
 use super::dom::{Data, Dom, Element};
 use crate::pickup_pages::mail_viewer::OmittedContent;
-use crate::pickup_pages::mail_viewer::resources::Resources;
+use crate::pickup_pages::mail_viewer::images_and_links::Resources;
 
 const VOID_ELEMENTS: [&str; 5] = ["br", "col", "hr", "img", "wbr"];
 /// Elements that a mail client does not show either.

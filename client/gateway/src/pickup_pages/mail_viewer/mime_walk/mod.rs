@@ -1,15 +1,15 @@
 //! Decides for each part of a mail whether it is shown, listed for download or unwrapped.
 
-mod wrappers;
+mod nested_messages;
 
 use std::io::{self, Read as _};
 
-use super::blob::Blob;
+use super::temp_file_ranges::Blob;
 use super::{
     Attachment, AttachmentRole, Block, Heading, MailStructure, OmittedContent, attachment_names, calendar,
     data_urls, html, plain, tnef,
 };
-use crate::i18n::Texts;
+use crate::i18n::LocalizedTexts;
 use crate::mime::{Encoding, Entity, TransferDecoder, charset, flowed};
 
 /// How many bytes are shown of a plain text, of an HTML text without its pictures, and of all texts together.
@@ -20,7 +20,7 @@ const MAX_FILES: usize = 2000;
 const MAX_URL: usize = 1024;
 const MAX_EVENTS: usize = 20;
 
-pub(super) fn outline(mail: &Entity, content: &Blob, texts: &Texts) -> io::Result<MailStructure> {
+pub(super) fn outline(mail: &Entity, content: &Blob, texts: &LocalizedTexts) -> io::Result<MailStructure> {
     let mut walk = Walk {
         outline: MailStructure { heading: Heading::of(mail), ..MailStructure::default() },
         texts,
@@ -46,7 +46,7 @@ pub(super) fn outline(mail: &Entity, content: &Blob, texts: &Texts) -> io::Resul
 
 struct Walk<'a> {
     outline: MailStructure,
-    texts: &'a Texts,
+    texts: &'a LocalizedTexts,
     /// The likely charset of raw 8-bit file names.
     charset: Option<String>,
     text_room: usize,

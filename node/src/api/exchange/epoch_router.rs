@@ -23,7 +23,7 @@ use fairpost_api::v1::{Outcome, PartyRequest, PostingParts, ProofParts, SharePar
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log::VerdictRecord;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::request::Method;
 use futures::stream::{self, BoxStream, StreamExt as _};
@@ -33,18 +33,18 @@ use tonic::{Request, Response, Status};
 use super::forward::{EpochDirection, Forwarder};
 use super::{dropped_by_policy, request_timeout, state};
 use crate::api::admission::{Admission, Client};
-use crate::api::epoch_engines::{ActiveEngine, Engines, not_begun};
+use crate::api::epoch_routing::{ActiveEngine, EnginesByEpoch, not_begun};
 use crate::api::error::{self, Answer};
 use crate::coordinator;
 use crate::history_replication;
 use crate::host::clock;
-use crate::ledger::{Owner, Ownership};
+use crate::ledger::{DecidingEpoch, Ownership};
 
 /// How long a forwarded watch may last: longer than any server keeps one open.
 const WATCHED: Duration = Duration::from_secs(300);
 
 pub struct ExchangeRouter {
-    pub engines: Engines,
+    pub engines: EnginesByEpoch,
     pub history: history_replication::Handle,
     pub admission: Arc<Admission>,
     /// How long a request may take whose caller sets no deadline, or a later one.
@@ -77,7 +77,7 @@ impl ExchangeRouter {
         let (newest, nro) = (self.engines.newest().ok_or_else(not_begun)?, &request.get_ref().nro);
         let owner = newest.contact.ledger.tenure().owner_of(nro);
         // What is no NRO is for the engine to refuse.
-        let parsed = (owner != Owner::This).then(|| Signed::<Nro>::parse(nro).ok()).flatten();
+        let parsed = (owner != DecidingEpoch::This).then(|| Signed::<Nro>::parse(nro).ok()).flatten();
         let Some(parsed) = parsed else { return Ok(Route::Engine(newest)) };
         let (exchange, created) = (parsed.payload().terms.exchange(), parsed.payload().terms.created);
         let (mut oldest, mut is_decided, mut is_consulted) = (newest, false, false);
@@ -92,17 +92,17 @@ impl ExchangeRouter {
                 return self.admit(method, request, record).await;
             }
             match oldest.contact.ledger.tenure().owner_of(nro) {
-                Owner::This => return Ok(Route::Engine(oldest)),
-                Owner::Next if owner == Owner::Next => {
+                DecidingEpoch::This => return Ok(Route::Engine(oldest)),
+                DecidingEpoch::Next if owner == DecidingEpoch::Next => {
                     return Forwarder::new(&self.history, request, &oldest, EpochDirection::Later)
                         .map(Route::Forward);
                 }
-                Owner::Next => {
+                DecidingEpoch::Next => {
                     return Err(error::unavailable(
                         "a reconfiguration is moving this mail to the cluster's new members: retry",
                     ));
                 }
-                Owner::Before => {}
+                DecidingEpoch::Before => {}
             }
             if !is_consulted && Box::pin(self.consult(&oldest, method, request)).await {
                 is_consulted = true;
@@ -176,7 +176,7 @@ impl ExchangeRouter {
         // A later level accepts all that an earlier one did.
         let checked = self.admission.check(&client, &key, move || {
             let view = trust.view_of(epoch).unwrap_or(trust.view());
-            coordinator::admit(view, Level::NEWEST, method, &signed, &nro, evidence.as_deref())
+            coordinator::admit(view, FeatureLevel::NEWEST, method, &signed, &nro, evidence.as_deref())
         });
         checked.await?;
         match record.dropped {
@@ -231,7 +231,7 @@ impl Service for ExchangeRouter {
 
     async fn get_share(&self, request: Request<PartyRequest>) -> Answer<ShareParts> {
         let owns = |engine: &Arc<ActiveEngine>| {
-            engine.contact.ledger.tenure().owner_of(&request.get_ref().nro) == Owner::This
+            engine.contact.ledger.tenure().owner_of(&request.get_ref().nro) == DecidingEpoch::This
         };
         let engine = self.engines.all().into_iter().find(owns);
         let engine = engine

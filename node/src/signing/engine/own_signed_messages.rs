@@ -8,24 +8,24 @@ use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::ids::{ExchangeId, KeyId, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
 
 use super::EngineInputs;
-use crate::ledger::{Block, Exchange, ExchangeStatus};
+use crate::ledger::{DecidedMailRecord, DecidedMailStatus, VerdictBlock};
 use crate::signing::records::{QuorumCertificateLocation, StoredRoundChange, name};
 use crate::signing::safety_rules::Refusal;
 use crate::signing::vote_tally::{self, CountedVote, Tally};
 
 #[derive(Clone)]
-pub(crate) struct Member {
+pub(crate) struct SigningIdentity {
     pub(crate) view: Arc<View>,
     pub(crate) index: u16,
     pub(crate) identity: Arc<SigningKey>,
 }
 
-impl Member {
+impl SigningIdentity {
     pub(crate) fn key(&self) -> KeyId {
         cert_chain::key_id(&self.identity.verifying_key())
     }
@@ -36,13 +36,13 @@ type Quorum = (usize, Vec<Cose<CertificateAcknowledgement>>);
 
 /// What a member has on disk, as signed objects.
 #[derive(Clone)]
-pub(crate) struct SignedHistory<F> {
-    pub(crate) member: Member,
+pub(crate) struct OwnSignedMessages<F> {
+    pub(crate) member: SigningIdentity,
     pub(crate) facts: F,
 }
 
-impl<F: EngineInputs> SignedHistory<F> {
-    pub(crate) fn own_vote(&self, block: &Block) -> Result<Option<CountedVote>, F::Error> {
+impl<F: EngineInputs> OwnSignedMessages<F> {
+    pub(crate) fn own_vote(&self, block: &VerdictBlock) -> Result<Option<CountedVote>, F::Error> {
         let Some(chosen) = self.facts.chosen(block)? else { return Ok(None) };
         let view = &self.member.view;
         let payload = Vote {
@@ -75,7 +75,7 @@ impl<F: EngineInputs> SignedHistory<F> {
     pub(crate) fn own_statement(
         &self,
         exchange: &ExchangeId,
-        round: Round,
+        round: VotingRound,
     ) -> Result<Option<Cose<RoundChangeStatement>>, F::Error> {
         let Some(stated) = self.facts.stated(exchange, round)? else { return Ok(None) };
         let StoredRoundChange { number, certificate, receipt, clock } = stated;
@@ -87,7 +87,7 @@ impl<F: EngineInputs> SignedHistory<F> {
     }
 
     /// An entry's tally as it is stored. The own acknowledgements are in it only if this member `may_sign`.
-    pub(crate) fn tally(&self, block: Block, may_sign: bool) -> Result<Tally, F::Error> {
+    pub(crate) fn tally(&self, block: VerdictBlock, may_sign: bool) -> Result<Tally, F::Error> {
         let view = &self.member.view;
         let (votes, quorums) = (self.facts.votes(&block)?, self.acknowledgements(&block, may_sign)?);
         let vouchers = self.facts.checkpoint_votes(&block)?;
@@ -102,9 +102,9 @@ impl<F: EngineInputs> SignedHistory<F> {
     }
 
     /// The stored acknowledgements of leaves of this entry: those of a quorum, or the own one.
-    fn acknowledgements(&self, block: &Block, may_sign: bool) -> Result<Vec<Quorum>, F::Error> {
+    fn acknowledgements(&self, block: &VerdictBlock, may_sign: bool) -> Result<Vec<Quorum>, F::Error> {
         let mut quorums = Vec::new();
-        let later = block.leaves.iter().enumerate().filter(|(_, leaf)| leaf.round > Round::FIRST);
+        let later = block.leaves.iter().enumerate().filter(|(_, leaf)| leaf.round > VotingRound::FIRST);
         for (place, leaf) in later {
             let stored = self.facts.acknowledgements(&leaf.exchange, leaf.round)?;
             if stored.len() >= self.member.view.quorum().q()
@@ -119,7 +119,10 @@ impl<F: EngineInputs> SignedHistory<F> {
     }
 
     /// The stored certificate of an exchange as it stood then.
-    pub(crate) fn certificate(&self, stood: &ExchangeStatus) -> Result<Option<QuorumCertificate>, F::Error> {
+    pub(crate) fn certificate(
+        &self,
+        stood: &DecidedMailStatus,
+    ) -> Result<Option<QuorumCertificate>, F::Error> {
         let Some(block) = self.facts.block(stood.sequence)? else { return Ok(None) };
         let votes = self.facts.votes(&block)?;
         let mut tally = Tally::new(block);
@@ -131,7 +134,7 @@ impl<F: EngineInputs> SignedHistory<F> {
     pub(crate) fn highest_certificate(
         &self,
         id: &ExchangeId,
-        rounds: &[Exchange],
+        rounds: &[DecidedMailRecord],
         may_sign: bool,
     ) -> Result<Option<QuorumCertificate>, F::Error> {
         let (held, handed) = (self.facts.held(id)?, self.facts.received_bundle(id)?);
@@ -170,7 +173,7 @@ impl<F: EngineInputs> SignedHistory<F> {
         let rounds = self.facts.rounds(exchange)?;
         let rounds = rounds.into_iter().filter(|exchange| exchange.dropped.is_none());
         let mut more: Vec<ClientCommand> = rounds
-            .map(|Exchange { leaf, nro, evidence, .. }| ClientCommand {
+            .map(|DecidedMailRecord { leaf, nro, evidence, .. }| ClientCommand {
                 verdict: leaf.verdict,
                 nro,
                 evidence,

@@ -2,8 +2,8 @@
 //!
 //! # Specification
 //!
-//! As in the cluster ([`crate::coordinator::leader_probes`]), a leader is judged by its progress: a valid message must
-//! appear in this server's log within the [progress timeout](crate::consensus::Handle::progress_timeout).
+//! As in the cluster ([`crate::coordinator::leader_progress_probes`]), a leader is judged by its progress: a valid
+//! message must appear in this server's log within the [progress timeout](crate::consensus::Handle::progress_timeout).
 //!
 //! - When half of the timeout has passed for this server's own message, or an operator's, it asks the other members to
 //!   probe too: `f + 1` suspicions are needed, and each member suspects only on its own evidence.
@@ -50,7 +50,7 @@ impl ProbeRequester {
     }
 }
 
-pub type LeaderProbes = leader_timeout::ProbeSet<ProbeRequester, Key, EACH>;
+pub type LeaderProbes = leader_timeout::LeaderProbeLimits<ProbeRequester, Key, EACH>;
 
 /// What a trial is about, and whether a member asked for it: that does not stand in for one which asks the others.
 type Key = (Digest, bool);

@@ -22,7 +22,7 @@ use std::hash::{BuildHasher as _, Hash, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fairpost_api::tls::Source;
+use fairpost_api::tls::ClientNetwork;
 use metrics::{Counter, Unit, counter, describe_counter, describe_gauge, gauge};
 use parking_lot::Mutex;
 use rand::Rng as _;
@@ -40,7 +40,7 @@ const LONGEST_WAIT: Duration = Duration::from_secs(2);
 type Answer = Result<u64, Duration>;
 
 struct State {
-    queue: Queue<Source>,
+    queue: Queue<ClientNetwork>,
     answers: HashMap<u64, oneshot::Sender<Answer>>,
 }
 
@@ -54,18 +54,18 @@ struct Inner {
 
 /// Clones are the same.
 #[derive(Clone)]
-pub(crate) struct Window(Arc<Inner>);
+pub(crate) struct ConcurrencyWindow(Arc<Inner>);
 
 /// A place in the window, until it is dropped.
-pub(crate) struct Permit {
-    window: Window,
+pub(crate) struct AdmissionPermit {
+    window: ConcurrencyWindow,
     number: u64,
     has_verdict: bool,
 }
 
 /// A place in the queue, until it is dropped.
 struct Queued<'a> {
-    window: &'a Window,
+    window: &'a ConcurrencyWindow,
     ticket: u64,
     answer: oneshot::Receiver<Answer>,
 }
@@ -89,7 +89,7 @@ impl State {
     }
 }
 
-impl Window {
+impl ConcurrencyWindow {
     /// A window that never grows beyond `most`.
     pub(crate) fn new(most: usize) -> Self {
         let state = Mutex::new(State { queue: Queue::new(most, Instant::now()), answers: HashMap::new() });
@@ -98,7 +98,7 @@ impl Window {
     }
 
     /// A place, if one is free and nobody waits.
-    pub(crate) fn try_enter(&self, source: Source) -> Option<Permit> {
+    pub(crate) fn try_enter(&self, source: ClientNetwork) -> Option<AdmissionPermit> {
         let number = self.0.state.lock().queue.try_admit(source, Instant::now())?;
         Some(self.permit(number))
     }
@@ -106,10 +106,10 @@ impl Window {
     /// Waits for a place. `what` is the same for a request and its retries.
     pub(crate) async fn enter(
         &self,
-        source: Source,
+        source: ClientNetwork,
         what: impl Hash,
         is_urgent: bool,
-    ) -> Result<Permit, Status> {
+    ) -> Result<AdmissionPermit, Status> {
         let mut queued = {
             let (now, mut state) = (Instant::now(), self.0.state.lock());
             if let Some(number) = state.queue.try_admit(source, now) {
@@ -141,7 +141,7 @@ impl Window {
     }
 
     /// The rejection that [`Self::enter`] would return at once for a request that is not urgent, if any.
-    pub(crate) fn shed_if_last(&self, source: Source, what: impl Hash) -> Option<Status> {
+    pub(crate) fn shed_if_last(&self, source: ClientNetwork, what: impl Hash) -> Option<Status> {
         let request = Request { source, key: self.0.keys.hash_one(what), is_urgent: false };
         let retry = self.0.state.lock().queue.shed_if_last(request, jitter(), Instant::now())?;
         Some(self.refusal(retry))
@@ -169,9 +169,9 @@ impl Window {
         gauge!("fairpost_admission_target_seconds").set(state.queue.size.target());
     }
 
-    fn permit(&self, number: u64) -> Permit {
+    fn permit(&self, number: u64) -> AdmissionPermit {
         self.0.admitted.increment(1);
-        Permit { window: self.clone(), number, has_verdict: false }
+        AdmissionPermit { window: self.clone(), number, has_verdict: false }
     }
 
     fn refusal(&self, retry: Duration) -> Status {
@@ -186,14 +186,14 @@ impl Window {
     }
 }
 
-impl Permit {
+impl AdmissionPermit {
     /// The request has brought a new verdict about: its latency counts.
     pub(crate) fn complete(mut self) {
         self.has_verdict = true;
     }
 }
 
-impl Drop for Permit {
+impl Drop for AdmissionPermit {
     fn drop(&mut self) {
         self.window.finish(self.number, self.has_verdict);
     }

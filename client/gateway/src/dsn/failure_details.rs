@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use super::address;
-use super::parts::ReportParts;
+use super::bounce_parts::ReportParts;
 
 /// Words after which an address is a sender, a help desk or the alias that was expanded, not a failed recipient.
 const NOT_RECIPIENT: &[&str] = &["from", "sender", "contact", "von", "message-id", "id", "reply-to", "cc"];

@@ -66,7 +66,7 @@ pub struct PendingEpoch {
 
 /// Clones are the same.
 #[derive(Clone, Default)]
-pub struct Engines(Arc<RwLock<All>>);
+pub struct EnginesByEpoch(Arc<RwLock<All>>);
 
 #[derive(Default)]
 struct All {
@@ -85,7 +85,7 @@ pub(super) fn named_epoch(headers: &http::HeaderMap) -> Result<Option<u32>, Stat
     headers.get(FOR_EPOCH).map(|value| parse(value).ok_or_else(malformed)).transpose()
 }
 
-impl Engines {
+impl EnginesByEpoch {
     pub fn add(&self, serving: Arc<ActiveEngine>) {
         self.0.write().serving.insert(serving.epoch(), serving);
     }
@@ -143,7 +143,7 @@ impl Engines {
     }
 }
 
-pub struct PerEpochService<S>(Engines, PhantomData<fn() -> S>);
+pub struct PerEpochService<S>(EnginesByEpoch, PhantomData<fn() -> S>);
 
 impl<S> Clone for PerEpochService<S> {
     fn clone(&self) -> Self {

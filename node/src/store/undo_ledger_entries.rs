@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use fairpost_proto::ids::ExchangeId;
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 
 use super::ledger::{
     BLOCKS, DROPPED, EARLIER, EXCHANGES, MEMBERSHIP, META, POSITION, STATE, TAKEN, VOUCHERS, state_at,
 };
 use super::{Durability, Error, Ledger, Order, WriteOps, provable_verdicts_watermark, revocations};
-use crate::consensus::log_reset_numbering::ResetPosition;
-use crate::ledger::Block;
+use crate::consensus::log_reset_numbering::PositionAfterLogReset;
+use crate::ledger::VerdictBlock;
 
 impl Ledger {
     /// Undoes all entries after `to`, and says that Raft's log was applied as far as `position`: together or not at all, and synced. Tokens stay,
@@ -29,7 +29,7 @@ impl Ledger {
     /// # Errors
     ///
     /// As [`Ledger::undo`].
-    pub async fn undo_into(&self, to: u64, footing: &ResetPosition) -> Result<(), Error> {
+    pub async fn undo_into(&self, to: u64, footing: &PositionAfterLogReset) -> Result<(), Error> {
         self.home().folder().raise()?;
         self.undo_with(to, footing.position.clone(), Some(footing.membership.clone())).await
     }
@@ -44,9 +44,9 @@ impl Ledger {
             self.block(sequence)?.ok_or_else(missing)
         };
         let state = state_at(database, to)?;
-        let mut undone: BTreeMap<ExchangeId, Round> = BTreeMap::new();
+        let mut undone: BTreeMap<ExchangeId, VotingRound> = BTreeMap::new();
         for sequence in to.saturating_add(1)..=self.state().sequence {
-            let Block { leaves, revocations, .. } = block(sequence)?;
+            let VerdictBlock { leaves, revocations, .. } = block(sequence)?;
             ops.delete(BLOCKS, sequence.to_be_bytes());
             for revocation in revocations {
                 if let Some(key) = revocations::key(&revocation) {

@@ -65,12 +65,12 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// A value that is tied to the runtime. A forked child neither sees nor drops it.
-pub(crate) struct PerProcess<T> {
+pub(crate) struct ProcessLocal<T> {
     pid: u32,
     value: Option<T>,
 }
 
-impl<T> PerProcess<T> {
+impl<T> ProcessLocal<T> {
     pub(crate) fn new(value: Option<T>) -> Self {
         Self { pid: process::id(), value }
     }
@@ -80,7 +80,7 @@ impl<T> PerProcess<T> {
     }
 }
 
-impl<T> Drop for PerProcess<T> {
+impl<T> Drop for ProcessLocal<T> {
     fn drop(&mut self) {
         if self.pid != process::id() {
             mem::forget(self.value.take());

@@ -9,19 +9,19 @@ use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::threshold_signing::Token;
 
 use super::ledger::{CERTIFICATES, EXCHANGES, exchange};
-use super::{Column, Database, Error, MemoryBudget, Order};
-use crate::ledger::Exchange;
+use super::{ColumnFamilySpec, Database, Error, MemoryBudget, Order};
+use crate::ledger::DecidedMailRecord;
 
 /// By exchange: its epoch, its quorum certificate and its token.
-const PROOFS: Column = Column::new("proofs");
+const PROOFS: ColumnFamilySpec = ColumnFamilySpec::new("proofs");
 /// By epoch: how many leaves of its log were archived.
-const EPOCHS: Column = Column::unfiltered("epochs");
+const EPOCHS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("epochs");
 
 /// The database. Clones are the same.
 #[derive(Clone)]
-pub struct Archive(Database);
+pub struct LegacyArchive(Database);
 
-impl Archive {
+impl LegacyArchive {
     pub fn path(data: &Path) -> PathBuf {
         data.join("archive")
     }
@@ -35,7 +35,7 @@ impl Archive {
     pub fn get(&self, id: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
         let Some(proof) = self.0.get(PROOFS, id.as_bytes())? else { return Ok(None) };
         let corrupt = |reason: String| Error::Corrupt { path: self.0.path().to_owned(), reason };
-        let Exchange { leaf, nro, evidence, dropped, .. } =
+        let DecidedMailRecord { leaf, nro, evidence, dropped, .. } =
             exchange(&self.0, id)?.ok_or_else(|| corrupt(format!("exchange {id} is missing")))?;
         let read = || {
             let mut reader = Reader::new(&proof);

@@ -10,7 +10,7 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::exchange::Exchange;
-use super::extras;
+use super::extra_scenarios;
 use super::narrated_commands::{EVERYTHING, LAST_LINE, NOTHING, Scene, TRUST_FILE, first};
 
 /// The exit codes of `fairpostctl status` for a working cluster: fine, or degraded (by a nearly full disk, say).
@@ -31,7 +31,7 @@ pub(super) async fn tell(scene: &Scene) -> anyhow::Result<()> {
     Box::pin(withdraw(scene)).await?;
     let killed = Box::pin(kill_leader(scene, &mut nodes)).await?;
     if scene.all {
-        Box::pin(extras::tell(&notice, nodes, &killed, port + local_cluster::COUNT + 1)).await?;
+        Box::pin(extra_scenarios::tell(&notice, nodes, &killed, port + local_cluster::COUNT + 1)).await?;
         return scene.say("\nEvery step had the expected result. The servers have been stopped.");
     }
     drop(nodes);
@@ -47,7 +47,7 @@ async fn create_cluster(scene: &Scene, port: u16) -> anyhow::Result<Servers> {
         "Distributed key generation (DKG) gives each server one share of the cluster's signing key. A signature needs \
          three of the four shares, so one server may be offline or compromised.",
     )?;
-    let rules = if scene.all { extras::SHORT_DEADLINES } else { "" };
+    let rules = if scene.all { extra_scenarios::SHORT_DEADLINES } else { "" };
     let init = format!("fairpostctl init --dir cluster --nodes 4 --base-port {port} {rules}");
     scene.run(0, NOTHING, init.trim_end()).await?;
     let mut nodes = Servers::default();

@@ -12,31 +12,33 @@ use fairpost_proto::ids::Timestamp;
 use tracing::{error, info};
 
 use super::{Error, Handle, fetch_plan};
-use crate::host::background;
-use crate::ledger::Block;
-use crate::reconfiguration::epoch_files::Files;
+use crate::host::background_work;
+use crate::ledger::VerdictBlock;
+use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::handover::EpochHandover;
 use crate::signing::vote_tally::Tally;
 use crate::signing::{self, verdict_signature_replication};
-use crate::store::{self, AppendMode, Archive, Completeness, Ledger, LoggedEntry, StoredVerdictRecord};
+use crate::store::{
+    self, AppendMode, EpochCompleteness, Ledger, LegacyArchive, LoggedEntry, StoredVerdictRecord,
+};
 
 /// How many entries, leaves or records are written at once, about.
 const BATCH: usize = 1024;
 
 /// An epoch whose engine runs here.
-pub struct LocalEpoch {
+pub struct RunningEpoch {
     pub name: String,
     pub view: Arc<View>,
     pub ledger: Ledger,
     pub witness: signing::Handle,
     pub copies: verdict_signature_replication::Handle,
     pub hand_over: EpochHandover,
-    pub files: Files,
+    pub files: EpochFilePaths,
 }
 
 /// The entry as an evidence log has it.
 pub(crate) fn entry_of(tally: &Tally) -> Entry {
-    let Block { sequence, time, log_size, log_root, leaves, .. } = tally.block().clone();
+    let VerdictBlock { sequence, time, log_size, log_root, leaves, .. } = tally.block().clone();
     let votes = tally
         .votes()
         .map(|counted| Ballot { vote: counted.vote.clone(), leaves: counted.leaves.as_bytes().to_vec() });
@@ -62,7 +64,7 @@ pub(crate) fn kept_of(
     }))
 }
 
-impl LocalEpoch {
+impl RunningEpoch {
     /// Whether the epoch decides nothing any more.
     pub(super) fn is_over(&self) -> bool {
         self.files.is_settled() || self.files.is_retired()
@@ -117,7 +119,7 @@ impl LocalEpoch {
 
 impl Handle {
     /// Copies what the store lacks of this ledger. Tokens and votes may still arrive, so it can be repeated.
-    pub(super) async fn copy_ledger(&self, local: &Arc<LocalEpoch>) -> Result<(), Error> {
+    pub(super) async fn copy_ledger(&self, local: &Arc<RunningEpoch>) -> Result<(), Error> {
         let history = self.clone();
         let store = tokio::task::spawn_blocking(move || history.store_or_create())
             .await
@@ -132,7 +134,7 @@ impl Handle {
         loop {
             self.check_room()?;
             let (store, local) = (store.clone(), Arc::clone(local));
-            let copied = background::spawn_for(size, move || {
+            let copied = background_work::spawn_for(size, move || {
                 let entries = local.read(next, last)?;
                 let count = entries.len() as u64;
                 store.put_entries(&local.view, AppendMode::From(&local.name), entries)?;
@@ -146,8 +148,8 @@ impl Handle {
                 break;
             }
         }
-        if is_whole && (before.completeness != Completeness::Complete || !local.files.is_copied()) {
-            store.finish(epoch, Completeness::Complete)?;
+        if is_whole && (before.completeness != EpochCompleteness::Complete || !local.files.is_copied()) {
+            store.finish(epoch, EpochCompleteness::Complete)?;
             local.files.put_copied()?;
             info!(
                 epoch,
@@ -161,13 +163,13 @@ impl Handle {
     /// Opens the archive of 0.1.0-2 in this data directory, of this epoch's engine, unless it is imported already.
     pub fn add_archive(&self, data: &Path, epoch: u32) {
         let add = || {
-            let Some(archive) = Archive::open(data, &self.0.options.memory)? else { return Ok(()) };
-            let (epochs, files) = (archive.epochs()?, Files::new(data));
+            let Some(archive) = LegacyArchive::open(data, &self.0.options.memory)? else { return Ok(()) };
+            let (epochs, files) = (archive.epochs()?, EpochFilePaths::new(data));
             if epochs.iter().any(|(archived, _)| archived + 1 == epoch) {
                 files.put_before_retired()?;
             }
             let is_stored =
-                |(epoch, _): &(u32, u64)| self.state(*epoch).completeness != Completeness::Unfinished;
+                |(epoch, _): &(u32, u64)| self.state(*epoch).completeness != EpochCompleteness::Unfinished;
             if !files.has_imported(&epochs) || !epochs.iter().all(is_stored) {
                 self.0.archives.lock().insert(data.to_owned(), archive);
             }
@@ -192,7 +194,7 @@ impl Handle {
             while let Some(cursor) = next {
                 self.check_room()?;
                 let (store, archive, trust) = (store.clone(), archive.clone(), Arc::clone(&trust));
-                let imported = background::spawn(move || {
+                let imported = background_work::spawn(move || {
                     let (records, next) = archive.records(&cursor, BATCH)?;
                     let mut by_epoch = BTreeMap::<u32, Vec<_>>::new();
                     for record in records {
@@ -216,9 +218,9 @@ impl Handle {
             for (epoch, size) in &epochs {
                 store.finish(*epoch, fetch_plan::completeness(&trust, *epoch, *size))?;
             }
-            Files::new(&data).put_imported(&epochs)?;
+            EpochFilePaths::new(&data).put_imported(&epochs)?;
             self.0.archives.lock().remove(&data);
-            info!(path = %Archive::path(&data).display(), "imported the archived records of earlier cluster \
+            info!(path = %LegacyArchive::path(&data).display(), "imported the archived records of earlier cluster \
                 configurations (epochs) into the history store");
         }
         Ok(())

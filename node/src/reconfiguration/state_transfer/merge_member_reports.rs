@@ -1,13 +1,13 @@
 //! Combines a quorum's reports (closings) on an exchange for which none has a token. Pure.
 
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::verdict_leaf::Round;
+use fairpost_proto::verdict_leaf::VotingRound;
 
 /// One member's closing, verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MemberSummary {
+pub struct MemberMailReport {
     /// The epoch and round of its quorum certificate.
-    pub certified: Option<(u32, Round)>,
+    pub certified: Option<(u32, VotingRound)>,
     /// When it first saw a receipt.
     pub receipt: Option<Timestamp>,
     pub is_blocked: bool,
@@ -15,7 +15,7 @@ pub struct MemberSummary {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CombinedState {
+pub struct MergedMailState {
     /// The place of the closing with the highest certificate.
     pub highest: Option<usize>,
     pub receipt: Option<Timestamp>,
@@ -24,11 +24,11 @@ pub struct CombinedState {
 }
 
 /// A certificate proves itself, so one is enough. All else is somebody's word, and takes more than `faults` members.
-pub fn combine(closings: &[MemberSummary], faults: usize) -> CombinedState {
+pub fn combine(closings: &[MemberMailReport], faults: usize) -> MergedMailState {
     let certified = closings.iter().zip(0..).filter_map(|(closing, place)| Some((closing.certified?, place)));
     let mut receipts: Vec<Timestamp> = closings.iter().filter_map(|closing| closing.receipt).collect();
     receipts.sort_unstable();
-    CombinedState {
+    MergedMailState {
         highest: certified.max().map(|(_, place)| place),
         receipt: receipts.get(faults).copied(),
         is_blocked: closings.iter().filter(|closing| closing.is_blocked).count() > faults,
@@ -47,27 +47,29 @@ mod tests {
     use super::*;
     use crate::testing::after;
 
-    const EMPTY: MemberSummary =
-        MemberSummary { certified: None, receipt: None, is_blocked: false, since: Timestamp::EPOCH };
+    const EMPTY: MemberMailReport =
+        MemberMailReport { certified: None, receipt: None, is_blocked: false, since: Timestamp::EPOCH };
 
     #[test]
     fn one_member_blocks_and_backdates_nothing() {
         let false_one =
-            MemberSummary { receipt: Some(after(1)), is_blocked: true, since: after(99), ..EMPTY };
+            MemberMailReport { receipt: Some(after(1)), is_blocked: true, since: after(99), ..EMPTY };
         let found = combine(&[EMPTY, false_one, EMPTY], 1);
         assert_eq!(
             found,
-            CombinedState { highest: None, receipt: None, is_blocked: false, since: Timestamp::EPOCH }
+            MergedMailState { highest: None, receipt: None, is_blocked: false, since: Timestamp::EPOCH }
         );
-        let honest = MemberSummary { receipt: Some(after(5)), is_blocked: true, since: after(7), ..EMPTY };
+        let honest = MemberMailReport { receipt: Some(after(5)), is_blocked: true, since: after(7), ..EMPTY };
         let found = combine(&[honest, false_one, EMPTY], 1);
         assert_eq!((found.receipt, found.is_blocked, found.since), (Some(after(5)), true, after(7)));
     }
 
     #[test]
     fn a_later_epoch_outranks_a_higher_round() {
-        let certified =
-            |epoch, round| MemberSummary { certified: Some((epoch, Round::new(round).unwrap())), ..EMPTY };
+        let certified = |epoch, round| MemberMailReport {
+            certified: Some((epoch, VotingRound::new(round).unwrap())),
+            ..EMPTY
+        };
         assert_eq!(combine(&[certified(0, 5), certified(1, 1), EMPTY], 1).highest, Some(1));
         assert_eq!(combine(&[certified(1, 2), certified(1, 1), EMPTY], 1).highest, Some(0));
     }

@@ -12,7 +12,7 @@ use fairpost_proto::ids::{Digest, ExchangeId, KeyId};
 use fairpost_proto::merkle;
 use fairpost_proto::misconduct::{Equivocation, VerdictVote};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
 use hashlink::LruCache;
 
@@ -38,7 +38,7 @@ struct Log {
     /// By signer, and size of the log.
     roots: LruCache<(KeyId, u64), Arc<Signed<Vote>>>,
     /// By signer, exchange and round; with the leaf's place in the ballot.
-    leaves: LruCache<(KeyId, ExchangeId, Round), (Arc<Choice>, usize)>,
+    leaves: LruCache<(KeyId, ExchangeId, VotingRound), (Arc<Choice>, usize)>,
 }
 
 /// A vote, and the leaves in its ballot.

@@ -1,16 +1,16 @@
 //! Checks that no exchange is decided twice.
 
 use super::verifier::Verifier;
-use super::{Check, Location};
+use super::{CheckKind, Location};
 use crate::ids::{ExchangeId, Verdict};
-use crate::verdict_leaf::Round;
+use crate::verdict_leaf::VotingRound;
 
 /// What is remembered of a leaf for the checks that need the whole log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeafSummary {
     pub(super) exchange: ExchangeId,
     pub(super) index: u64,
-    pub(super) round: Round,
+    pub(super) round: VotingRound,
     pub(super) verdict: Verdict,
     pub(super) token: bool,
     /// Whether its signed statements are missing.
@@ -42,7 +42,7 @@ impl LeafSummary {
         Some(Self {
             exchange: ExchangeId::new(*exchange),
             index: u64::from_be_bytes(*index),
-            round: Round::new(u32::from_be_bytes(*round))?,
+            round: VotingRound::new(u32::from_be_bytes(*round))?,
             verdict: Verdict::from_code(verdict)?,
             token: flags & 1 != 0,
             dropped: flags & 2 != 0,
@@ -89,7 +89,7 @@ impl Verifier<'_> {
                     "expected voting round {expected} of this exchange, found round {found}: the exchange would be \
                      decided twice"
                 );
-                self.wrong(Check::Once, mark, problem);
+                self.wrong(CheckKind::Once, mark, problem);
             }
             round = found;
             if seen.token {
@@ -99,7 +99,7 @@ impl Verifier<'_> {
                             "the exchange has threshold signatures for two verdicts, {other} and {}",
                             seen.verdict
                         );
-                        self.wrong(Check::Once, mark, problem);
+                        self.wrong(CheckKind::Once, mark, problem);
                     }
                     _ => token = Some(seen.verdict),
                 }

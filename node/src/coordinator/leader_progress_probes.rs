@@ -31,7 +31,7 @@ use fairpost_api::v1::{CommandResult, SuspectRequest};
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, Nro};
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use tracing::debug;
@@ -46,7 +46,7 @@ use crate::members::MemberClients;
 /// How many trials may be under way for each member.
 const EACH: usize = 4;
 
-pub type LeaderProbes = leader_timeout::ProbeSet<u16, Key, EACH>;
+pub type LeaderProbes = leader_timeout::LeaderProbeLimits<u16, Key, EACH>;
 
 /// What a trial is about, and whether the command is this node's own. A trial that another asked for does not stand in for that of an own
 /// command, which asks the others: else a leader could forestall it.
@@ -157,7 +157,7 @@ async fn submit_with_retry(contact: &RequestCoordinator, demand: &ClientCommand)
 /// this node's clock and the skew, or does not hold at some time within the skew. That it is decided
 /// the ledger must say.
 pub(super) fn settles(
-    level: Level,
+    level: FeatureLevel,
     view: &View,
     result: &CommandResult,
     demand: &ClientCommand,
@@ -180,7 +180,7 @@ pub(super) fn settles(
 
 /// The exchange that the command is about, if all that was signed for it holds.
 fn check(
-    level: Level,
+    level: FeatureLevel,
     view: &View,
     demand: &ClientCommand,
     at: Timestamp,
@@ -207,7 +207,7 @@ mod tests {
         let (skew, grace) = (parameters.skew.millis() / 1000, parameters.grace.millis() / 1000);
         let says = |kind: Kind, demand: &ClientCommand, now| {
             let result = CommandResult { kind: kind.into(), ..CommandResult::default() };
-            settles(Level::NEWEST, &world.view, &result, demand, after(now))
+            settles(FeatureLevel::NEWEST, &world.view, &result, demand, after(now))
         };
         let receipt = world.command(1, Verdict::Released);
         let in_time = LIFETIME - skew - 1;

@@ -65,14 +65,14 @@ const MAX_REST: u32 = 24;
 const LONGEST_REST: Duration = Duration::from_secs(10);
 
 /// Paces background work that loads other members or the disk too, which a thread's priority can't.
-pub(crate) struct Pacer {
+pub(crate) struct BackgroundThrottle {
     verdicts: Box<dyn Fn() -> u64 + Send + Sync>,
     /// When the step began, and how many verdicts there were before the last rest.
     step: (Instant, u64),
     longest: Duration,
 }
 
-impl Pacer {
+impl BackgroundThrottle {
     /// Begins the first step. `verdicts` counts those of this node.
     pub(crate) fn new(verdicts: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
         Self { step: (Instant::now(), verdicts()), verdicts: Box::new(verdicts), longest: LONGEST_REST }

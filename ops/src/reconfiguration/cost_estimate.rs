@@ -3,7 +3,7 @@
 use fairpost_api::v1::NodeStatus;
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::config_change::Change;
-use fairpost_proto::feature_level::Level;
+use fairpost_proto::feature_level::FeatureLevel;
 
 /// Bytes of a verdict in the history, and of its id in claims.
 const VERDICT_BYTES: u64 = 1600;
@@ -40,7 +40,7 @@ pub(super) fn describe(view: &View, change: &Change, statuses: &[NodeStatus]) ->
         earlier,
         members: view.members().len() as u64,
         newcomers: joining.map(|member| member.name.clone()).collect(),
-        has_closings: change.next().draft().parameters.feature_level >= Level::FOURTH.get(),
+        has_closings: change.next().draft().parameters.feature_level >= FeatureLevel::FOURTH.get(),
     })
 }
 

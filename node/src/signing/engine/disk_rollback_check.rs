@@ -4,7 +4,7 @@ use fairpost_proto::ids::KeyId;
 use fairpost_proto::quorum::Quorum;
 use tracing::{error, info, warn};
 
-use super::{Engine, EngineInputs, Message, SigningDisabled, Write};
+use super::{DurableWrite, Engine, EngineInputs, OutgoingMessage, SigningDisabled};
 use crate::signing::latest_signatures::{self, NumberedSignature};
 use crate::signing::records::SigningState;
 use crate::signing::{metrics, safety_rules};
@@ -103,7 +103,7 @@ impl<F: EngineInputs> Engine<F> {
     /// it knows of, it was rolled back.
     pub(crate) fn note(&mut self, signer: KeyId, number: u64, bytes: &[u8]) -> Result<(), F::Error> {
         if signer != self.past.member.key() {
-            self.messages.push(Message::Note { signer, number, bytes: bytes.to_vec() });
+            self.messages.push(OutgoingMessage::Note { signer, number, bytes: bytes.to_vec() });
             return Ok(());
         }
         let own = self.past.facts.number()?;
@@ -119,8 +119,8 @@ impl<F: EngineInputs> Engine<F> {
             return;
         }
         self.state = SigningState::RolledBack { own, found };
-        self.writes.push_back(Write::RolledBack { own, found });
-        self.messages.push(Message::SetBack);
+        self.writes.push_back(DurableWrite::RolledBack { own, found });
+        self.messages.push(OutgoingMessage::SetBack);
         metrics::share_usable(false);
         error!(
             own,

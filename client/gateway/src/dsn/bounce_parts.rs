@@ -7,7 +7,7 @@ use std::collections::HashSet;
 
 use mail_parser::{Message, MessageParser, MimeHeaders as _};
 
-use super::{address, phrases};
+use super::{address, bounce_phrases};
 
 pub(super) const DELIVERY: &str = "delivery-status";
 pub(super) const DISPOSITION: &str = "disposition-notification";
@@ -124,7 +124,7 @@ fn own_text(text: &str) -> (String, bool) {
     for line in text.lines() {
         let lower = line.trim().to_lowercase();
         if ORIGINAL_FIELDS.iter().any(|field| lower.starts_with(field))
-            || phrases::introduces_original(&lower)
+            || bounce_phrases::introduces_original(&lower)
         {
             return (own, true);
         }

@@ -3,11 +3,11 @@
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
 use fairpost_proto::log_entry::NewRoundJustification;
-use fairpost_proto::verdict_leaf::{Leaf, Round};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 
-use crate::ledger::{Block, ExchangeStatus};
+use crate::ledger::{DecidedMailStatus, VerdictBlock};
 use crate::signing::records::StoredRoundChange;
 use crate::signing::refusals::SignatureKind;
 use crate::signing::safety_rules::Refusal;
@@ -16,15 +16,15 @@ use crate::signing::vote_tally::{ReceivedVote, Tally, VerdictBitmap};
 /// What is to be on disk, synced and as a whole, before [`Engine::synced`](super::Engine::synced) is told. What is signed and sent because of it
 /// comes out of that.
 #[derive(Clone, Debug)]
-pub(crate) enum Write {
+pub(crate) enum DurableWrite {
     /// Which leaves of these entries this member votes for, and when it first saw the receipts among the others.
     Ballots {
         /// Of which edition of the ledger the entries are.
         edition: u64,
         /// All entries that were looked at.
-        blocks: Vec<Block>,
+        blocks: Vec<VerdictBlock>,
         /// Those on which it votes.
-        choices: Vec<(Block, VerdictBitmap)>,
+        choices: Vec<(VerdictBlock, VerdictBitmap)>,
         /// Receipts that it does not vote for.
         receipts: Vec<(ExchangeId, Timestamp)>,
     },
@@ -42,11 +42,11 @@ pub(crate) enum Write {
         leaves: Vec<Leaf>,
     },
     /// The acknowledgements of a quorum, each for an exchange as it stands.
-    Quorums(Vec<(ExchangeStatus, Vec<Cose<CertificateAcknowledgement>>)>),
+    Quorums(Vec<(DecidedMailStatus, Vec<Cose<CertificateAcknowledgement>>)>),
     /// A statement, the promise in it, and what opened earlier rounds.
     Statement {
         exchange: ExchangeId,
-        round: Round,
+        round: VotingRound,
         stated: StoredRoundChange,
         /// What may be gone with the ledger.
         openings: Vec<NewRoundJustification>,
@@ -62,7 +62,7 @@ pub(crate) enum Write {
 
 /// What is to be sent or told at once: nothing of it waits for the disk.
 #[derive(Clone, Debug)]
-pub(crate) enum Message {
+pub(crate) enum OutgoingMessage {
     /// To all other members: votes.
     Cast(Vec<ReceivedVote>),
     /// To all other members: acknowledgements.
@@ -86,14 +86,14 @@ pub(crate) enum Message {
     /// To who blames: this member sent something whose signature does not hold.
     Forged { from: u16, what: String, bytes: Vec<u8> },
     /// To operators: something was not signed.
-    Refused { asked: SignatureKind, exchange: ExchangeId, round: Round, refusal: Refusal },
+    Refused { asked: SignatureKind, exchange: ExchangeId, round: VotingRound, refusal: Refusal },
     /// To the log file.
-    Report(LogEvent),
+    Report(ThrottledLogEvent),
 }
 
 /// What others can bring about again and again, and the log tells of once in a while.
 #[derive(Clone, Debug)]
-pub(crate) enum LogEvent {
+pub(crate) enum ThrottledLogEvent {
     EntryRefused { sequence: u64, refusal: Refusal },
     LeafRefused { leaf: Leaf, refusal: Refusal },
     Fork { from: u16, signer: KeyId, sequence: u64, ours: Digest, theirs: Digest },

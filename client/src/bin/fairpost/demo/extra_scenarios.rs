@@ -4,8 +4,8 @@ use fairpost::local_cluster::{self, Servers};
 use serde_json::Value;
 
 use super::exchange::Exchange;
+use super::main_scenario::{STATUS, WORKING, poll, start_server};
 use super::narrated_commands::{EVERYTHING, Scene, TRUST_FILE};
-use super::story::{STATUS, WORKING, poll, start_server};
 
 /// Arguments of `fairpostctl init` that let a mail expire within seconds.
 pub(super) const SHORT_DEADLINES: &str = "--grace-ms 3000 --shortest-lifetime-s 1 --skew-ms 10000";

@@ -1,7 +1,7 @@
 //! Tells mail systems from people and autoresponders, whose words never count as a failure.
 
-use super::parts::ReportParts;
-use super::{address, phrases};
+use super::bounce_parts::ReportParts;
+use super::{address, bounce_phrases};
 
 /// Parts of a local part or display name, letters only, that only mail software uses.
 const DAEMONS: &[&str] = &["mailerdaemon", "maildaemon", "maildeliver", "mailsystem", "microsoftexchange"];
@@ -28,20 +28,23 @@ impl Origin {
         let name: String =
             local_part.chars().chain(parts.from_name.chars()).filter(|c| c.is_alphabetic()).collect();
         let is_named = |names: &[&str]| names.iter().any(|known| name.contains(known));
-        let subject = phrases::subject_label(&parts.subject);
+        let subject = bounce_phrases::subject_label(&parts.subject);
         // Autoresponders that run in the mail server may use its name.
-        if parts.has_autoreply_field || phrases::any(&subject, phrases::AUTOREPLY_SUBJECTS) {
+        if parts.has_autoreply_field || bounce_phrases::any(&subject, bounce_phrases::AUTOREPLY_SUBJECTS) {
             return Self::Correspondent;
         }
-        let is_reply = phrases::REPLY_PREFIXES.contains(&subject.as_str());
+        let is_reply = bounce_phrases::REPLY_PREFIXES.contains(&subject.as_str());
         if is_reply && local_part != "mailer-daemon" {
             return Self::Correspondent;
         }
         let has_report_fields = parts.report_type.is_some() || !parts.failed_recipients.is_empty();
-        let has_report_subject =
-            [phrases::RETURNED_SUBJECTS, phrases::FAILURE_SUBJECTS, phrases::DELAY_SUBJECTS]
-                .iter()
-                .any(|list| phrases::any(&subject, list));
+        let has_report_subject = [
+            bounce_phrases::RETURNED_SUBJECTS,
+            bounce_phrases::FAILURE_SUBJECTS,
+            bounce_phrases::DELAY_SUBJECTS,
+        ]
+        .iter()
+        .any(|list| bounce_phrases::any(&subject, list));
         if from == Some(recipient) {
             return if has_report_fields { Self::Uncertain } else { Self::Correspondent };
         }

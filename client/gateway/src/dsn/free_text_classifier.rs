@@ -1,7 +1,7 @@
 //! Decides what the subject and free text of a mail system's report say.
 
-use super::parts::ReportParts;
-use super::{Outcome, details, phrases};
+use super::bounce_parts::ReportParts;
+use super::{Outcome, bounce_phrases, failure_details};
 
 /// A report's wording, prepared for phrase matching.
 pub(super) struct ReportText {
@@ -17,42 +17,46 @@ pub(super) struct ReportText {
 impl ReportText {
     pub(super) fn new(parts: &ReportParts) -> Self {
         // The original's subject is the sender's text, and may say anything.
-        let lines = parts.text.lines().filter(|line| !phrases::repeats_subject(line));
+        let lines = parts.text.lines().filter(|line| !bounce_phrases::repeats_subject(line));
         let text: String = lines.flat_map(|line| unquoted(line).chain(["\n"])).collect();
-        let has_code = |class| text.lines().any(|line| details::code_class(line) == Some(class));
+        let has_code = |class| text.lines().any(|line| failure_details::code_class(line) == Some(class));
         Self {
-            subject: phrases::subject_label(&parts.subject),
+            subject: bounce_phrases::subject_label(&parts.subject),
             has_permanent_code: has_code(b'5'),
             has_transient_code: has_code(b'4'),
             has_failed_recipients: !parts.failed_recipients.is_empty(),
-            text: phrases::fold(&text),
+            text: bounce_phrases::fold(&text),
         }
     }
 
     pub(super) fn outcome(&self) -> Option<Outcome> {
-        let says = |list| phrases::any(&self.text, list);
-        let is_titled = |list| phrases::any(&self.subject, list);
-        let is_final = says(phrases::FINAL) || self.has_failed_recipients;
-        if says(phrases::RETRYING) || is_titled(phrases::DELAY_SUBJECTS) {
+        let says = |list| bounce_phrases::any(&self.text, list);
+        let is_titled = |list| bounce_phrases::any(&self.subject, list);
+        let is_final = says(bounce_phrases::FINAL) || self.has_failed_recipients;
+        if says(bounce_phrases::RETRYING) || is_titled(bounce_phrases::DELAY_SUBJECTS) {
             return (!is_final).then_some(Outcome::Delayed);
         }
-        if is_final || is_titled(phrases::RETURNED_SUBJECTS) {
+        if is_final || is_titled(bounce_phrases::RETURNED_SUBJECTS) {
             return Some(Outcome::Failed);
         }
         if self.has_transient_code && !self.has_permanent_code {
             return None;
         }
-        let signs = [is_titled(phrases::FAILURE_SUBJECTS), says(phrases::FAILURE), self.has_permanent_code];
+        let signs = [
+            is_titled(bounce_phrases::FAILURE_SUBJECTS),
+            says(bounce_phrases::FAILURE),
+            self.has_permanent_code,
+        ];
         // Delay warnings and quarantine notices say "not delivered" too, so one sign is not enough beside such hints.
-        let required = if says(phrases::PENDING) || says(phrases::SUCCESS) { 2 } else { 1 };
+        let required = if says(bounce_phrases::PENDING) || says(bounce_phrases::SUCCESS) { 2 } else { 1 };
         match signs.into_iter().filter(|sign| *sign).count() {
-            0 => says(phrases::SUCCESS).then_some(Outcome::Delivered),
+            0 => says(bounce_phrases::SUCCESS).then_some(Outcome::Delivered),
             count => (count >= required).then_some(Outcome::Failed),
         }
     }
 
     pub(super) fn is_sieve_rejection(&self) -> bool {
-        phrases::any(&self.text, phrases::SIEVE_REJECTION)
+        bounce_phrases::any(&self.text, bounce_phrases::SIEVE_REJECTION)
     }
 }
 
