@@ -268,7 +268,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A snapshot of {{ $labels.job }} contradicts what a quorum has signed"
+          summary: "A snapshot of {{ $labels.job }} contradicts the entries that a server has applied"
           description: "{{ $labels.instance }} rejected a snapshot that contradicts its ledger."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostsnapshotfork"
 

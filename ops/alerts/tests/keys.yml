@@ -182,7 +182,7 @@ tests:
             exp_annotations:
               description: "n1 rejected a snapshot that contradicts its ledger."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostsnapshotfork"
-              summary: "A snapshot of fairpost contradicts what a quorum has signed"
+              summary: "A snapshot of fairpost contradicts the entries that a server has applied"
   # None ever did.
   - interval: 15s
     input_series:
