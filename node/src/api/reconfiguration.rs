@@ -24,7 +24,7 @@ use super::epoch_routing::{ActiveEngine, EnginesByEpoch, PendingEpoch};
 use super::error::{self, Answer};
 use crate::history_replication;
 use crate::host::background_work;
-use crate::host::clock;
+use crate::host::keyed_lock::KeyedLock;
 use crate::keys::Passphrase;
 use crate::reconfiguration::change_driver::ChangeDriver;
 use crate::reconfiguration::epoch_files::ConfirmedConfig;
@@ -42,6 +42,9 @@ pub struct EpochService {
     pub engines: EnginesByEpoch,
     pub succession: Arc<SharedEpochState>,
     pub history: history_replication::Handle,
+    /// Every old member announces the next epoch at once. Those that announce the same trust take turns, so that it is
+    /// verified only once.
+    pub(crate) announcements: KeyedLock<Digest>,
 }
 
 impl EpochService {
@@ -108,6 +111,13 @@ async fn off<T: Send + 'static>(
     spawn_blocking(work).await.map_err(|_| error::unavailable("the server is shutting down"))?
 }
 
+/// The same for the steps of a change, whose cryptography must not delay the requests of parties.
+async fn in_background<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Status> + Send + 'static,
+) -> Result<T, Status> {
+    background_work::spawn_for(0, work).await.map_err(error::internal)?
+}
+
 #[tonic::async_trait]
 impl Epochs for EpochService {
     async fn get_next_card(&self, request: Request<GetNextCardRequest>) -> Answer<GetNextCardResponse> {
@@ -165,9 +175,10 @@ impl Epochs for EpochService {
 
     async fn reshare(&self, request: Request<ReshareRequest>) -> Answer<ReshareResponse> {
         let (joining, transcript) = (self.joining(&request)?, request.into_inner().transcript);
-        // Verifying the transcript must not delay the requests of parties.
-        let said = background_work::spawn_for(0, move || joining.reshare(&transcript));
-        let said = said.await.map_err(error::internal)?.map_err(|error| malformed("transcript", &error))?;
+        let said = in_background(move || {
+            joining.reshare(&transcript).map_err(|error| malformed("transcript", &error))
+        });
+        let said = said.await?;
         Ok(Response::new(ReshareResponse { messages: said.messages, lost: said.lost.unwrap_or_default() }))
     }
 
@@ -190,8 +201,8 @@ impl Epochs for EpochService {
             .map_or(EndEpochRequester::Operator, |_| EndEpochRequester::Member);
         let (member, request) = (&engine.member, request.into_inner());
         let ends = Arc::clone(member);
-        let given = off(move || {
-            ends.ending.end(&request, caller, clock::now()).map_err(|error| match error {
+        let given = in_background(move || {
+            ends.ending.end(&request, caller).map_err(|error| match error {
                 sign_next_config::Error::Malformed { field, problem } => malformed(field, &problem),
                 sign_next_config::Error::Witness(error) => error::unavailable(error.to_string()),
                 error => not_now(&error),
@@ -210,8 +221,9 @@ impl Epochs for EpochService {
         let of_change = || pending.as_ref().map(|pending| pending.gate.operator(&request));
         self.gate.operator(&request).or_else(|refused| of_change().unwrap_or(Err(refused)))?;
         let BeginEpochRequest { trust, starts } = request.into_inner();
+        let _turn = self.announcements.lock(Digest::of(&trust)).await;
         let known = self.history.trust();
-        let begun = off(move || {
+        let begun = in_background(move || {
             let trust = Trust::parse_after(&trust, &known).map_err(|error| malformed("trust", &error))?;
             ConfirmedConfig::new(trust, starts).map_err(|error| malformed("starts", &error))
         });
@@ -224,7 +236,7 @@ impl Epochs for EpochService {
         let has_begun = self.engines.newest().is_some_and(|newest| newest.epoch() >= epoch);
         match pending.filter(|_| !has_begun) {
             Some(PendingEpoch { joining: Some(joining), done, .. }) => {
-                off(move || joining.begin(&begun).map_err(|error| not_now(&error))).await?;
+                in_background(move || joining.begin(&begun).map_err(|error| not_now(&error))).await?;
                 done.send_replace(true);
             }
             Some(_) => return Err(not_now(&NOT_YET)),

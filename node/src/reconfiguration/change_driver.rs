@@ -32,8 +32,8 @@ use super::handover::EpochHandover;
 use super::next_config_signatures::{self, ConfigSignature};
 use super::next_epoch::{self, NextEpoch};
 use super::sign_next_config::{self, ConfigSignatureShare, EndEpochRequester, NextConfigSigner};
-use crate::host::clock;
 use crate::host::shutdown::halted;
+use crate::host::{background_work, clock};
 use crate::ledger::{EpochEnd, EpochOwnership, HandoverStage, VotedMails};
 use crate::members;
 use crate::members::calls::connect;
@@ -59,6 +59,8 @@ pub enum Error {
     Words(#[from] next_config_signatures::Error),
     #[error(transparent)]
     Stopped(#[from] JoinError),
+    #[error(transparent)]
+    Background(#[from] std::io::Error),
 }
 
 /// A server of the epoch that runs.
@@ -158,7 +160,7 @@ impl ChangeDriver {
         let own = Arc::clone(self);
         let own = spawn_blocking(move || {
             let (now, skew) = (clock::now(), own.ending.trust.view().parameters().skew);
-            let given = own.ending.end(&EndEpochRequest::default(), EndEpochRequester::Member, now)?;
+            let given = own.ending.end(&EndEpochRequest::default(), EndEpochRequester::Member)?;
             if !may_move || sign_next_config::is_in_time(given.start.payload().from, now, skew) {
                 return Ok(given);
             }
@@ -168,7 +170,6 @@ impl ChangeDriver {
                     ..given.asked
                 },
                 EndEpochRequester::Member,
-                now,
             )
         });
         let own = EndEpochResponse::from(own.await??);
@@ -180,7 +181,7 @@ impl ChangeDriver {
         let mut said: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
         said.push((self.index, own));
         let trust = Arc::clone(&self.ending.trust);
-        let agreed = spawn_blocking(move || {
+        let agreed = background_work::spawn_for(0, move || {
             let words = said
                 .iter()
                 .filter_map(|(index, said)| ConfigSignature::read(trust.view(), *index, said).ok());

@@ -27,6 +27,7 @@ use parking_lot::Mutex;
 use tracing::warn;
 
 use super::epoch_files::{self, EpochFilePaths, SignedNextConfig};
+use crate::host::clock;
 use crate::ledger::EpochEnd;
 use crate::signing;
 use crate::store::Ledger;
@@ -146,13 +147,12 @@ impl NextConfigSigner {
         &self,
         request: &EndEpochRequest,
         caller: EndEpochRequester,
-        now: Timestamp,
     ) -> Result<ConfigSignatureShare, Error> {
         let _writing = self.writing.lock();
         let (successor, is_new) = match self.files.successor(&self.trust)? {
-            Some(signed) => (self.move_start(signed, request, now)?, false),
+            Some(signed) => (self.move_start(signed, request)?, false),
             None if request.change.is_empty() => return Err(Error::Nothing),
-            None => (self.choose(request, caller, now)?, true),
+            None => (self.choose(request, caller)?, true),
         };
         let share = match self.files.signature()? {
             Some(share) => share,
@@ -179,9 +179,8 @@ impl NextConfigSigner {
         &self,
         signed: SignedNextConfig,
         request: &EndEpochRequest,
-        now: Timestamp,
     ) -> Result<SignedNextConfig, Error> {
-        let skew = self.trust.view().parameters().skew;
+        let (now, skew) = (clock::now(), self.trust.view().parameters().skew);
         let from = Timestamp::from_millis(request.from_millis).filter(|from| {
             // Nobody decides new exchanges between the earliest start that was signed and the one that counts.
             let is_soon = *from <= next_start(now, skew).plus(skew).plus(MARGIN);
@@ -219,14 +218,13 @@ impl NextConfigSigner {
         &self,
         request: &EndEpochRequest,
         caller: EndEpochRequester,
-        now: Timestamp,
     ) -> Result<SignedNextConfig, Error> {
         let asked = SigningRequest::read(request)?;
         let change = asked.change.agreed(&self.trust)?;
         if self.files.is_cancelled(change.digest())? {
             return Err(Error::Cancelled);
         }
-        change.check_now(&self.trust, self.ledger.level(self.trust.view()), now)?;
+        change.check_now(&self.trust, self.ledger.level(self.trust.view()), clock::now())?;
         asked.shares.check(change, &self.trust)?;
         let (log_size, log_root) = asked.log;
         let view = change.view(&self.trust, asked.shares.commitment().clone(), log_size, log_root)?;
@@ -238,7 +236,7 @@ impl NextConfigSigner {
             return Err(Error::Unrequested);
         }
         let successor = SignedNextConfig { view, from: asked.from };
-        self.stop_voting(asked.from, now)?;
+        self.stop_voting(asked.from)?;
         let written = self.files.put_asked(request).and_then(|()| self.files.put_successor(&successor));
         if let Err(error) = written {
             // What fails can have left the file all the same: then this server has given its word, and keeps it.
@@ -261,11 +259,12 @@ impl NextConfigSigner {
     }
 
     /// From now on this server votes for nothing that is created later than `from`. It has not done so before either, or there is an error.
-    fn stop_voting(&self, found: Timestamp, now: Timestamp) -> Result<(), Error> {
-        let (tenure, skew) = (self.ledger.tenure(), self.trust.view().parameters().skew);
+    fn stop_voting(&self, found: Timestamp) -> Result<(), Error> {
+        let (tenure, skew, now) = (self.ledger.tenure(), self.trust.view().parameters().skew, clock::now());
         let (from, until) = (earliest(now, skew), now.plus(LATEST));
-        let is_late = !is_in_time(found, now, skew);
-        let has_voted = || Ok::<_, Error>(is_late && self.witness.may_have_voted_since(found, skew)?);
+        // The clock is read each time: on an overloaded host this thread may wait for seconds while the server votes.
+        let is_late = || !is_in_time(found, clock::now(), skew);
+        let has_voted = || Ok::<_, Error>(is_late() && self.witness.may_have_voted_since(found, skew)?);
         let wrong = Error::Start { found, from, until };
         if found > until || has_voted()? {
             return Err(wrong);

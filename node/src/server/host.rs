@@ -189,6 +189,7 @@ impl Host {
             engines: engines.clone(),
             succession: Arc::clone(&self.succession),
             history: history.clone(),
+            announcements: Default::default(),
         };
         let cluster = ClusterService {
             name: config.name.clone(),
