@@ -371,7 +371,7 @@ From "accept" to the readable page {answers.people} people at once wait {answers
 | --- | --: |
 {chr(10).join(memory)}
 
-When a mail is accepted, the gateway embeds it in the delivery certificate. All certificates in progress together use at most 256 MB.
+When a mail is accepted, the gateway embeds it in the delivery certificate. The gateway uses at most 256 MB for all the certificates that it is generating at a time.
 """
 
 

@@ -69,7 +69,6 @@ The plot shows an open loop (`fairpostctl bench --rate`), which retries nothing.
 {table(["host", "load", "answered/s", "of the peak", "p99 (s)"], rows)}
 In all of Fairpost's runs together there were {elections:.0f} elections and {eras:.0f} eras.
 
-In the next table the host is degraded for {recipes[0]["seconds"]} s while the load runs. *Frozen* stops each server for 0.25 to 0.75 s
-between slices of 0.1 s. Then the load ends, and one mail is opened on the host, which is still degraded.
+In the next table, clients load a starved or frozen host for {recipes[0]["seconds"]} s. On the *frozen* host, each server process runs for 0.1 s, and is then suspended for 0.25 to 0.75 s, repeatedly. When the load has ended, one mail is opened while the host is still starved or frozen.
 
 {table(["host", "version", "verdicts/s", "elections", "eras", "then a mail opens in (s)"], sudden)}"""

@@ -64,6 +64,8 @@ fn known_views_change_no_result() {
         replaced(&token(&third), &token(&second)),
         spliced,
     ];
+    let reread = Trust::parse_after(&longest.to_bytes(), &longest).unwrap();
+    assert!(std::ptr::eq(reread.view().share_keys(), longest.view().share_keys()), "a known view is reused");
     let shown = |parsed: Result<Trust, Error>| parsed.map(|it| it.to_bytes()).map_err(|it| it.to_string());
     for known in [genesis, &trust_of(&[&second]), &longest, &forked] {
         for bytes in &valid {
