@@ -179,7 +179,7 @@ mod tests {
             ["init --dir -", "operator new --out -", "change approve -", "status --cluster -", "man --out -"]
         {
             let error = parse(line).unwrap_err().to_string();
-            assert!(error.contains("give a name"), "{line}: {error}");
+            assert!(error.contains("give a file name"), "{line}: {error}");
         }
         for line in
             ["evidence verify --cluster c -", "share copy --config c --passphrase-file -", "init --dir ./-"]

@@ -5,7 +5,7 @@
 //! use fairpost::seal::cover_text::CoverText;
 //!
 //! # fn pack(cover: &Cover<'_>, sealed: &[u8]) -> Result<Vec<u8>, fairpost::mail::Error> {
-//! let wording = Wording::new(
+//! let wording = CoverText::new(
 //!     "Einschreiben von {from}",
 //!     "Sie haben ein Einschreiben. Es öffnet sich, wenn Sie den Empfang bestätigen,\n\
 //!      spätestens am {expires}.\n\nVorgang: {exchange}",

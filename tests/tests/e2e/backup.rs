@@ -55,7 +55,7 @@ async fn a_dash_is_no_directory() {
         "audit --dir nowhere --proofs -",
     ] {
         let refused = ctl(64, &line.split(' ').collect::<Vec<_>>()).await;
-        assert!(refused.contains("give a name"), "{line}: {refused}");
+        assert!(refused.contains("give a file name"), "{line}: {refused}");
     }
 }
 
