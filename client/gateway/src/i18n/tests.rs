@@ -68,7 +68,7 @@ fn mistakes_in_provider_files_are_named() {
     for (name, text, expected) in [
         ("de.ftl", &b"look-title = a\nlook-late = { $"[..], "de.ftl: line 2"),
         ("de.ftl", b"look-titel = a", "unknown message ID, \"look-titel\""),
-        ("de.ftl", b"invitation-subject = { $from }", "no variable $from; it has: $sender"),
+        ("de.ftl", b"invitation-subject = { $from }", "$from; its variables are: $sender"),
         ("de.ftl", b"look-title = f\xfcr", "not UTF-8"),
         ("my texts.ftl", b"look-title = a", "not a language code"),
     ] {

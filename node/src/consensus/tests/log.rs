@@ -118,7 +118,7 @@ async fn a_damaged_or_missing_entry_is_an_error() {
     let whole = db.get(ENTRIES, 2_u64.to_be_bytes()).unwrap().unwrap();
     change(&|ops| _ = ops.put(ENTRIES, 2_u64.to_be_bytes(), whole[..20].to_vec())).await;
     let error = log.try_get_log_entries(1..4).await.unwrap_err().to_string();
-    assert!(error.contains("entry 2 is damaged: 8 more bytes expected, 4 found"), "{error}");
+    assert!(error.contains("damaged: the data is truncated: 8 more bytes expected"), "{error}");
 
     change(&|ops| _ = ops.put(ENTRIES, 2_u64.to_be_bytes(), vec![0; 7])).await;
     assert!(matches!(log.first_seen(2), Err(Error::Damaged { .. })));
