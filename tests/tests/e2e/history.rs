@@ -212,8 +212,8 @@ async fn a_byzantine_source_cannot_spoil_history() {
     cluster.launch(0).unwrap();
     let has_tried_both = async || {
         let log = cluster.log(0);
-        (log.contains("could not be fetched from n4") && log.contains("fetched the history of a past epoch"))
-            .then_some(())
+        let has_failed = log.lines().any(|line| line.contains("failed to fetch") && line.contains("from n4"));
+        (has_failed && log.contains("fetched the history of a past epoch")).then_some(())
     };
     eventually("a fetch from each kind of member", has_tried_both).await.unwrap();
     serving.abort();

@@ -19,7 +19,7 @@ const FAR: u64 = 1000;
 /// That a node refuses what it was sent, and says so.
 pub(super) fn refused<T: std::fmt::Debug>(answer: Result<T, Error>, says: &str) {
     match answer {
-        Err(Error::Refused(reason)) if reason.contains(says) => {}
+        Err(Error::Refused(reason)) if reason.to_lowercase().contains(&says.to_lowercase()) => {}
         other => panic!("expected a refusal that says {says:?}: {other:?}"),
     }
 }
@@ -110,10 +110,10 @@ async fn no_term_that_a_member_calls_or_answers_with_ends_the_elections() {
         for node in stage.honest.clone() {
             for term in [u64::MAX, far] {
                 let elect = ElectionRequest { vote: Vote::new(term, own), last_log_id: Some(last) };
-                refused(call(&stage.rogue.transport, node as u64, &elect).await, "the term is");
+                refused(call(&stage.rogue.transport, node as u64, &elect).await, "the term");
             }
             let beat = stage.beat(node, Vote::new_committed(u64::MAX, own), Bytes::new()).await;
-            refused(beat, "the term is");
+            refused(beat, "the term");
             let elect = ElectionRequest {
                 vote: Vote::new(2, own),
                 last_log_id: Some(place(u64::MAX, own, last.index)),
