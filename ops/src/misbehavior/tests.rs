@@ -182,7 +182,7 @@ fn what_came_of_clearing_is_told_for_each_node() {
     assert_eq!(text.lines().count(), 3);
     assert!(
         text.contains("n1: cleared 2 kinds of recorded misbehaviour (blame) against n4")
-            && text.contains("n3: not cleared: gone"),
+            && text.contains("n3: failed to clear the recorded misbehaviour: gone"),
         "{text}"
     );
 }
