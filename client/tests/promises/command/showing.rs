@@ -48,7 +48,7 @@ fn no_sender_is_blamed_for_a_clock_or_another_cluster() {
         assert!(shown["sender_vouched_for"].is_null(), "{shown}");
         let told = desk.expect(1, &format!("show --cluster cluster.trust {name}"));
         let told = String::from_utf8(told).unwrap();
-        assert!(told.contains(&format!("not checked: the terms of the mail {why}")), "{told}");
+        assert!(told.contains("not checked: the mail is") && told.contains(why), "{told}");
         for verb in ["show", "open", "refuse", "withdraw", "status", "watch", "proof"] {
             let line = format!("{verb} --identity recipient.id --cluster cluster.trust {name}");
             let refused = desk.run(&line);
