@@ -259,7 +259,7 @@ impl ExchangeService {
             return self.finish(taken, method).await.map(Some);
         }
         if !self.contact.is_due(admitted) {
-            return self.contact.may_deny().map(|()| None);
+            return self.contact.may_deny(&admitted.exchange).map(|()| None);
         }
         let demand = self.contact.demand(admitted, Verdict::Expired, None)?;
         let permit = self.enter(taken.source, method, &admitted.exchange, false).await?;
@@ -267,7 +267,7 @@ impl ExchangeService {
             Ok(decided) => Ok(Some(decided)),
             // The leader's clock is behind this one: not yet.
             Err(status) if status.code() == tonic::Code::FailedPrecondition => {
-                self.contact.may_deny().map(|()| None)
+                self.contact.may_deny(&admitted.exchange).map(|()| None)
             }
             Err(status) => Err(status),
         }
@@ -280,7 +280,7 @@ impl ExchangeService {
     /// This node's share, once it may be given, and what it rests on.
     async fn share(&self, admitted: &VerifiedRequest, limit: Duration) -> Result<ShareParts, Status> {
         if !self.contact.stands(&admitted.exchange)? {
-            self.contact.may_deny()?;
+            self.contact.may_deny(&admitted.exchange)?;
             return Err(undecided());
         }
         let witness = self.contact.witness.clone();

@@ -34,7 +34,7 @@ use std::time::Duration;
 
 use fairpost_api::tls::{ClientNetwork, ConcurrencyLimit, ConcurrencyPermit, Connection};
 use fairpost_api::v1::Outcome;
-use fairpost_proto::ids::{KeyId, Timestamp, Verdict};
+use fairpost_proto::ids::{ExchangeId, KeyId, Timestamp, Verdict};
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use tokio::sync::watch;
@@ -100,6 +100,7 @@ impl Watchers {
         let mut signs = interval_at(now, SIGN_OF_LIFE);
         signs.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let watching = Watching {
+            exchange: admitted.exchange,
             verdict: Box::pin(verdict(self.contact.clone(), admitted, self.window.clone(), source)),
             stands,
             contact: self.contact.clone(),
@@ -192,6 +193,7 @@ impl Drop for WatchPermit {
 type Decided = (DecidedMailRecord, VerifiedVerdictSignature);
 
 struct Watching {
+    exchange: ExchangeId,
     verdict: BoxFuture<'static, Result<Decided, Status>>,
     /// Whether there was a verdict when it began.
     stands: bool,
@@ -215,7 +217,7 @@ impl Watching {
             decided = &mut watching.verdict => Some((decided.map(|decided| outcome(Some(decided))), None)),
             () = halted(&mut watching.halted) => None,
             () = sleep_until(watching.end) => None,
-            _ = watching.signs.tick() => Some(match watching.contact.may_deny() {
+            _ = watching.signs.tick() => Some(match watching.contact.may_deny(&watching.exchange) {
                 Ok(()) => (Ok(outcome(None)), Some(watching)),
                 Err(unknown) => (Err(unknown), None),
             }),

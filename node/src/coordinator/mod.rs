@@ -190,8 +190,14 @@ impl RequestCoordinator {
         Ok(self.ledger.standing(exchange).map_err(error::internal)?.is_some())
     }
 
-    /// Whether "undecided" may be said: not by a node that has forgotten for now what it once held.
-    pub fn may_deny(&self) -> Result<(), Status> {
+    /// Whether this server may answer "undecided". It may not while it lacks entries that it once had, or when an
+    /// earlier epoch may have released a token that this one has yet to reproduce.
+    pub fn may_deny(&self, exchange: &ExchangeId) -> Result<(), Status> {
+        if self.witness.has_inherited_certificate(exchange).map_err(error::internal)? {
+            return Err(error::unavailable(
+                "the new members are still confirming this mail's outcome after a reconfiguration: retry",
+            ));
+        }
         if let Some(reason) = self.consensus.recovering() {
             return Err(error::unavailable(reason));
         }

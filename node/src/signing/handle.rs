@@ -189,6 +189,11 @@ impl Handle {
         self.0.engine(|engine| engine.undecided(exchange, &rounds))
     }
 
+    /// Whether an earlier epoch has certified a verdict for this exchange, and passed it on without a token.
+    pub fn has_inherited_certificate(&self, exchange: &ExchangeId) -> Result<bool, Error> {
+        Ok(self.0.past.facts.inherited(exchange)?.is_some_and(|inherited| inherited.certificate.is_some()))
+    }
+
     /// Whether this exchange of the ledger is known to be an earlier epoch's for ever.
     pub(super) fn is_of_earlier_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
         self.0.past.facts.is_of_earlier_epoch(exchange)

@@ -21,6 +21,7 @@
 //!
 //! - No exchange gets two verdicts, no token is lost with the erased shares, and a receipt that all honest members saw
 //!   in time counts (the model `closing`; e2e tests in `epochs::closings`).
+//! - No honest member reports an exchange as undecided if its token may exist (the same e2e tests).
 //! - Open exchanges wait only for step 1, however many were decided before.
 //!
 //! # Rules for closings

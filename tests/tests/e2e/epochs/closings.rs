@@ -7,7 +7,8 @@ use fairpost::client::{Client, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::audit_client::AuditClient;
 use fairpost_api::v1::epochs_client::EpochsClient;
-use fairpost_api::v1::{EndEpochRequest, ExchangeStage, GetClosingResponse, GetExchangeRequest};
+use fairpost_api::v1::exchange_client::ExchangeClient;
+use fairpost_api::v1::{EndEpochRequest, ExchangeStage, GetClosingResponse, GetExchangeRequest, State};
 use fairpost_node::config::Config;
 use fairpost_ops::operator::read_key;
 use fairpost_ops::reconfiguration;
@@ -49,6 +50,22 @@ async fn show_receipt(cluster: &Cluster, people: &People, sealed: &SealedMail, n
         (details.get_ref().stage() == ExchangeStage::Seen).then_some(())
     };
     eventually("a receipt that is noted", is_noted).await.unwrap();
+}
+
+/// Asks this server for the mail's status until it has imported the mail from the old members.
+async fn is_not_reported_undecided(cluster: &Cluster, people: &People, sealed: &SealedMail, node: usize) {
+    let is_imported = async || {
+        let asked = request(cluster.trust.cluster(), Method::Status, sealed.nro(), None);
+        let message = envelope(&people.sender, asked, sealed.nro().bytes(), None).unwrap();
+        match ExchangeClient::new(cluster.channel(node).ok()?).get_status(message).await {
+            Ok(outcome) => {
+                assert_eq!(outcome.get_ref().state(), State::Released);
+                Some(())
+            }
+            Err(status) => status.message().contains("still confirming").then_some(()),
+        }
+    };
+    eventually("an imported mail", is_imported).await.unwrap();
 }
 
 /// The rogue leads the old epoch to its end, and is silent in the new one. One honest old server is away at the border.
@@ -94,12 +111,16 @@ async fn byzantine_leader_hands_over(false_closing: Option<GetClosingResponse>) 
         show_receipt(&stage.cluster, &stage.people, &censored, node).await;
     }
 
+    // Without this member the new epoch can't repeat the verdict whose token the rogue has.
+    new.signal(one, "STOP").unwrap();
     until(beginning(&applied)).await;
     let (people, sender) = (&stage.people, &stage.people.sender);
     match false_closing.clone() {
         Some(closing) => stage.rogue.close_with(move |_| closing.clone()),
         None => stage.cluster.launch(away).unwrap(),
     }
+    is_not_reported_undecided(&new, people, &secret, other).await;
+    new.signal(one, "CONT").unwrap();
     let client = client(&new, other);
     assert_eq!(client.withdraw(sender, &secret).await.unwrap().verdict, Verdict::Released);
     assert_eq!(client.status(sender, &censored).await.unwrap().unwrap().verdict, Verdict::Released);
