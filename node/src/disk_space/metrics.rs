@@ -1,13 +1,21 @@
-//! Metrics of the disk-full policy. The store reports the free space itself.
+//! Metrics of the disk space and of the disk-full policy.
 
 use metrics::{Unit, describe_gauge, gauge};
 
-use super::{Handle, WriteMode};
+use super::{DiskSpace, Handle, WriteMode};
 
+const FREE: &str = "fairpost_disk_free_bytes";
+const SIZE: &str = "fairpost_disk_size_bytes";
 const MARK: &str = "fairpost_disk_mark_bytes";
 const FULL: &str = "fairpost_disk_full";
 
 pub fn describe() {
+    describe_gauge!(
+        FREE,
+        Unit::Bytes,
+        "Free bytes available to this server on the file system of its data directory"
+    );
+    describe_gauge!(SIZE, Unit::Bytes, "Size of the file system of the data directory");
     describe_gauge!(
         MARK,
         Unit::Bytes,
@@ -23,6 +31,9 @@ pub fn describe() {
 }
 
 pub(super) fn sample(space: &Handle) {
+    let DiskSpace { free, all } = *space.0.space.lock();
+    gauge!(FREE).set(free as f64);
+    gauge!(SIZE).set(all as f64);
     gauge!(MARK).set((space.0.reserve.bytes() / 2) as f64);
     gauge!(FULL).set(match space.takes() {
         WriteMode::All => 0.0,

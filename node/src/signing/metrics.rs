@@ -49,6 +49,7 @@ impl Handle {
         for (index, name) in members {
             let proven = if convicted.contains(&index) { 1.0 } else { 0.0 };
             gauge!("fairpost_convicted", "member" => name.to_owned()).set(proven);
+            blamed(name, self.blame().is_blamed(index));
         }
     }
 }

@@ -45,7 +45,8 @@ impl Default for Gauges {
 }
 
 impl Gauges {
-    /// Has `work` set these gauges. Whatever runs outside such a scope sets those that are shown.
+    /// Has `work` set these gauges. Whatever runs outside such a scope sets those that are shown, which may be
+    /// another engine's. So a gauge that is set on another thread or task must also be sampled within the scope.
     pub fn scope<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
         GAUGES.scope(self.clone(), work)
     }

@@ -11,7 +11,6 @@ use fairpost_proto::cluster_view::View;
 use fairpost_proto::ids::Timestamp;
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tokio::time::sleep_until;
 use tracing::{info, warn};
 
@@ -19,12 +18,10 @@ use super::LocalStatus;
 use crate::coordinator::RequestCoordinator;
 use crate::host::shutdown::halted;
 use crate::host::{clock, resource_usage, ticker};
-use crate::{ledger, store};
+use crate::ledger;
 
 /// How often it is looked.
 const EVERY: Duration = Duration::from_secs(1);
-/// Every so many looks, the disk is looked at.
-const DISK_EVERY: u32 = 10;
 
 /// After so many looks at which nothing was heard of a member it counts as silent: right after an election all have yet to answer.
 const QUIET: u32 = 2;
@@ -55,8 +52,8 @@ pub struct Service {
 impl Service {
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
         self.begin();
-        let (mut disk, mut silence) = (None::<JoinHandle<()>>, Silence::default());
-        for look in 0_u32.. {
+        let mut silence = Silence::default();
+        loop {
             self.sample();
             self.listen(&mut silence);
             let next = self.own.hand_over.next_epoch();
@@ -64,11 +61,6 @@ impl Service {
             gauge!("fairpost_epoch_half_ended").set(f64::from(u8::from(is_half)));
             let is_left = self.own.history.has_share_to_erase();
             gauge!("fairpost_share_to_erase").set(f64::from(u8::from(is_left)));
-            // A disk that hangs takes one thread, and no more.
-            if look % DISK_EVERY == 0 && disk.as_ref().is_none_or(JoinHandle::is_finished) {
-                let folder = self.own.data.clone();
-                disk = Some(tokio::task::spawn_blocking(move || store::metrics::sample(&folder)));
-            }
             tokio::select! {
                 () = halted(&mut stop) => break,
                 () = sleep_until(ticker::next(EVERY)) => {}
