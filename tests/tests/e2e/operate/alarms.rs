@@ -20,6 +20,13 @@ async fn loss() {
     ends("alarm acknowledge n9", 64).await;
 
     cluster.kill(3).unwrap();
+    // If it was the leader, the others look ready until they notice, and have no quorum during the election.
+    cluster.leader().await.unwrap();
+    for node in 0..3 {
+        let knows_leader = async || (cluster.status(node).await.ok()?.leader != "n4").then_some(());
+        eventually("another leader than n4", knows_leader).await.unwrap();
+        cluster.ready(node).await.unwrap();
+    }
     let ends = async |cluster: &Cluster, words: &str, code: i32| {
         let ended = of(cluster, words).await;
         assert_eq!(ended.code, Some(code), "{words}: {ended:?}");
