@@ -176,7 +176,7 @@ pub async fn newest_trust(mut trust: Trust, patience: Duration) -> Trust {
                 Some(Some(said)) if said.len() > bytes.len() => {
                     let extends =
                         |new: &Trust| new.view_of(known.epoch()).map(View::digest) == Some(known.digest());
-                    newer = Trust::parse_for(&said, known.cluster()).ok().filter(extends);
+                    newer = Trust::parse_update(&said, &trust).ok().filter(extends);
                 }
                 Some(said) => current += usize::from(said.is_some()),
                 None => break,

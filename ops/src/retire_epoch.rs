@@ -67,7 +67,7 @@ pub fn retire(
     now: Timestamp,
     progress: Progress<'_>,
 ) -> Result<Option<RestoreSummary>, Error> {
-    let (mut old, mut next, mut has_later) = (None, None, false);
+    let (mut old, mut ended, mut next, mut has_later) = (None, None, None, false);
     for server in
         local_servers::all(plan.config).into_iter().filter(|server| server.stage != LifecycleStage::Joining)
     {
@@ -76,12 +76,12 @@ pub fn retire(
         let epoch = trust.view().epoch();
         has_later |= epoch > plan.epoch;
         if epoch == plan.epoch {
+            ended = files.next(&trust)?;
             old = Some(files);
         } else if epoch.checked_sub(1) == Some(plan.epoch) {
             next = Some((config, trust, files));
         }
     }
-    let ended = old.as_ref().map(EpochFilePaths::next).transpose()?.flatten();
     if ended.is_none() && !has_later {
         return Err(Error::NotEnded(plan.epoch));
     }

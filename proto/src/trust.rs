@@ -119,6 +119,11 @@ impl Trust {
         Self::read(bytes, None, &known.views)
     }
 
+    /// Both [`Trust::parse_after`] and [`Trust::parse_for`], for what a server of the cluster of `known` has sent.
+    pub fn parse_update(bytes: &[u8], known: &Self) -> Result<Self, Error> {
+        Self::read(bytes, Some(known.cluster()), &known.views)
+    }
+
     fn read(bytes: &[u8], trusted: Option<ClusterId>, known: &[(View, Token)]) -> Result<Self, Error> {
         if bytes.len() > MAX_BYTES {
             return Err(Error::TooLarge { found: bytes.len() });

@@ -245,7 +245,7 @@ impl Client {
         if given.len() <= known {
             return Reply::NoneNewer;
         }
-        match Trust::parse_for(&given, cluster) {
+        match Trust::parse_update(&given, &self.trust) {
             Ok(trust) if trust.cluster() == cluster && trust.view().epoch() > self.trust.view().epoch() => {
                 Reply::Newer(Box::new(trust))
             }

@@ -224,7 +224,7 @@ impl Epochs for EpochService {
         let _turn = self.announcements.lock(Digest::of(&trust)).await;
         let known = self.history.trust();
         let begun = in_background(move || {
-            let trust = Trust::parse_after(&trust, &known).map_err(|error| malformed("trust", &error))?;
+            let trust = Trust::parse_update(&trust, &known).map_err(|error| malformed("trust", &error))?;
             ConfirmedConfig::new(trust, starts).map_err(|error| malformed("starts", &error))
         });
         let begun = begun.await?;

@@ -44,15 +44,15 @@ impl Peer {
         Self { holdings: holdings.map(Arc::new), ..self }
     }
 
-    async fn ask_trust(&self, known: &Trust) -> Option<Trust> {
+    async fn ask_trust(&self, known: &Arc<Trust>) -> Option<Trust> {
         let mut client = ClusterClient::new(self.channel.clone()).max_decoding_message_size(trust::MAX_BYTES);
         let bytes = answered(TIMEOUT, client.get_trust(GetTrustRequest {})).await.ok()?.trust;
         // Each view takes a pairing to verify.
         if bytes.len() <= known.to_bytes().len() {
             return None;
         }
-        let cluster = known.cluster();
-        tokio::task::spawn_blocking(move || Trust::parse_for(&bytes, cluster).ok()).await.ok()?
+        let known = Arc::clone(known);
+        tokio::task::spawn_blocking(move || Trust::parse_update(&bytes, &known).ok()).await.ok()?
     }
 }
 

@@ -7,6 +7,9 @@
 //! 2. A server that knows the next epoch announces it to the old and new members until each has acknowledged it, since
 //!    one may be down for a long time.
 //! 3. After a restart it resumes either step ([`ChangeDriver::resume`]).
+//!
+//! Normally `fairpostctl` does both steps first. If all members repeated them at once, n² connections and signature
+//! checks would delay the parties' requests. So a member waits briefly before step 1, and members take turns in step 2.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,6 +46,10 @@ const ANSWER: Duration = Duration::from_secs(5);
 /// How long to wait before servers are asked again, at first and at most.
 const RETRY: Duration = Duration::from_secs(1);
 const RARELY: Duration = Duration::from_secs(60);
+/// How long whoever asked for the signature has to finish the change. The next epoch starts much later than that.
+const HEAD_START: Duration = Duration::from_secs(2);
+/// Members repeat an announcement in so many groups, at this interval.
+const TURNS: (u16, Duration) = (10, Duration::from_millis(500));
 
 /// Why a change does not go on.
 #[derive(Debug, thiserror::Error)]
@@ -94,8 +101,8 @@ impl ChangeDriver {
     /// If what it knows can't be read.
     pub fn resume(self: &Arc<Self>) -> Result<(), Error> {
         let files = &self.ending.files;
-        if let Some(next) = files.next()? {
-            tokio::spawn(Arc::clone(self).tell(next));
+        if let Some(next) = files.next(&self.ending.trust)? {
+            tokio::spawn(Arc::clone(self).tell(next, Duration::ZERO));
         } else if files.successor(&self.ending.trust)?.is_some() {
             tokio::spawn(Arc::clone(self).finish());
         }
@@ -127,13 +134,19 @@ impl ChangeDriver {
             Ok(others) => others,
             Err(error) => return debug!(%error, "cannot contact the other members"),
         };
-        let mut may_move = true;
-        while newest.borrow_and_update().view().epoch() == self.ending.trust.view().epoch() {
+        let (epoch, mut may_move, mut pause) = (self.ending.trust.view().epoch(), true, HEAD_START);
+        loop {
+            tokio::select! {
+                biased;
+                () = halted(&mut stop) => return,
+                _ = newest.wait_for(|newest| newest.view().epoch() != epoch) => return,
+                () = sleep(pause) => pause = RETRY,
+            }
             // By turns: a start that is past may still suit all who are needed.
             may_move = !may_move;
             match self.gather(&others, may_move).await {
                 Ok(Some(begun)) => {
-                    if let Err(error) = Arc::clone(&self).take_next(begun).await {
+                    if let Err(error) = Arc::clone(&self).adopt(begun, Duration::ZERO).await {
                         debug!(%error, "failed to adopt the new cluster configuration");
                     }
                 }
@@ -142,11 +155,6 @@ impl ChangeDriver {
                     debug!(%error, "failed to combine the servers' signatures on the new cluster configuration; \
                         retrying")
                 }
-            }
-            tokio::select! {
-                () = halted(&mut stop) => return,
-                changed = newest.changed() => if changed.is_err() { return },
-                () = sleep(RETRY) => {}
             }
         }
     }
@@ -190,17 +198,23 @@ impl ChangeDriver {
         Ok(agreed.await??)
     }
 
-    /// Knows from now on which epoch comes next, and tells the others.
+    /// Adopts the next epoch that somebody has announced, and repeats the announcement in this member's turn.
     ///
     /// # Errors
     ///
     /// If the disk fails.
     pub async fn take_next(self: Arc<Self>, begun: ConfirmedConfig) -> Result<(), Error> {
+        let turn = TURNS.1 * u32::from(1 + self.index % TURNS.0);
+        self.adopt(begun, turn).await
+    }
+
+    /// Stores which epoch comes next, and announces it after `delay`.
+    async fn adopt(self: Arc<Self>, begun: ConfirmedConfig, delay: Duration) -> Result<(), Error> {
         let own = Arc::clone(&self);
         let (begun, is_new) =
             spawn_blocking(move || own.put_next(&begun).map(|is_new| (begun, is_new))).await??;
         if is_new {
-            tokio::spawn(self.tell(begun));
+            tokio::spawn(self.tell(begun, delay));
         }
         Ok(())
     }
@@ -236,15 +250,25 @@ impl ChangeDriver {
     }
 
     /// Tells the other servers of this epoch and all of the next one, each until it has heard it.
-    async fn tell(self: Arc<Self>, begun: ConfirmedConfig) {
+    async fn tell(self: Arc<Self>, begun: ConfirmedConfig, delay: Duration) {
         let own = Arc::clone(&self);
         if let Ok(Err(error)) = spawn_blocking(move || own.prepare_signed()).await {
             debug!(%error, "failed to prepare this server to run the new cluster configuration that it signed");
         }
+        let mut stop = self.halted.clone();
+        tokio::select! {
+            () = halted(&mut stop) => return,
+            () = sleep(delay) => {}
+        }
         let request = BeginEpochRequest { trust: begun.trust.to_bytes(), starts: begun.starts };
         let others = servers(self.ending.trust.view(), Some(self.index), &self.credentials);
         let next = servers(begun.trust.view(), None, &self.credentials);
-        let told = others.into_iter().chain(next).flatten().map(|(_, mut server)| {
+        let stays = |place: &u16| {
+            let member = self.ending.trust.view().members().get(usize::from(*place));
+            member.is_some_and(|member| begun.trust.view().members().contains(member))
+        };
+        let leaving = others.into_iter().flatten().filter(|(place, _)| !stays(place));
+        let told = leaving.chain(next.into_iter().flatten()).map(|(_, mut server)| {
             let (request, mut stop) = (request.clone(), self.halted.clone());
             async move {
                 let mut pause = RETRY;

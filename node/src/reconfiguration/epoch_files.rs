@@ -76,7 +76,7 @@ impl ConfirmedConfig {
 ///
 /// If its files can't be read.
 pub fn at_own_epoch(data: &Path, trust: Trust) -> Result<Trust, Error> {
-    let own = EpochFilePaths::new(data).own()?.map_or(0, |own| own.trust.view().epoch());
+    let own = EpochFilePaths::new(data).own(&trust)?.map_or(0, |own| own.trust.view().epoch());
     Ok(trust.at(own).unwrap_or(trust))
 }
 
@@ -225,23 +225,23 @@ impl EpochFilePaths {
         put(&self.settled, b"")
     }
 
-    /// The epoch behind this one, once it has begun.
-    pub fn next(&self) -> Result<Option<ConfirmedConfig>, Error> {
-        begun(&self.next, Trust::parse)
+    /// The epoch after this one, once it has begun. The views that `known` has are not verified again.
+    pub fn next(&self, known: &Trust) -> Result<Option<ConfirmedConfig>, Error> {
+        begun(&self.next, |bytes| Trust::parse_after(bytes, known))
     }
 
     pub fn put_next(&self, next: &ConfirmedConfig) -> Result<(), Error> {
         write(&self.next, &next.trust.to_bytes(), &next.starts)
     }
 
-    /// How this server's own epoch has begun; none: it is the first.
-    pub fn own(&self) -> Result<Option<ConfirmedConfig>, Error> {
-        begun(&self.begins, Trust::parse)
+    /// How this server's own epoch has begun; none if it is the first. `known` is as for [`Self::next`].
+    pub fn own(&self, known: &Trust) -> Result<Option<ConfirmedConfig>, Error> {
+        begun(&self.begins, |bytes| Trust::parse_after(bytes, known))
     }
 
-    /// The same, without verifying again what `known` has.
-    pub fn own_after(&self, known: &Trust) -> Result<Option<ConfirmedConfig>, Error> {
-        begun(&self.begins, |bytes| Trust::parse_after(bytes, known))
+    /// This server's own epoch, for a caller that has no verified trust yet.
+    pub fn own_epoch(&self) -> Result<u32, Error> {
+        Ok(begun(&self.begins, Trust::parse)?.map_or(0, |own| own.trust.view().epoch()))
     }
 
     pub fn put_own(&self, own: &ConfirmedConfig) -> Result<(), Error> {

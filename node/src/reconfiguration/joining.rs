@@ -118,7 +118,7 @@ pub fn due(config: &Config) -> Result<JoinStage, Error> {
     let bytes =
         armor::decode(armor::CHANGE, &armor::text(&bytes)).map_err(|error| wrong(error.to_string()))?;
     let approved = ApprovedChange::parse(&bytes).map_err(|error| wrong(error.to_string()))?;
-    let own = EpochFilePaths::new(&config.data).own()?.map_or(0, |own| own.trust.view().epoch());
+    let own = EpochFilePaths::new(&config.data).own_epoch()?;
     if own >= approved.change().epoch() && config.trust.exists() {
         return Ok(JoinStage::Nothing);
     }
@@ -396,7 +396,7 @@ impl JoiningServer {
         let mut kept = self.0.kept.lock();
         let files = EpochFilePaths::new(&config.data);
         if config.trust.exists()
-            && files.own_after(&begun.trust)?.is_some_and(|own| own.trust.view().epoch() == expected)
+            && files.own(&begun.trust)?.is_some_and(|own| own.trust.view().epoch() == expected)
         {
             // All servers of the epoch before tell it, and the operator's command.
             return Ok(());

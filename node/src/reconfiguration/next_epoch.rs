@@ -104,9 +104,8 @@ impl SharedEpochState {
 
     /// This member in the view of its first epoch.
     fn first_member<'t>(&self, trust: &'t Trust) -> Result<&'t cluster_view::Member, Error> {
-        let epoch = EpochFilePaths::new(&self.config.data)
-            .own_after(trust)?
-            .map_or(0, |own| own.trust.view().epoch());
+        let epoch =
+            EpochFilePaths::new(&self.config.data).own(trust)?.map_or(0, |own| own.trust.view().epoch());
         let member =
             trust.view_of(epoch).and_then(|view| view.member_by_key(key_id(&self.identity.verifying_key())));
         member.map(|(_, member)| member).ok_or(Error::NoMember)
@@ -268,7 +267,7 @@ impl NextEpoch {
         if is_of(&directory, change.digest())? {
             return Ok(true);
         }
-        let next = EpochFilePaths::new(&self.config.data).next()?;
+        let next = EpochFilePaths::new(&self.config.data).next(&self.trust)?;
         if directory.join(TRUST).exists() || next.is_some_and(|next| !change.leads_to(&next.trust)) {
             return Err(Error::Begun { epoch: change.epoch() });
         }

@@ -102,7 +102,7 @@ impl Engine {
         gauges: Gauges,
     ) -> Result<Self, Error> {
         describe_metrics();
-        let trust = Arc::new(at_own_epoch(&config.data, load_trust(&config)?)?);
+        let trust = Arc::new(at_own_epoch(&config.data, load_trust(&config, Some(&host.history.trust()))?)?);
         let view = trust.view();
         let found = view.parameters().feature_level;
         FeatureLevel::new(found).ok_or(Error::Level { found })?;

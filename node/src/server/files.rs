@@ -15,7 +15,8 @@ use crate::config::Config;
 use crate::key_ceremony;
 use crate::keys::{self, KeySource, MissingKeyShare, ShareAvailability, ShareFile};
 
-pub(super) fn load_trust(config: &Config) -> Result<Trust, Error> {
+/// The views that `known` has are not verified again.
+pub(super) fn load_trust(config: &Config, known: Option<&Trust>) -> Result<Trust, Error> {
     let path = &config.trust;
     let file = |problem: String| Error::File { what: "the trust file", path: path.clone(), problem };
     if !path.exists() {
@@ -23,7 +24,8 @@ pub(super) fn load_trust(config: &Config) -> Result<Trust, Error> {
     }
     let text = armor::text(&std::fs::read(path).map_err(|error| file(error.to_string()))?);
     let bytes = armor::decode(armor::TRUST, &text).map_err(|error| file(error.to_string()))?;
-    Trust::parse(&bytes).map_err(|source| Error::Trust { path: path.clone(), source })
+    let parsed = known.map_or_else(|| Trust::parse(&bytes), |known| Trust::parse_after(&bytes, known));
+    parsed.map_err(|source| Error::Trust { path: path.clone(), source })
 }
 
 pub(super) fn read_identity(path: &Path) -> Result<SigningKey, Error> {
@@ -104,7 +106,7 @@ mod tests {
         let wide: Vec<u8> = format!("\u{FEFF}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
         for saved in [wide, text.replace("\r\n", "\r").into_bytes(), format!("> {text}").into_bytes()] {
             fs::write(&config.trust, saved).unwrap();
-            assert_eq!(load_trust(&config).unwrap().cluster(), world.trust().cluster());
+            assert_eq!(load_trust(&config, None).unwrap().cluster(), world.trust().cluster());
         }
     }
 

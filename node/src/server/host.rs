@@ -90,7 +90,7 @@ impl Host {
                 (trust, load_identity(&config, change.change().next().members(), &config.proposal)?.1)
             }
             JoinStage::Nothing => {
-                let trust = load_trust(&config)?;
+                let trust = load_trust(&config, None)?;
                 let own = at_own_epoch(&config.data, trust.clone())?;
                 (trust, load_identity(&config, own.view().members(), &config.trust)?.1)
             }

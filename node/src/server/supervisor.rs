@@ -203,7 +203,7 @@ impl Supervisor {
             self.listen_as_before(address);
         }
         let files = EpochFilePaths::new(&config.data);
-        let epoch = files.own()?.map_or(0, |own| own.trust.view().epoch());
+        let epoch = files.own(&self.host.history.trust())?.map_or(0, |own| own.trust.view().epoch());
         // Nothing is left of it, unless a crash has come between.
         if !files.is_archived() || directory_layout::has_databases(&config.data) {
             self.add(0, epoch, config, None);

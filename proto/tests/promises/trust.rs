@@ -66,6 +66,10 @@ fn known_views_change_no_result() {
     ];
     let reread = Trust::parse_after(&longest.to_bytes(), &longest).unwrap();
     assert!(std::ptr::eq(reread.view().share_keys(), longest.view().share_keys()), "a known view is reused");
+    let updated = Trust::parse_update(&longest.to_bytes(), &trust_of(&[&second])).unwrap();
+    assert_eq!(updated.to_bytes(), longest.to_bytes());
+    let foreign = Trust::parse_update(&longest.to_bytes(), &foreign_trust(world())).unwrap();
+    assert_eq!(foreign.view().epoch(), 0, "the views of another cluster are not read");
     let shown = |parsed: Result<Trust, Error>| parsed.map(|it| it.to_bytes()).map_err(|it| it.to_string());
     for known in [genesis, &trust_of(&[&second]), &longest, &forked] {
         for bytes in &valid {

@@ -151,7 +151,7 @@ fn restore_tenure(
 ) -> Result<(Option<ConfirmedConfig>, Option<ConfirmedConfig>), Error> {
     let (files, trust, tenure) =
         (EpochFilePaths::new(&setting.config.data), setting.trust, setting.disks.ledger.tenure());
-    let (own, next) = (files.own()?, files.next()?);
+    let (own, next) = (files.own(trust)?, files.next(trust)?);
     change_driver::end_epoch(tenure, files.successor(trust)?.as_ref(), next.as_ref());
     if files.is_frozen() {
         tenure.reach(HandoverStage::Frozen);
