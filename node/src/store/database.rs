@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, BottommostLevelCompaction, Cache, ColumnFamily,
-    ColumnFamilyDescriptor, CompactOptions, DB, DBCompressionType, DBIterator, DBRecoveryMode, IteratorMode,
-    Options, PrefixRange, ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteBufferManager, WriteOptions,
+    BottommostLevelCompaction, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBIterator,
+    DBRecoveryMode, IteratorMode, PrefixRange, ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions,
 };
 
 use super::caching::{read_options, without_caching};
+use super::options::{Filters, MemoryBudget};
 use super::write_batch::WriteOp;
 use super::{Durability, Error, WriteBatchSink, WriteOps, torn_writes};
 use crate::host::background_work::BackgroundThrottle;
@@ -25,21 +25,13 @@ pub struct ColumnFamilySpec {
     filters: Filters,
 }
 
-/// Where a column has Bloom filters, which speed up lookups of absent keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum Filters {
-    None,
-    Files,
-    FilesAndMemtable,
-}
-
 impl ColumnFamilySpec {
     pub const fn new(name: &'static str) -> Self {
         Self { name, filters: Filters::Files }
     }
 
     /// A column that every request searches, mostly in vain. A memtable's filter counts against the write buffers even
-    /// while the memtable is empty, so filters for all columns would cause constant flushes.
+    /// while the memtable is empty, so other columns have none.
     pub const fn searched_often(name: &'static str) -> Self {
         Self { name, filters: Filters::FilesAndMemtable }
     }
@@ -53,38 +45,6 @@ impl ColumnFamilySpec {
     /// Its name on disk.
     pub const fn name(self) -> &'static str {
         self.name
-    }
-}
-
-/// The memory that all databases of a node share: read blocks, with their indexes and filters, and write
-/// buffers, within one bound.
-#[derive(Clone)]
-pub struct MemoryBudget {
-    cache: Cache,
-    buffers: WriteBufferManager,
-}
-
-impl MemoryBudget {
-    /// About `bytes` in all; a quarter of it is for write buffers.
-    pub fn new(bytes: usize) -> Self {
-        let cache = Cache::new_lru_cache(bytes);
-        // Write buffers are charged to the cache, so that one number bounds both.
-        let buffers =
-            WriteBufferManager::new_write_buffer_manager_with_cache(bytes / 4, false, cache.clone());
-        Self { cache, buffers }
-    }
-}
-
-impl Default for MemoryBudget {
-    /// 128 MiB.
-    fn default() -> Self {
-        Self::new(128 << 20)
-    }
-}
-
-impl fmt::Debug for MemoryBudget {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Memory").field("used", &self.cache.get_usage()).finish_non_exhaustive()
     }
 }
 
@@ -160,14 +120,14 @@ impl Database {
         columns: &[ColumnFamilySpec],
         memory: &MemoryBudget,
     ) -> Result<Self, Error> {
-        let mut options = options(memory, Filters::Files);
+        let mut options = memory.database_options();
         options.set_wal_recovery_mode(recovery);
         // RocksDB demands its own "default" column; it stays empty.
         let named = columns.to_vec();
         let columns =
             columns.iter().copied().chain([ColumnFamilySpec::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME)]);
         let columns = columns
-            .map(|column| ColumnFamilyDescriptor::new(column.name, self::options(memory, column.filters)));
+            .map(|column| ColumnFamilyDescriptor::new(column.name, memory.column_options(column.filters)));
         let db =
             DB::open_cf_descriptors(&options, path, columns).map_err(|error| Error::rocksdb(path, &error))?;
         let stamp = match torn_writes::stamp(path)? {
@@ -495,43 +455,6 @@ impl WriteBatchSink for Database {
     }
 }
 
-/// The options of each database and column. What is not set here keeps RocksDB's default: checksums are
-/// written and verified, and paranoid checks are on.
-fn options(memory: &MemoryBudget, filters: Filters) -> Options {
-    let mut blocks = BlockBasedOptions::default();
-    blocks.set_block_cache(&memory.cache);
-    blocks.set_cache_index_and_filter_blocks(true);
-    if filters != Filters::None {
-        blocks.set_bloom_filter(10.0, false);
-    }
-    // Of indexes and filters only the parts that are used are read and kept: whole, they would need all of the cache one day.
-    blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
-    blocks.set_partition_filters(true);
-    // Keys that count up share their beginnings, which an index need not repeat.
-    blocks.set_index_block_restart_interval(16);
-
-    let mut options = Options::default();
-    options.create_if_missing(true);
-    options.create_missing_column_families(true);
-    options.set_block_based_table_factory(&blocks);
-    options.set_compression_type(DBCompressionType::Lz4);
-    options.set_write_buffer_manager(&memory.buffers);
-    options.set_write_buffer_size(8 << 20);
-    if filters == Filters::FilesAndMemtable {
-        options.set_memtable_whole_key_filtering(true);
-        options.set_memtable_prefix_bloom_ratio(0.005);
-    }
-    options.set_max_open_files(256);
-    // A column that is seldom written would otherwise keep every log file since its last flush.
-    options.set_max_total_wal_size(64 << 20);
-    options.set_track_and_verify_wals_in_manifest(true);
-    // Each start makes a new one, also on a disk that is almost full.
-    options.set_manifest_preallocation_size(64 << 10);
-    options.set_keep_log_file_num(2);
-    options.set_max_log_file_size(1 << 20);
-    options
-}
-
 fn bounded(from: &[u8], to: Option<&[u8]>) -> ReadOptions {
     let mut read = read_options();
     read.set_iterate_lower_bound(from);
@@ -576,42 +499,6 @@ mod tests {
 
     fn keys(entries: KeyValueIterator<'_>) -> Vec<Vec<u8>> {
         entries.map(|entry| entry.unwrap().0.into_vec()).collect()
-    }
-
-    #[test]
-    fn what_is_read_once_takes_no_memory_from_what_is_read_again() {
-        let (dir, memory) = (tempfile::tempdir().unwrap(), MemoryBudget::new(8 << 20));
-        let path = dir.path().join("db");
-        let value = |key: u32| key.to_be_bytes().repeat(1000);
-        let db = open(&path).unwrap();
-        write(&db, |ops| {
-            for key in 0..1000_u32 {
-                ops.put(A, key.to_be_bytes(), value(key));
-            }
-        })
-        .unwrap();
-        drop(db);
-        let db = Database::open(&path, &[A, B], &memory).unwrap();
-        let grown = |get: &dyn Fn(u32) -> Option<Vec<u8>>| {
-            let before = memory.cache.get_usage();
-            (0..1000).for_each(|key| assert_eq!(get(key), Some(value(key))));
-            memory.cache.get_usage() - before
-        };
-        let once = grown(&|key| db.get_once(A, key.to_be_bytes()).unwrap());
-        let scanned = grown(&|key| {
-            let mut entries = without_caching(|| db.prefix(A, &key.to_be_bytes(), Order::Ascending)).unwrap();
-            entries.next().map(|entry| entry.unwrap().1.into_vec())
-        });
-        assert!(scanned < 1 << 20, "{scanned} bytes");
-        let in_background = grown(&|key| {
-            let db = db.clone();
-            let read =
-                crate::host::background_work::spawn_for(0, move || db.get(A, key.to_be_bytes()).unwrap());
-            tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(read).unwrap()
-        });
-        assert!(in_background < 1 << 20, "{in_background} bytes");
-        let again = grown(&|key| db.get(A, key.to_be_bytes()).unwrap());
-        assert!(once < 1 << 20 && again > 3 << 20, "{once} and {again} bytes");
     }
 
     #[test]

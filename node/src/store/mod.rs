@@ -48,6 +48,7 @@ mod ledger;
 mod ledger_replacement;
 mod legacy_archive;
 pub mod metrics;
+mod options;
 mod provable_verdicts_watermark;
 mod revocations;
 mod search;
@@ -60,9 +61,7 @@ pub use caching::without_caching;
 #[cfg(test)]
 pub(crate) use compact_mail_record::pack;
 pub use data_dir::{DataDir, DataDirOwner};
-pub use database::{
-    ColumnFamilySpec, Database, KeyValue, KeyValueIterator, MemoryBudget, Order, ReadSnapshot,
-};
+pub use database::{ColumnFamilySpec, Database, KeyValue, KeyValueIterator, Order, ReadSnapshot};
 pub use disk_reserve::{DiskReserve, DiskSpace, WriteMode};
 pub use erasure::CompletedErasure;
 pub use error::Error;
@@ -71,6 +70,7 @@ pub use id_pagination::IdPage;
 pub use ledger::{Ledger, LedgerReadView, Record, RetentionProgress, VerifiedVerdictSignature};
 pub use ledger_replacement::{CompleteReplacementLedger, LedgerOpenOptions, PartialReplacementLedger};
 pub use legacy_archive::LegacyArchive;
+pub use options::MemoryBudget;
 pub use write_batch::WriteOps;
 pub(crate) use writer::WriteBatchSink;
 pub use writer::{Durability, Handle, Writer};

@@ -217,7 +217,7 @@ impl RepairScan {
     fn sort(&mut self, exchanges: &[ExchangeId]) -> Result<Vec<(ExchangeId, Lack)>, Error> {
         let mut all = Vec::new();
         for exchange in exchanges {
-            let lack = lack(&self.inner, &self.witness, exchange)?;
+            let lack = without_caching(|| lack(&self.inner, &self.witness, exchange))?;
             if lack == Lack::Nothing {
                 self.lacking.remove(exchange);
             } else if let Some(lacking) = self.lacking.get_mut(exchange) {

@@ -1,0 +1,168 @@
+//! RocksDB's options, and the memory that a server's databases may use.
+
+use std::fmt;
+
+use rocksdb::{
+    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, Options, WriteBufferManager,
+};
+
+/// Each database's write buffers get this fraction of the budget. An epoch has three databases, so during a
+/// reconfiguration there are seven with the history.
+const BUFFER_SHARES: usize = 12;
+
+/// Where a column has Bloom filters, which speed up lookups of absent keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Filters {
+    None,
+    Files,
+    FilesAndMemtable,
+}
+
+/// The memory that all databases of a server share: cached blocks, indexes and filters, and write buffers.
+#[derive(Clone)]
+pub struct MemoryBudget {
+    cache: Cache,
+    bytes: usize,
+}
+
+impl MemoryBudget {
+    /// About `bytes` in all.
+    pub fn new(bytes: usize) -> Self {
+        Self { cache: Cache::new_lru_cache(bytes), bytes }
+    }
+
+    pub(super) fn database_options(&self) -> Options {
+        let mut options = self.column_options(Filters::Files);
+        // Not shared: a manager only flushes the database that is being written. If others had used up its limit, that
+        // one would flush after every write. Charged to the cache, so that one number bounds both.
+        let (bytes, cache) = (self.bytes / BUFFER_SHARES, self.cache.clone());
+        options.set_write_buffer_manager(&WriteBufferManager::new_write_buffer_manager_with_cache(
+            bytes, false, cache,
+        ));
+        options
+    }
+
+    /// What is not set here keeps RocksDB's default: checksums are written and verified, and paranoid checks are on.
+    pub(super) fn column_options(&self, filters: Filters) -> Options {
+        let mut blocks = BlockBasedOptions::default();
+        blocks.set_block_cache(&self.cache);
+        blocks.set_cache_index_and_filter_blocks(true);
+        if filters != Filters::None {
+            blocks.set_bloom_filter(10.0, false);
+        }
+        // Of indexes and filters only the parts that are used are read and kept: whole, they would need all of the cache one day.
+        blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+        blocks.set_partition_filters(true);
+        // Keys that count up share their beginnings, which an index need not repeat.
+        blocks.set_index_block_restart_interval(16);
+
+        let mut options = Options::default();
+        options.create_if_missing(true);
+        options.create_missing_column_families(true);
+        options.set_block_based_table_factory(&blocks);
+        options.set_compression_type(DBCompressionType::Lz4);
+        options.set_write_buffer_size(8 << 20);
+        // A memtable counts with whole blocks, by default of 1 MiB. Almost empty columns would use up the write buffers.
+        options.set_arena_block_size(64 << 10);
+        if filters == Filters::FilesAndMemtable {
+            options.set_memtable_whole_key_filtering(true);
+            options.set_memtable_prefix_bloom_ratio(0.005);
+        }
+        options.set_max_open_files(256);
+        // A column that is seldom written would otherwise keep every log file since its last flush.
+        options.set_max_total_wal_size(64 << 20);
+        options.set_track_and_verify_wals_in_manifest(true);
+        // Each start makes a new one, also on a disk that is almost full.
+        options.set_manifest_preallocation_size(64 << 10);
+        options.set_keep_log_file_num(2);
+        options.set_max_log_file_size(1 << 20);
+        options
+    }
+}
+
+impl Default for MemoryBudget {
+    /// 128 MiB.
+    fn default() -> Self {
+        Self::new(128 << 20)
+    }
+}
+
+impl fmt::Debug for MemoryBudget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Memory").field("used", &self.cache.get_usage()).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::store::{
+        ColumnFamilySpec, Database, Durability, Order, WriteBatchSink as _, WriteOps, without_caching,
+    };
+
+    const A: ColumnFamilySpec = ColumnFamilySpec::new("a");
+
+    fn put(db: &Database, column: ColumnFamilySpec, key: u32, value: Vec<u8>) {
+        let mut ops = WriteOps::new();
+        ops.put(column, key.to_be_bytes(), value);
+        db.clone().write(&mut [&ops].into_iter(), Durability::Buffered).unwrap();
+    }
+
+    /// Each flush starts a new one, before the write that caused it returns.
+    fn newest_write_ahead_log(path: &Path) -> Option<std::ffi::OsString> {
+        let names = std::fs::read_dir(path).unwrap().map(|file| file.unwrap().file_name());
+        names.filter(|name| Path::new(name).extension().is_some_and(|end| end == "log")).max()
+    }
+
+    #[test]
+    fn small_writes_beside_idle_databases_flush_nothing() {
+        let (dir, memory) = (tempfile::tempdir().unwrap(), MemoryBudget::default());
+        let columns = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"].map(ColumnFamilySpec::new);
+        let open = |name: &str| Database::open(&dir.path().join(name), &columns, &memory).unwrap();
+        let idle = ["1", "2", "3", "4", "5", "6"].map(open);
+        for db in &idle {
+            (0..600).for_each(|key| put(db, A, key, vec![1; 10_000]));
+        }
+        let busy = open("busy");
+        let before = newest_write_ahead_log(busy.path());
+        for key in 0..100 {
+            columns.into_iter().for_each(|column| put(&busy, column, key, vec![1; 100]));
+        }
+        assert_eq!(newest_write_ahead_log(busy.path()), before);
+        (0..2000).for_each(|key| put(&busy, columns[key as usize % 12], key, vec![1; 10_000]));
+        assert!(newest_write_ahead_log(busy.path()) > before, "its own write buffers are still limited");
+    }
+
+    #[test]
+    fn what_is_read_once_takes_no_memory_from_what_is_read_again() {
+        let (dir, memory) = (tempfile::tempdir().unwrap(), MemoryBudget::new(8 << 20));
+        let path = dir.path().join("db");
+        let value = |key: u32| key.to_be_bytes().repeat(1000);
+        let db = Database::open(&path, &[A], &MemoryBudget::default()).unwrap();
+        (0..1000).for_each(|key| put(&db, A, key, value(key)));
+        drop(db);
+        let db = Database::open(&path, &[A], &memory).unwrap();
+        let grown = |get: &dyn Fn(u32) -> Option<Vec<u8>>| {
+            let before = memory.cache.get_usage();
+            (0..1000).for_each(|key| assert_eq!(get(key), Some(value(key))));
+            memory.cache.get_usage() - before
+        };
+        let once = grown(&|key| db.get_once(A, key.to_be_bytes()).unwrap());
+        let scanned = grown(&|key| {
+            let mut entries = without_caching(|| db.prefix(A, &key.to_be_bytes(), Order::Ascending)).unwrap();
+            entries.next().map(|entry| entry.unwrap().1.into_vec())
+        });
+        assert!(scanned < 1 << 20, "{scanned} bytes");
+        let in_background = grown(&|key| {
+            let db = db.clone();
+            let read =
+                crate::host::background_work::spawn_for(0, move || db.get(A, key.to_be_bytes()).unwrap());
+            tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(read).unwrap()
+        });
+        assert!(in_background < 1 << 20, "{in_background} bytes");
+        let again = grown(&|key| db.get(A, key.to_be_bytes()).unwrap());
+        assert!(once < 1 << 20 && again > 3 << 20, "{once} and {again} bytes");
+    }
+}
