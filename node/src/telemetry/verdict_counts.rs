@@ -107,7 +107,12 @@ impl Service {
 
     async fn count(&self, sequence: &mut watch::Receiver<u64>) -> Result<(), store::Error> {
         let begin = *sequence.borrow_and_update();
-        let mut done = begin.saturating_sub(READ_BACK);
+        let ledger = self.ledger.clone();
+        let time_of = move |sequence| Ok(ledger.block_once(sequence)?.map(|block| block.time));
+        let search = tokio::task::spawn_blocking(move || before_last_hour(begin, time_of));
+        // The process ends if it can't be joined.
+        let Ok(done) = search.await else { return Ok(()) };
+        let mut done = done?;
         self.read(&mut done, begin, false).await?;
         while sequence.changed().await.is_ok() {
             // Not one task for each entry of a busy cluster.
@@ -140,6 +145,25 @@ impl Service {
     }
 }
 
+/// The entry after which a start begins to count: the newest that is over an hour older than the `last` one. Found by
+/// bisection, since entries' times never decrease.
+fn before_last_hour(
+    last: u64,
+    time_of: impl Fn(u64) -> Result<Option<Timestamp>, store::Error>,
+) -> Result<u64, store::Error> {
+    let since = time_of(last)?.map_or(0, |time| time.millis().saturating_sub(HOUR * MINUTE));
+    let (mut old, mut recent) = (last.saturating_sub(READ_BACK), last);
+    while old + 1 < recent {
+        let middle = old.midpoint(recent);
+        if time_of(middle)?.is_some_and(|time| time.millis() < since) {
+            old = middle;
+        } else {
+            recent = middle;
+        }
+    }
+    Ok(old)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -168,6 +192,14 @@ mod tests {
         assert_eq!(recent.hour, [2, 0, 1, 1], "minute 100 is an hour ago");
         assert_eq!(recent.since_start, [1, 0, 1, 1]);
         assert_eq!((recent.minutes.len(), recent.minutes[0], recent.minutes[59]), (60, 1, 3));
+    }
+
+    #[test]
+    fn a_start_reads_only_the_last_hour() {
+        let every = |millis: u64| move |sequence: u64| Ok(Timestamp::from_millis(sequence * millis));
+        assert_eq!(before_last_hour(1_000_000, every(MINUTE)).unwrap(), 1_000_000 - 61);
+        assert_eq!(before_last_hour(1_000_000, every(1)).unwrap(), 1_000_000 - READ_BACK);
+        assert_eq!([0, 1, 30].map(|last| before_last_hour(last, every(MINUTE)).unwrap()), [0; 3]);
     }
 
     #[test]
