@@ -112,12 +112,16 @@ async fn two_logs_that_quorums_signed_heal() {
         stage.rogue.follow(true);
         let longer = one.block.log_size + 1;
         let signed = eventually("a longer log that another quorum has signed", async || {
-            stage
-                .rogue
-                .second(&stage.cluster, first, &[first, third])
-                .await
-                .ok()
-                .filter(|size| *size >= longer)
+            let size = stage.rogue.second(&stage.cluster, first, &[first, third]).await.ok();
+            let size = size.filter(|size| *size >= longer);
+            if size.is_none() {
+                // The resubmitted requests need not make the log longer, or end it with an entry that has votes.
+                let command = [stage.withdrawal(&stage.seal())];
+                for node in [first, third] {
+                    let _ = stage.rogue.forward(&stage.cluster, node, &command).await;
+                }
+            }
+            size
         });
         signed.await.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(first)));
         stage.rogue.follow(false);
