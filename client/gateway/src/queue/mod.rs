@@ -15,6 +15,7 @@
 //! # Guarantees
 //!
 //! - A task stays until it is done. A gateway renews its [lease](LEASE); if it dies, another takes the task over.
+//! - A gateway does not take over its own running task when a clock step or a pause has let the lease expire.
 //! - A task that this process adds starts at once; any other within two seconds.
 //! - A task that fails is retried with exponential backoff of up to an hour, and delays no other.
 //! - A mail's final stage rests on the cluster's proof, never on what one server says ([`fairpost::Client::proof`]).
@@ -30,13 +31,14 @@ mod schedule;
 mod tests;
 mod withdraw;
 
+use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use fairpost::{Span, Timestamp};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
 use crate::model::{Mail, Progress, Task};
@@ -61,19 +63,39 @@ const LIMIT: Duration = Duration::from_secs(600);
 /// The longest wait for new tasks. It keeps the loop turning, and so the watchdog fed, while the database is slow.
 const TAKE_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The tasks that this process is running, each with the number of its try.
+#[derive(Default)]
+struct Attempts(HashMap<Task, (u32, AbortHandle)>);
+
+impl Attempts {
+    /// Call it before taking tasks, not after: one that finishes in between may have been taken once more.
+    fn forget_finished(&mut self) {
+        self.0.retain(|_, (_, attempt)| !attempt.is_finished());
+    }
+
+    /// Starts the task unless an earlier try of it is running. A hurried task counts its tries from 1 again.
+    fn start(&mut self, taken: &LeasedTask, spawn: impl FnOnce() -> AbortHandle) {
+        if self.0.get(&taken.task).is_none_or(|(running, _)| taken.tries <= *running) {
+            self.0.insert(taken.task.clone(), (taken.tries, spawn()));
+        }
+    }
+}
+
 /// Takes tasks and does them, until the gateway ends: then those that were begun are finished.
 /// `on_turn` is called at least every 25 seconds while the loop is alive.
 pub async fn work(gateway: Arc<Gateway>, mut on_turn: impl FnMut()) {
     let mut stopping = std::pin::pin!(gateway.stopping());
     let (mut added, mut running) = (gateway.store.watch_tasks(), JoinSet::new());
+    let mut attempts = Attempts::default();
     loop {
         on_turn();
         added.mark_unchanged();
+        attempts.forget_finished();
         let room = AT_ONCE.saturating_sub(running.len()).min(BATCH);
         let taken = if room < LEAST { Vec::new() } else { take(&gateway, room).await };
         let may_be_more = taken.len() == room;
         for (taken, mail) in taken {
-            running.spawn(attempt(Arc::clone(&gateway), taken, mail));
+            attempts.start(&taken.clone(), || running.spawn(attempt(Arc::clone(&gateway), taken, mail)));
         }
         let is_full = running.len() + LEAST > AT_ONCE;
         tokio::select! {

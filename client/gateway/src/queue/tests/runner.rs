@@ -24,6 +24,27 @@ async fn a_task_is_kept_while_it_lasts() {
 }
 
 #[tokio::test]
+async fn a_clock_step_repeats_no_running_task() {
+    let (provider, task) = (Provider::new(), Task::Follow { mail: "1".to_owned() });
+    let store = provider.gateway().await.store.clone();
+    let (mut attempts, mut running) = (Attempts::default(), JoinSet::<()>::new());
+    for (is_hurried, days, expected) in [(true, 0, 1), (false, 1, 1), (true, 2, 2)] {
+        if is_hurried {
+            store.hurry(&task).await.unwrap();
+        }
+        let now = fairpost::now().plus(Span::from_seconds(days * 86_400));
+        let taken = store.take_tasks(now, 9).await.unwrap();
+        attempts.forget_finished();
+        attempts.start(&taken[0], || running.spawn(std::future::pending()));
+        assert_eq!(running.len(), expected);
+    }
+    running.shutdown().await;
+    attempts.forget_finished();
+    attempts.start(&LeasedTask { task, tries: 2 }, || running.spawn(std::future::pending()));
+    assert_eq!(running.len(), 1, "a finished try does not hold up the next");
+}
+
+#[tokio::test]
 async fn what_was_hurried_meanwhile_comes_again() {
     let (provider, now) = (Provider::new(), fairpost::now());
     let store = provider.gateway().await.store.clone();
