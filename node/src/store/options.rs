@@ -50,7 +50,7 @@ impl MemoryBudget {
         if filters != Filters::None {
             blocks.set_bloom_filter(10.0, false);
         }
-        // Of indexes and filters only the parts that are used are read and kept: whole, they would need all of the cache one day.
+        // Partitioned, so that only the parts in use are cached. Whole indexes and filters would outgrow the cache.
         blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
         blocks.set_partition_filters(true);
         // Keys that count up share their beginnings, which an index need not repeat.
@@ -62,14 +62,14 @@ impl MemoryBudget {
         options.set_block_based_table_factory(&blocks);
         options.set_compression_type(DBCompressionType::Lz4);
         options.set_write_buffer_size(8 << 20);
-        // A memtable counts with whole blocks, by default of 1 MiB. Almost empty columns would use up the write buffers.
+        // Memtables are charged by whole blocks. At the default of 1 MiB, almost empty columns would use up the limit.
         options.set_arena_block_size(64 << 10);
         if filters == Filters::FilesAndMemtable {
             options.set_memtable_whole_key_filtering(true);
             options.set_memtable_prefix_bloom_ratio(0.005);
         }
         options.set_max_open_files(256);
-        // A column that is seldom written would otherwise keep every log file since its last flush.
+        // A rarely written column would otherwise keep every write-ahead log since its last flush.
         options.set_max_total_wal_size(64 << 20);
         options.set_track_and_verify_wals_in_manifest(true);
         // Each start makes a new one, also on a disk that is almost full.
@@ -110,7 +110,7 @@ mod tests {
         db.clone().write(&mut [&ops].into_iter(), Durability::Buffered).unwrap();
     }
 
-    /// Each flush starts a new one, before the write that caused it returns.
+    /// Each flush starts a new log, before the write that caused it returns.
     fn newest_write_ahead_log(path: &Path) -> Option<std::ffi::OsString> {
         let names = std::fs::read_dir(path).unwrap().map(|file| file.unwrap().file_name());
         names.filter(|name| Path::new(name).extension().is_some_and(|end| end == "log")).max()
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_once_takes_no_memory_from_what_is_read_again() {
+    fn bulk_reads_bypass_the_block_cache() {
         let (dir, memory) = (tempfile::tempdir().unwrap(), MemoryBudget::new(8 << 20));
         let path = dir.path().join("db");
         let value = |key: u32| key.to_be_bytes().repeat(1000);
