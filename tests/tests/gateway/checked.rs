@@ -85,11 +85,12 @@ fn a_web_servers_certificate_is_judged() {
         folder,
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj '/CN=Test CA' -days 90 -keyout ca.key -out ca.crt",
     );
+    // None is made just now: faketime's offset can be a second too large, and the certificate then not yet valid.
     for (name, age, lasts, level, found) in [
-        ("localhost", 0, 90, "ok", "its certificate is valid"),
-        ("localhost", 0, 9, "warning", "expires in "),
+        ("localhost", 1, 90, "ok", "its certificate is valid"),
+        ("localhost", 1, 10, "warning", "expires in "),
         ("localhost", 20, 10, "failure", "expired"),
-        ("pickup.example.org", 0, 90, "failure", "not valid for name"),
+        ("pickup.example.org", 1, 90, "failure", "not valid for name"),
     ] {
         let server = WebServer::start(folder, name, age, lasts);
         let finding = check(folder, server.port);
