@@ -30,8 +30,12 @@ pub fn beginning(applied: &Ended) -> Timestamp {
 
 /// Waits until that epoch decides what is sealed.
 pub async fn begun(applied: &Ended) {
+    past_start(beginning(applied).millis()).await;
+}
+
+async fn past_start(from_millis: u64) {
     // Terms have whole seconds.
-    let left = (beginning(applied).millis() + 1000).saturating_sub(fairpost::now().millis());
+    let left = (from_millis + 1000).saturating_sub(fairpost::now().millis());
     tokio::time::sleep(Duration::from_millis(left)).await;
 }
 
@@ -156,6 +160,17 @@ impl Cluster {
         ensure!(applied.code == Some(0), "{applied:?}\n{}", self.log(0));
         self.trust = fairpost::trust::load(&self.path().join("cluster.trust"))?;
         Ok(applied)
+    }
+
+    /// Waits until every node runs this epoch, and until the start time that the members have agreed on.
+    pub async fn epoch_begun(&self, epoch: u32) -> anyhow::Result<()> {
+        for node in 0..self.nodes.len() {
+            let start = async || {
+                self.status(node).await.ok().filter(|status| status.epoch == epoch)?.epoch_from_millis
+            };
+            past_start(eventually("the next epoch", start).await?).await;
+        }
+        Ok(())
     }
 
     /// Waits until the epoch before has handed over its open mails, and all its members but these have erased their shares.

@@ -312,11 +312,8 @@ async fn a_change_ends_without_its_operator() {
 
     cluster.launch(2).unwrap();
     cluster.launch(3).unwrap();
-    fairpost_tests::eventually("the next epoch", async || {
-        (client.latest_trust().await.view().epoch() == 1).then_some(())
-    })
-    .await
-    .unwrap();
+    // The members may keep the start that has passed, or agree on a later one.
+    cluster.epoch_begun(1).await.unwrap();
     let mut sealed = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), mail());
     assert_eq!(prove(&client, &people, &mut sealed).await.unwrap().epoch, 1);
