@@ -3,10 +3,11 @@
 use blst::min_pk;
 use rand::{CryptoRng, RngCore};
 use subtle::{Choice, ConstantTimeEq};
-use threshold_crypto::poly::{self, Poly};
+use threshold_crypto::poly::Poly;
 use threshold_crypto::{G1Affine, G2Affine};
 use zeroize::Zeroizing;
 
+use super::secret_sharing::{encode, evaluate};
 use super::{Error, Message, PublicKey, SUITE, SharePublicKey, SignatureShare, parse_g1};
 
 /// A member's share of the cluster's secret key.
@@ -55,7 +56,7 @@ impl ConstantTimeEq for KeyShare {
 ///
 /// Encoded as these `q` points of 48 bytes, the constant term first.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PolynomialCommitment(poly::Commitment);
+pub struct PolynomialCommitment(Vec<G1Affine>);
 
 impl PolynomialCommitment {
     /// Reads the commitment to a key with threshold `q`.
@@ -72,31 +73,29 @@ impl PolynomialCommitment {
         if bytes.len() != expected {
             return Err(Error::Length { what: "commitment", expected, found: bytes.len() });
         }
-        let points: Result<Vec<_>, _> =
-            bytes.chunks(PublicKey::SIZE).map(|chunk| parse_g1("commitment", chunk)).collect();
-        Ok(Self(poly::Commitment::from(points?)))
+        let points = bytes.chunks(PublicKey::SIZE).map(|chunk| parse_g1("commitment", chunk));
+        Ok(Self(points.collect::<Result<_, _>>()?))
     }
 
     /// Its encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
-        self.0.to_bytes()
+        encode(&self.0)
     }
 
     /// How many shares make a token.
     pub fn threshold(&self) -> usize {
-        // The degree is the number of points less one, and `parse` takes no empty list.
-        self.0.degree() + 1
+        self.0.len()
     }
 
     /// The key under which the token verifies.
     pub fn public_key(&self) -> PublicKey {
-        PublicKey(self.0.evaluate(0_u64))
+        PublicKey(evaluate(self.0.iter().copied(), 0))
     }
 
     /// The key that verifies the shares of the member with this index, counted from 0.
     pub fn share_key(&self, index: u16) -> SharePublicKey {
         // `evaluate` takes the point itself, and member 0 sits at 1: at 0 lies the key.
-        SharePublicKey(self.0.evaluate(u64::from(index) + 1))
+        SharePublicKey(evaluate(self.0.iter().copied(), u64::from(index) + 1))
     }
 }
 

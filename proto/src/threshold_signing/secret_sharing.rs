@@ -174,14 +174,9 @@ impl DealingCommitment {
         row.0.commitment().to_bytes() == encode(&self.row(u64::from(index) + 1))
     }
 
-    /// The commitment to P(x, y) as a polynomial in y. The points are public and `x` is small: so a few doublings
-    /// take the place of multiplications by field elements.
+    /// The commitment to P(x, y) as a polynomial in y.
     fn row(&self, x: u64) -> Vec<G1Affine> {
-        let coefficient = |i: usize| {
-            let horner = |sum, j| times(sum, x) + self.at(i, j);
-            (0..self.q).rev().fold(G1Projective::identity(), horner).to_affine()
-        };
-        (0..self.q).map(coefficient).collect()
+        (0..self.q).map(|i| evaluate((0..self.q).map(|j| self.at(i, j)), x)).collect()
     }
 
     /// The commitment to the coefficient of x to the i, y to the j.
@@ -221,6 +216,15 @@ pub fn sum_of_commitments(dealings: &[&DealingCommitment]) -> Result<PolynomialC
 pub fn sum_of_rows(rows: &[PolynomialRow]) -> Result<KeyShare, Error> {
     let share: Fr = rows.iter().map(|row| row.0.evaluate(0_u64)).sum();
     KeyShare::from_bytes(&Zeroizing::new(share.to_bytes_be()))
+}
+
+/// Evaluates a committed polynomial, given with its constant term first. The points are public and `x` is small, so a
+/// few doublings replace each multiplication by a field element.
+pub(super) fn evaluate(coefficients: impl DoubleEndedIterator<Item = G1Affine>, x: u64) -> G1Affine {
+    coefficients
+        .rev()
+        .fold(G1Projective::identity(), |sum, coefficient| times(sum, x) + coefficient)
+        .to_affine()
 }
 
 /// The point times a small whole number.
