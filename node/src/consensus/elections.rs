@@ -180,11 +180,11 @@ impl Handle {
     }
 
     pub(super) async fn followed_since(&self) -> Result<LastLeaderContact, Refusal> {
-        let asked = self.raft().with_raft_state(|state| LastLeaderContact {
+        self.read_state(|state| LastLeaderContact {
             vote: *state.vote_ref(),
             heard: state.vote_last_modified(),
-        });
-        Box::pin(asked).await.map_err(|error| Refusal::Fatal(error.to_string()))
+        })
+        .await
     }
 
     /// The last entry in the log, or the last that was in it.

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fairpost_proto::ids::Timestamp;
-use openraft::Raft;
 use openraft::error::{ClientWriteError, InitializeError, RaftError};
 use openraft::metrics::{RaftMetrics, RaftServerMetrics};
+use openraft::{Raft, RaftState};
 use parking_lot::Mutex;
-use tokio::sync::{MutexGuard, mpsc, watch};
+use tokio::sync::{MutexGuard, mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tracing::error;
 
@@ -30,7 +30,7 @@ use super::network::{OutgoingSnapshots, PeerErrors};
 use super::node::Options;
 use super::snapshot;
 use super::state_machine_trait::{SnapshotAccepted, SnapshotStager};
-use super::types::{Leader, LogId, Member, Proposal, TypeConfig, Vote};
+use super::types::{Leader, LogId, Member, Proposal, RaftInstant, TypeConfig, Vote};
 use super::vote_grants::VoteGrants;
 
 /// Why Raft did not do what was asked.
@@ -314,7 +314,7 @@ impl Handle {
     /// Whether Raft is at work: it is asked, because after a fatal error its metrics may still say that all
     /// is well. A Raft that has not answered after an election's time counts as stuck.
     pub async fn is_healthy(&self) -> bool {
-        let asked = timeout(self.0.options.election_max, self.0.raft.with_raft_state(|_| ())).await;
+        let asked = timeout(self.0.options.election_max, self.read_state(|_| ())).await;
         matches!(asked, Ok(Ok(())))
     }
 
@@ -361,8 +361,17 @@ impl Handle {
 
     /// This node's vote, and up to where everything is committed, as far as it knows.
     pub(super) async fn standing(&self) -> Result<(Vote, Option<LogId>), Refusal> {
-        let asked = self.0.raft.with_raft_state(|state| (*state.vote_ref(), state.committed));
-        Box::pin(asked).await.map_err(|error| Refusal::Fatal(error.to_string()))
+        self.read_state(|state| (*state.vote_ref(), state.committed)).await
+    }
+
+    /// Like openraft's `with_raft_state`, which logs an error whenever the caller gives up or the server shuts down.
+    pub(super) async fn read_state<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&RaftState<u64, Member, RaftInstant>) -> T + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let (answer, answered) = oneshot::channel();
+        self.0.raft.external_request(move |state| drop(answer.send(read(state))));
+        answered.await.map_err(|_| Refusal::Fatal("the Raft task has ended".into()))
     }
 
     /// Why this node neither votes in elections nor leads, if that is so: its ledger is gone, and it may have forgotten

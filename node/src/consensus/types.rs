@@ -69,6 +69,8 @@ pub type Entry = openraft::Entry<TypeConfig>;
 pub type LogId = openraft::LogId<u64>;
 pub type Vote = openraft::Vote<u64>;
 pub type Membership = openraft::Membership<u64, Member>;
+pub(super) type RaftInstant =
+    <<TypeConfig as openraft::RaftTypeConfig>::AsyncRuntime as openraft::AsyncRuntime>::Instant;
 /// Who votes, and which entry said so.
 pub(super) type StoredMembership = openraft::StoredMembership<u64, Member>;
 /// Up to where a snapshot goes.

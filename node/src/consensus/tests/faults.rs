@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use fairpost_proto::ids::Timestamp;
-use futures::{Stream, StreamExt as _, stream};
+use futures::{FutureExt as _, Stream, StreamExt as _, stream};
 use openraft::{CommittedLeaderId, EntryPayload};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
+use tracing_subscriber::layer::SubscriberExt as _;
 
 use super::mocks::{
     Book, Disk, Hub, Server, WAIT, Wire, book, fixed_clock, in_front, log, may_call, member, members, open,
@@ -477,6 +478,30 @@ async fn a_stopped_raft_is_not_healthy() {
     assert!(!handle.is_healthy().await);
     let refused = handle.propose(Bytes::from_static(b"late")).await;
     assert!(matches!(refused, Err(Error::Fatal(_))), "{refused:?}");
+}
+
+/// Logged errors are meant to require action, and these are routine.
+#[tokio::test]
+async fn abandoned_and_late_questions_log_no_error() {
+    struct RaftErrors(Arc<AtomicBool>);
+    impl<S: tracing::Subscriber> tracing_subscriber::Layer<S> for RaftErrors {
+        fn on_event(&self, event: &tracing::Event<'_>, _: tracing_subscriber::layer::Context<'_, S>) {
+            if (event.metadata().target(), *event.metadata().level())
+                == ("openraft::raft", tracing::Level::ERROR)
+            {
+                self.0.store(true, Ordering::SeqCst);
+            }
+        }
+    }
+    let (_folder, hub, server) = alone().await;
+    let (handle, has_logged) = (server.handle.clone(), Arc::<AtomicBool>::default());
+    let _listening =
+        tracing::subscriber::set_default(tracing_subscriber::registry().with(RaftErrors(has_logged.clone())));
+    assert!(handle.standing().now_or_never().is_none(), "Raft runs on this thread, and cannot have answered");
+    handle.standing().await.unwrap();
+    server.stop(&hub).await;
+    assert!(handle.followed_since().await.is_err() && !handle.is_healthy().await);
+    assert!(!has_logged.load(Ordering::SeqCst));
 }
 
 #[tokio::test]
