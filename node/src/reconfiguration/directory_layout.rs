@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use super::trash;
 use crate::keys::non_secret_file;
 
 pub(super) const EPOCHS: &str = "epochs";
@@ -54,8 +55,12 @@ pub fn has_databases(data: &Path) -> bool {
     databases(data).next().is_some()
 }
 
-pub fn delete_databases(data: &Path) -> io::Result<()> {
-    databases(data).try_for_each(|path| remove(&path))
+/// Deletes the databases in an epoch's `data` directory. Their large files go to the [`trash`] in the member's `first`.
+pub fn delete_databases(data: &Path, first: &Path) -> io::Result<()> {
+    databases(data).try_for_each(|path| {
+        trash::take_large_files(&path, first);
+        remove(&path)
+    })
 }
 
 /// Removes the directories of epochs up to this one that neither count nor contain one that does.

@@ -31,3 +31,4 @@ pub mod resharing_files;
 pub(crate) mod revocations;
 pub mod sign_next_config;
 pub mod state_transfer;
+pub mod trash;

@@ -24,7 +24,7 @@ use crate::config::{Config, credential};
 use crate::keys::{KeySource as _, ShareFile};
 use crate::ledger::HandoverStage;
 use crate::reconfiguration::epoch_files::EpochFilePaths;
-use crate::reconfiguration::{directory_layout, resharing_files, revocations};
+use crate::reconfiguration::{directory_layout, resharing_files, revocations, trash};
 use crate::store::DataDir;
 
 impl Supervisor {
@@ -78,7 +78,7 @@ impl Supervisor {
                 history.note_erased(epoch)?;
             }
             let delete = || {
-                directory_layout::delete_databases(&config.data)?;
+                directory_layout::delete_databases(&config.data, &first.data)?;
                 if config.listen != first.listen {
                     directory_layout::add_former_port(&first.data, config.listen.port())?;
                 }
@@ -94,6 +94,7 @@ impl Supervisor {
             })
         });
         deleting.await.map_err(|error| Error::Fatal(error.to_string()))??;
+        tokio::spawn(trash::empty(self.host.config().data.clone()));
         self.slots.remove(&key);
         info!(
             epoch,

@@ -32,9 +32,9 @@ use crate::api::epoch_routing::PendingEpoch;
 use crate::config::Config;
 use crate::history_replication::RunningEpoch;
 use crate::keys::Passphrase;
-use crate::reconfiguration::directory_layout;
 use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::joining::{self, JoinStage, JoiningServer};
+use crate::reconfiguration::{directory_layout, trash};
 use crate::telemetry::Lifecycle;
 
 /// How long the last answers may take to go out. Some calls never end by themselves, such as a watch of the health.
@@ -116,6 +116,7 @@ impl Supervisor {
         self.note_destroyed_shares()?;
         let (halt, mut tasks) = (watch::Sender::new(false), JoinSet::new());
         let mut serving = tokio::spawn(self.host.serve(&halt.subscribe(), &mut tasks)?);
+        tasks.spawn(trash::empty(self.host.config().data.clone()));
         let mut history = tokio::spawn(self.host.history.clone().run());
         let (config, cluster) = (self.host.config(), self.host.history.trust().cluster());
         info!(name = config.name, address = %config.listen, %cluster, "serving");
