@@ -17,12 +17,11 @@ use std::time::{Duration, Instant};
 
 use fairpost_proto::ids::ExchangeId;
 use futures::future::join_all;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep_until, timeout};
 use tracing::{info, warn};
 
 use super::{Inner, metrics};
-use crate::host::ticker;
+use crate::host::{background_work, ticker};
 use crate::ledger::DecidedMails as _;
 use crate::members::Members;
 use crate::messages::TOKENS;
@@ -155,9 +154,9 @@ impl RepairScan {
         while self.next <= settled && self.lacking.len() < KEPT {
             let end = settled.min(self.next + ENTRIES - 1);
             let (inner, witness, next) = (Arc::clone(&self.inner), self.witness.clone(), self.next);
-            let found =
-                spawn_blocking(move || without_caching(|| lacking(&inner, &witness, next, end))).await;
-            // It is not joined only where the process ends.
+            let scan = move || lacking(&inner, &witness, next, end);
+            let found = background_work::spawn_for(settled - next, scan).await;
+            // Without a thread, the next look starts at the same entry.
             let Ok(found) = found else { return Ok(()) };
             let now = Instant::now();
             let new =
