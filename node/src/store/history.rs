@@ -208,6 +208,8 @@ struct Inner {
     epochs: RwLock<BTreeMap<u32, EpochState>>,
     /// Held from reading what a write depends on until it is on disk.
     writing: Mutex<()>,
+    /// The right edge of the log that was appended to last. Recomputing it rereads up to 255 entries.
+    last_frontier: Mutex<MerkleFrontier>,
 }
 
 impl History {
@@ -220,7 +222,9 @@ impl History {
     pub fn open(data: &Path, memory: &MemoryBudget) -> Result<Self, Error> {
         let columns = [ENTRIES, KEPT, FRONTIERS, RECORDS, INDEX, EPOCHS];
         let database = Database::open(&Self::path(data), &columns, memory)?;
-        let store = Self(Arc::new(Inner { database, epochs: RwLock::default(), writing: Mutex::default() }));
+        let (epochs, writing, last_frontier) =
+            (RwLock::default(), Mutex::default(), Mutex::new(MerkleFrontier::new()));
+        let store = Self(Arc::new(Inner { database, epochs, writing, last_frontier }));
         for stored in store.0.database.range(EPOCHS, &[], None, Order::Ascending)? {
             let (epoch, state) = stored?;
             let epoch = <[u8; 4]>::try_from(&*epoch).map_err(|error| store.corrupt(error))?;

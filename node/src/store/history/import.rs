@@ -5,7 +5,6 @@ use std::collections::HashMap;
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::evidence_log::{Entry, VerdictRecord};
 use fairpost_proto::ids::{Digest, ExchangeId};
-use fairpost_proto::merkle::MerkleFrontier;
 
 use super::{
     ENTRIES, EpochCompleteness, EpochState, FRONTIER_EVERY, FRONTIERS, History, INDEX, KEPT, Location,
@@ -49,13 +48,13 @@ impl History {
             if let (AppendMode::From(origin), None) = (append, &import.state.origin) {
                 import.state.origin = Some(origin.to_owned());
             }
-            let (mut frontier, mut is_same_log) = (None, true);
+            let mut is_same_log = true;
             for mut logged in entries {
                 // A vote of another epoch would spoil the quorum certificate.
                 logged.entry.votes.retain(|ballot| ballot.vote.payload().epoch == view.epoch());
                 let is_next = logged.entry.sequence == import.state.sequence + 1;
                 let left = if is_next && matches!(append, AppendMode::From(_)) {
-                    import.append(&mut frontier, logged)?
+                    import.append(logged)?
                 } else {
                     import.merge(logged)?
                 };
@@ -102,15 +101,13 @@ impl History {
 
 impl Import<'_> {
     /// Appends the entry, or returns it if it does not continue the stored log.
-    fn append(
-        &mut self,
-        frontier: &mut Option<MerkleFrontier>,
-        logged: LoggedEntry,
-    ) -> Result<Option<LoggedEntry>, Error> {
-        if frontier.is_none() {
-            *frontier = self.store.frontier(self.epoch, self.state.sequence)?;
+    fn append(&mut self, logged: LoggedEntry) -> Result<Option<LoggedEntry>, Error> {
+        let mut frontier = self.store.0.last_frontier.lock();
+        if (frontier.size(), frontier.root()) != (self.state.log_size, self.state.log_root()) {
+            let stored = self.store.frontier(self.epoch, self.state.sequence)?;
+            *frontier = stored.ok_or_else(|| self.store.corrupt("the end of a log is missing"))?;
         }
-        let mut next = frontier.clone().ok_or_else(|| self.store.corrupt("the end of a log is missing"))?;
+        let mut next = frontier.clone();
         let entry = &logged.entry;
         for leaf in &entry.leaves {
             next.push(leaf.hash());
@@ -124,7 +121,7 @@ impl Import<'_> {
             let bytes: Vec<u8> = size.to_be_bytes().into_iter().chain(nodes).collect();
             self.ops.put(FRONTIERS, key(self.epoch, entry.sequence), bytes);
         }
-        *frontier = Some(next);
+        *frontier = next;
         self.ends_with(entry);
         self.ops.put(ENTRIES, key(self.epoch, entry.sequence), entry.to_bytes());
         for (kept, index) in logged.kept.iter().zip(entry.first()..) {

@@ -60,6 +60,15 @@ fn merging_adds_tokens_and_votes() {
 }
 
 #[test]
+fn an_import_continues_after_a_restart() {
+    let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+    for entry in log(&world, &[1, 2, 3], &[0, 1, 2], true) {
+        assert!(open(&directory).put_entries(&world.view, AppendMode::From("n1"), vec![entry]).unwrap());
+    }
+    assert_eq!(open(&directory).state(0).proved_until, 3);
+}
+
+#[test]
 fn a_diverging_log_loses_no_verdict() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);
