@@ -166,6 +166,11 @@ impl Database {
         without_caching(|| self.get(column, key))
     }
 
+    /// The same, for a value that many records share: it is cached even during a bulk read.
+    pub(super) fn get_shared(&self, column: ColumnFamilySpec, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        self.0.db.get_cf(self.0.column(column)?, key).map_err(|error| self.0.error(&error))
+    }
+
     /// The first bytes of the value of `key`, at most so many, if there is one: no more of it is copied.
     ///
     /// # Errors

@@ -18,7 +18,7 @@ use std::collections::HashSet;
 
 use fairpost_proto::ids::{Digest, Timestamp};
 
-use super::ledger::{CERTIFICATES, EARLIER, EXCHANGES, META, parse};
+use super::ledger::records::{CERTIFICATES, EARLIER, EXCHANGES, META, parse};
 use super::{
     ColumnFamilySpec, Database, Durability, Error, Ledger, WriteMode, WriteOps, compact_mail_record,
 };
@@ -177,7 +177,8 @@ mod tests {
 
     use super::*;
     use crate::ledger::apply;
-    use crate::store::{DataDir, DataDirOwner, LedgerOpenOptions, MemoryBudget};
+    use crate::store::ledger::records;
+    use crate::store::{DataDir, DataDirOwner, LedgerOpenOptions, MemoryBudget, without_caching};
     use crate::testing::{World, after};
 
     fn open(world: &World, folder: &tempfile::TempDir) -> Ledger {
@@ -218,6 +219,24 @@ mod tests {
         assert_eq!(ledger.drop_due(retention, 9).await.unwrap().dropped, 1);
         assert!(ledger.erase_dropped().await.unwrap());
         assert_eq!(certificates(&ledger), 0);
+    }
+
+    #[tokio::test]
+    async fn bulk_reads_cache_the_shared_certificates() {
+        let (world, folder, memory) =
+            (World::new(), tempfile::tempdir().unwrap(), MemoryBudget::new(8 << 20));
+        let ledger = open(&world, &folder);
+        decide(&ledger, &world, 1, Verdict::Released).await;
+        let copy = folder.path().join("copy");
+        ledger.raw().0.copy_to(&copy).unwrap();
+        // Opening it flushes the copied write-ahead log into files.
+        let (copy, id) = (Database::open(&copy, Ledger::COLUMNS, &memory).unwrap(), world.exchange(1));
+        // The first read of a file caches its top-level index.
+        without_caching(|| records::standing(&copy, &id)).unwrap().unwrap();
+        assert_eq!(copy.scan(CERTIFICATES, &[]).unwrap().count(), 2);
+        let before = memory.used();
+        without_caching(|| records::exchange(&copy, &id)).unwrap().unwrap();
+        assert!(memory.used() > before);
     }
 
     #[tokio::test]

@@ -4,8 +4,9 @@ use std::io;
 
 use fairpost_proto::ids::ExchangeId;
 
-use super::ledger::EXCHANGES;
+use super::ledger::records::EXCHANGES;
 use super::{ColumnFamilySpec, Database, Error, Ledger};
+use crate::ledger::DecidedMails as _;
 use crate::ledger::votes_at_epoch_end::SortedIds;
 
 /// Ascending ids.
@@ -74,19 +75,52 @@ impl Ledger {
     pub fn exchange_ids(&self, from: &ExchangeId) -> Result<IdPage, Error> {
         self.generation().database.exchange_ids(EXCHANGES, &[], from)
     }
+
+    /// Those of these ascending IDs that have no record here. One scan finds most of the others, at a fraction of the
+    /// cost of a lookup each.
+    pub fn lacking(&self, ids: Vec<ExchangeId>) -> Result<Vec<ExchangeId>, Error> {
+        let Some(first) = ids.first() else { return Ok(ids) };
+        let (scanned, mut lacking) = (self.exchange_ids(first)?.ids, Vec::new());
+        for id in ids.into_iter().filter(|id| scanned.binary_search(id).is_err()) {
+            lacking.extend(self.standing(&id)?.is_none().then_some(id));
+        }
+        Ok(lacking)
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use fairpost_proto::ids::Verdict;
+
     use super::*;
+    use crate::ledger::DecidedMailRecord;
+    use crate::store::{Durability, WriteOps, compact_mail_record};
+    use crate::testing::{World, after};
+
+    fn id(number: usize) -> ExchangeId {
+        let mut bytes = [0; 32];
+        bytes[..8].copy_from_slice(&(number as u64).to_be_bytes());
+        ExchangeId::new(bytes)
+    }
+
+    #[tokio::test]
+    async fn lacking_ids_are_found_beyond_one_page() {
+        let (world, dir) = (World::new(), tempfile::tempdir().unwrap());
+        let (ledger, leaf) = (world.ledger(dir.path()), world.leaf(1, Verdict::Expired, after(1)));
+        let dropped = Some(after(2));
+        let record =
+            DecidedMailRecord { leaf, sequence: 1, place: 0, nro: Vec::new(), evidence: None, dropped };
+        let (record, mut ops) = (compact_mail_record::pack(&record).record, WriteOps::new());
+        for even in (0..4 * IdPage::SIZE).step_by(2) {
+            ops.put(EXCHANGES, id(even).as_bytes(), record.clone());
+        }
+        ledger.write(ops, Durability::Buffered).await.unwrap();
+        let far = 3 * IdPage::SIZE;
+        assert_eq!(ledger.lacking([1, 2, 3, far, far + 1].map(id).into()).unwrap(), [1, 3, far + 1].map(id));
+    }
 
     #[test]
     fn pages_give_each_id_once() {
-        let id = |number: usize| {
-            let mut bytes = [0; 32];
-            bytes[..8].copy_from_slice(&number.to_be_bytes());
-            ExchangeId::new(bytes)
-        };
         let all: Vec<ExchangeId> = (0..2 * IdPage::SIZE + 1).map(id).collect();
         let twice = |from: &ExchangeId| {
             IdPage::of(all.iter().filter(|id| *id >= from).flat_map(|id| [*id; 2]).map(Ok::<_, io::Error>))

@@ -29,7 +29,7 @@ use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 use tracing::warn;
 
-use super::ledger::{
+use super::ledger::records::{
     MEMBERSHIP, META, POSITION, STATE, TAKEN, TOKENS, VOUCHERS, block, progress, put_block, put_exchange,
     put_nodes,
 };
@@ -176,7 +176,7 @@ impl PartialReplacementLedger {
         match self.fresh.get(exchange) {
             Some(round) => Ok(Some(*round)),
             None => {
-                let standing = super::ledger::standing(&self.generation.database, exchange)?;
+                let standing = super::ledger::records::standing(&self.generation.database, exchange)?;
                 Ok(standing.map(|standing| standing.round))
             }
         }
@@ -333,7 +333,7 @@ mod tests {
 
     use super::*;
     use crate::store::DataDirOwner;
-    use crate::store::ledger::BLOCKS;
+    use crate::store::ledger::records::BLOCKS;
 
     fn home(path: &std::path::Path) -> LedgerOpenOptions {
         let identity = DataDirOwner { node: "alpha".into(), cluster: ClusterId::new([1; 32]) };

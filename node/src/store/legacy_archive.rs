@@ -8,7 +8,7 @@ use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::threshold_signing::Token;
 
-use super::ledger::{CERTIFICATES, EXCHANGES, exchange};
+use super::ledger::records::{CERTIFICATES, EXCHANGES, exchange};
 use super::{ColumnFamilySpec, Database, Error, MemoryBudget, Order};
 use crate::ledger::DecidedMailRecord;
 

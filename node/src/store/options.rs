@@ -31,6 +31,11 @@ impl MemoryBudget {
         Self { cache: Cache::new_lru_cache(bytes), bytes }
     }
 
+    /// The bytes in use.
+    pub(super) fn used(&self) -> usize {
+        self.cache.get_usage()
+    }
+
     pub(super) fn database_options(&self) -> Options {
         let mut options = self.column_options(Filters::Files);
         // Not shared: a manager only flushes the database that is being written. If others had used up its limit, that
@@ -89,7 +94,7 @@ impl Default for MemoryBudget {
 
 impl fmt::Debug for MemoryBudget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Memory").field("used", &self.cache.get_usage()).finish_non_exhaustive()
+        f.debug_struct("Memory").field("used", &self.used()).finish_non_exhaustive()
     }
 }
 
@@ -145,9 +150,9 @@ mod tests {
         drop(db);
         let db = Database::open(&path, &[A], &memory).unwrap();
         let grown = |get: &dyn Fn(u32) -> Option<Vec<u8>>| {
-            let before = memory.cache.get_usage();
+            let before = memory.used();
             (0..1000).for_each(|key| assert_eq!(get(key), Some(value(key))));
-            memory.cache.get_usage() - before
+            memory.used() - before
         };
         let once = grown(&|key| db.get_once(A, key.to_be_bytes()).unwrap());
         let scanned = grown(&|key| {

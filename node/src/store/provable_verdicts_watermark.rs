@@ -6,7 +6,7 @@
 
 use fairpost_proto::ids::Digest;
 
-use super::ledger::{META, block};
+use super::ledger::records::{META, block};
 use super::{Database, Durability, Error, Ledger, WriteMode, WriteOps};
 
 const PROVED: &[u8] = b"proved";

@@ -6,7 +6,7 @@ use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::revocation::ApprovedRevocation;
 use parking_lot::RwLock;
 
-use super::ledger::META;
+use super::ledger::records::META;
 use super::{Database, Error, Order, WriteOps};
 
 /// Before the SHA-256 of a certificate: how it was revoked.

@@ -3,7 +3,7 @@
 use fairpost_proto::ids::{Digest, ExchangeId};
 use fairpost_proto::verdict_leaf::VotingRound;
 
-use super::ledger::of_round;
+use super::ledger::records::of_round;
 use super::{Error, Ledger};
 use crate::ledger::{DecidedMailRecord, LedgerState, VerdictBlock};
 

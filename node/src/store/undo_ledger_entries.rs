@@ -6,7 +6,7 @@ use bytes::Bytes;
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::verdict_leaf::VotingRound;
 
-use super::ledger::{
+use super::ledger::records::{
     BLOCKS, DROPPED, EARLIER, EXCHANGES, MEMBERSHIP, META, POSITION, STATE, TAKEN, VOUCHERS, state_at,
 };
 use super::{Durability, Error, Ledger, Order, WriteOps, provable_verdicts_watermark, revocations};

@@ -14,7 +14,7 @@ use tracing::warn;
 use super::{Error, StateImporter};
 use crate::history_replication;
 use crate::host::background_work;
-use crate::ledger::{DecidedMails as _, PreviousEpochState as _};
+use crate::ledger::PreviousEpochState as _;
 use crate::members::error;
 use crate::reconfiguration::backoff::Backoff;
 use crate::signing;
@@ -169,12 +169,8 @@ impl StateExporter {
             while let Some(from) = next {
                 let (ledger, witness) = (self.ledger.clone(), self.witness.clone());
                 let read = move || {
-                    let (IdPage { ids, next }, mut lacking) =
-                        (witness.exchange_ids(index, &from)?, Vec::new());
-                    for id in ids {
-                        lacking.extend(ledger.standing(&id)?.is_none().then_some(id));
-                    }
-                    Ok::<_, Error>(IdPage { ids: lacking, next })
+                    let IdPage { ids, next } = witness.exchange_ids(index, &from)?;
+                    Ok::<_, Error>(IdPage { ids: ledger.lacking(ids)?, next })
                 };
                 let page = background_work::spawn_for(size, read).await??;
                 outside.extend(page.ids);

@@ -1,0 +1,121 @@
+//! A consistent view of the ledger, from which a Raft snapshot is sent.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use super::Ledger;
+use super::records::{BLOCKS, MEMBERSHIP, META, POSITION, STATE, block, of_round, parse, state_at};
+use crate::ledger::{LedgerPosition, LedgerState, VerdictBlock};
+use crate::store::ledger_replacement::Generation;
+use crate::store::{Error, Order};
+
+impl Ledger {
+    /// All that the rest can be rebuilt from, as it is now, to be read later.
+    pub fn records(&self) -> Result<LedgerReadView, Error> {
+        self.0.read.fetch_add(1, Ordering::SeqCst);
+        let (generation, read) = (self.generation(), Reading(Arc::clone(&self.0.read)));
+        let (state, position, membership) = {
+            let view = generation.database.view();
+            (view.get(META, STATE)?, view.get(META, POSITION)?, view.get(META, MEMBERSHIP)?)
+        };
+        let state = match state {
+            Some(bytes) => parse(&generation.database, LedgerState::parse(&bytes))?,
+            None => LedgerState::empty(),
+        };
+        Ok(LedgerReadView { generation, state, position, membership, _read: read })
+    }
+}
+
+/// Counts a reader as long as it is there.
+struct Reading(Arc<AtomicUsize>);
+
+impl Drop for Reading {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+pub struct LedgerReadView {
+    generation: Arc<Generation>,
+    state: LedgerState,
+    /// Up to where Raft's log was applied, in the consensus layer's own encoding.
+    pub position: Option<Vec<u8>>,
+    /// The last membership that it set.
+    pub membership: Option<Vec<u8>>,
+    _read: Reading,
+}
+
+impl LedgerReadView {
+    /// Sequence of the last entry that they have.
+    pub const fn sequence(&self) -> u64 {
+        self.state.sequence
+    }
+
+    /// The same, as they were after an earlier entry, when Raft's log was applied as far as `position`.
+    /// Only signed bytes that were dropped since are not there any more.
+    ///
+    /// # Errors
+    ///
+    /// If there is no such entry, or the disk fails.
+    pub fn up_to(self, sequence: u64, position: &[u8]) -> Result<Self, Error> {
+        let state = state_at(&self.generation.database, sequence)?;
+        Ok(Self { state, position: Some(position.to_vec()), ..self })
+    }
+
+    /// Hands every record to `sink`: first the state; then each block, followed at once by its exchanges. Blocks never
+    /// change once they are written, and each exchange is there as each round had it, so this may take its time.
+    ///
+    /// Of what the reader has already nothing comes but up to where it goes, if it is of this ledger.
+    pub fn read<E: From<Error>>(
+        &self,
+        held: Option<LedgerPosition>,
+        sink: &mut dyn FnMut(Record<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let database = &self.generation.database;
+        sink(Record::State(&self.state.to_bytes()))?;
+        let held = match held {
+            Some(held) if self.begins_with(&held)? => held,
+            _ => LedgerPosition { sequence: 0, exchanges: 0, history: LedgerState::empty().history },
+        };
+        if held.sequence > 0 {
+            sink(Record::Held(&held.to_bytes()))?;
+        }
+        let (first, end) = (held.sequence.to_be_bytes(), self.state.sequence.saturating_add(1).to_be_bytes());
+        for stored in database.range(BLOCKS, &first, Some(&end), Order::Ascending)? {
+            let bytes = stored?.1;
+            let block = parse(database, VerdictBlock::parse(&bytes))?;
+            let there = if block.sequence == held.sequence { held.exchanges as usize } else { 0 };
+            if block.sequence > held.sequence {
+                sink(Record::Block(&bytes))?;
+            }
+            for leaf in block.leaves.iter().skip(there) {
+                let missing = || Error::Corrupt {
+                    path: database.path().to_owned(),
+                    reason: format!(
+                        "ledger block {} refers to exchange {}, whose record is missing",
+                        block.sequence, leaf.exchange
+                    ),
+                };
+                let (exchange, _) = of_round(database, &leaf.exchange, leaf.round)?.ok_or_else(missing)?;
+                sink(Record::Exchange(&exchange.to_bytes()))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn begins_with(&self, held: &LedgerPosition) -> Result<bool, Error> {
+        let there = (1..=self.state.sequence).contains(&held.sequence);
+        let block = if there { block(&self.generation.database, held.sequence)? } else { None };
+        Ok(block.is_some_and(|block| block.history == held.history))
+    }
+}
+
+/// A record that a snapshot carries, as it is stored.
+#[derive(Clone, Copy, Debug)]
+pub enum Record<'b> {
+    Block(&'b [u8]),
+    Exchange(&'b [u8]),
+    State(&'b [u8]),
+    /// What does not come, because the receiver has it: up to where ([`LedgerPosition`]).
+    Held(&'b [u8]),
+}

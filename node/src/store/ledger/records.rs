@@ -1,0 +1,244 @@
+//! The ledger's column families and keys, and the reading and writing of single records.
+
+use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
+use fairpost_proto::merkle::{MerkleFrontier, MerkleNodeSource};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
+
+use crate::ledger::{
+    AppliedEntry, DecidedMailRecord, DecidedMailStatus, LedgerState, Progress, VerdictBlock,
+};
+use crate::store::{ColumnFamilySpec, Database, Error, WriteOps, compact_mail_record, revocations};
+
+/// Each exchange as its last round has it.
+pub(in crate::store) const EXCHANGES: ColumnFamilySpec = ColumnFamilySpec::searched_often("exchanges");
+/// Exchanges as earlier rounds had them, by exchange and round.
+pub(in crate::store) const EARLIER: ColumnFamilySpec = ColumnFamilySpec::new("earlier");
+pub(in crate::store) const CERTIFICATES: ColumnFamilySpec = ColumnFamilySpec::new("certificates");
+pub(in crate::store) const BLOCKS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("blocks");
+pub(super) const NODES: ColumnFamilySpec = ColumnFamilySpec::unfiltered("nodes");
+pub(in crate::store) const TOKENS: ColumnFamilySpec = ColumnFamilySpec::new("tokens");
+pub(in crate::store) const META: ColumnFamilySpec = ColumnFamilySpec::new("meta");
+
+pub(in crate::store) const STATE: &[u8] = b"state";
+pub(in crate::store) const POSITION: &[u8] = b"position";
+pub(in crate::store) const MEMBERSHIP: &[u8] = b"membership";
+/// Sequence of the last entry that came by snapshot.
+pub(in crate::store) const TAKEN: &[u8] = b"taken";
+/// The votes of a quorum on that entry.
+pub(in crate::store) const VOUCHERS: &[u8] = b"vouchers";
+pub(super) const PROBE: &[u8] = b"probe";
+/// Sequence of the first block whose exchanges still have their signed bytes.
+pub(in crate::store) const DROPPED: &[u8] = b"dropped";
+
+/// The evidence log's nodes in a database.
+pub(super) struct Tree<'d>(pub(super) &'d Database);
+
+impl MerkleNodeSource for Tree<'_> {
+    fn node(&self, level: u8, index: u64) -> Option<Digest> {
+        let bytes = self.0.get(NODES, node_key(level, index)).ok()??;
+        Digest::from_slice(&bytes)
+    }
+}
+
+/// Where the ledger stood after the entry `to`.
+pub(in crate::store) fn state_at(database: &Database, to: u64) -> Result<LedgerState, Error> {
+    if to == 0 {
+        return Ok(LedgerState::empty());
+    }
+    let corrupt = |reason: String| Error::Corrupt { path: database.path().to_owned(), reason };
+    let missing = || corrupt(format!("block {to} is missing"));
+    let VerdictBlock { head, history, time, log_size, raised, .. } =
+        block(database, to)?.ok_or_else(missing)?;
+    let log = MerkleFrontier::at(&Tree(database), log_size).map_err(|error| corrupt(error.to_string()))?;
+    Ok(LedgerState { sequence: to, head, history, time, log, raised })
+}
+
+/// How the exchange stands, if it is decided.
+pub(in crate::store) fn standing(
+    database: &Database,
+    id: &ExchangeId,
+) -> Result<Option<DecidedMailStatus>, Error> {
+    let bytes = database.get(EXCHANGES, id.as_bytes())?;
+    bytes.map(|bytes| parse(database, compact_mail_record::standing(*id, &bytes))).transpose()
+}
+
+pub(in crate::store) fn exchange(
+    database: &Database,
+    id: &ExchangeId,
+) -> Result<Option<DecidedMailRecord>, Error> {
+    read(database, EXCHANGES, id.as_bytes(), id)
+}
+
+/// The record under this key, with its certificates.
+pub(super) fn read(
+    database: &Database,
+    column: ColumnFamilySpec,
+    key: &[u8],
+    id: &ExchangeId,
+) -> Result<Option<DecidedMailRecord>, Error> {
+    let attempt = || database.get(column, key)?.map(|record| unpack(database, id, &record)).transpose();
+    // Retention may drop the record, and then its certificates, between the two reads.
+    attempt().or_else(|_| attempt())
+}
+
+/// The exchange as this round had it, and the column that has it.
+pub(in crate::store) fn of_round(
+    database: &Database,
+    id: &ExchangeId,
+    round: VotingRound,
+) -> Result<Option<(DecidedMailRecord, ColumnFamilySpec)>, Error> {
+    let last = exchange(database, id)?.map(|exchange| (exchange, EXCHANGES));
+    if let Some((exchange, _)) = &last
+        && exchange.leaf.round != round
+    {
+        return Ok(read(database, EARLIER, &round_key(id, round), id)?.map(|exchange| (exchange, EARLIER)));
+    }
+    Ok(last)
+}
+
+fn unpack(database: &Database, id: &ExchangeId, record: &[u8]) -> Result<DecidedMailRecord, Error> {
+    let mut certificate = |digest: &Digest| {
+        let missing = || Error::Corrupt {
+            path: database.path().to_owned(),
+            reason: format!("certificate {digest} of exchange {id} is missing"),
+        };
+        database.get_shared(CERTIFICATES, digest.as_bytes())?.ok_or_else(missing).map_err(Unpacking::Store)
+    };
+    match compact_mail_record::unpack(*id, record, &mut certificate) {
+        Ok(exchange) => Ok(exchange),
+        Err(Unpacking::Store(error)) => Err(error),
+        Err(Unpacking::Record(error)) => parse(database, Err(error)),
+    }
+}
+
+/// Why an exchange was not put together.
+enum Unpacking {
+    Store(Error),
+    Record(crate::ledger::Error),
+}
+
+impl From<crate::ledger::Error> for Unpacking {
+    fn from(error: crate::ledger::Error) -> Self {
+        Self::Record(error)
+    }
+}
+
+impl From<Error> for Unpacking {
+    fn from(error: Error) -> Self {
+        Self::Store(error)
+    }
+}
+
+pub(super) fn put_applied(
+    ops: &mut WriteOps,
+    database: &Database,
+    applied: &AppliedEntry,
+) -> Result<(), Error> {
+    ops.put(META, STATE, applied.state.to_bytes());
+    put_block(ops, &applied.block);
+    put_nodes(ops, &applied.nodes);
+    applied.exchanges.iter().try_for_each(|exchange| put_exchange(ops, database, exchange))
+}
+
+pub(in crate::store) fn put_block(ops: &mut WriteOps, block: &VerdictBlock) {
+    ops.put(BLOCKS, block.sequence.to_be_bytes(), block.to_bytes());
+    revocations::put(ops, &block.revocations, block.time);
+}
+
+pub(in crate::store) fn put_nodes(ops: &mut WriteOps, nodes: &[(u8, u64, Digest)]) {
+    for (level, index, hash) in nodes {
+        ops.put(NODES, node_key(*level, *index), hash.as_bytes().to_vec());
+    }
+}
+
+/// Puts an exchange as its last round has it. How the round before had it stays, beside it; that must be in the database
+/// already.
+pub(in crate::store) fn put_exchange(
+    ops: &mut WriteOps,
+    database: &Database,
+    exchange: &DecidedMailRecord,
+) -> Result<(), Error> {
+    let Leaf { exchange: id, round, .. } = exchange.leaf;
+    if round > VotingRound::FIRST
+        && let Some(record) = database.get(EXCHANGES, id.as_bytes())?
+    {
+        let before = parse(database, compact_mail_record::standing(id, &record))?;
+        ops.put(EARLIER, round_key(&id, before.round), record);
+    }
+    put_record(ops, database, EXCHANGES, exchange)
+}
+
+/// Certificates that the database has already are not written again.
+pub(in crate::store) fn put_record(
+    ops: &mut WriteOps,
+    database: &Database,
+    column: ColumnFamilySpec,
+    exchange: &DecidedMailRecord,
+) -> Result<(), Error> {
+    let Leaf { exchange: id, round, .. } = exchange.leaf;
+    let key = if column == EARLIER { round_key(&id, round) } else { id.as_bytes().to_vec() };
+    let packed = compact_mail_record::pack(exchange);
+    for (digest, certificate) in packed.certificates {
+        if database.get(CERTIFICATES, digest.as_bytes())?.is_none() {
+            ops.put(CERTIFICATES, digest.as_bytes(), certificate.to_vec());
+        }
+    }
+    ops.put(column, key, packed.record);
+    Ok(())
+}
+
+pub(super) fn stored_state(database: &Database) -> Result<LedgerState, Error> {
+    match database.get(META, STATE)? {
+        Some(bytes) => parse(database, LedgerState::parse(&bytes)),
+        None => Ok(LedgerState::empty()),
+    }
+}
+
+/// Where this database ends; none before its first entry.
+pub(in crate::store) fn progress(database: &Database) -> Result<Option<Progress>, Error> {
+    let state = stored_state(database)?;
+    let last = block(database, state.sequence)?;
+    Ok(last.map(|last| Progress::behind(state, &last)))
+}
+
+/// That the ledger stands where its blocks end. Those of a snapshot are written first, and where it stands last.
+pub(super) fn check_end(database: &Database, state: &LedgerState) -> Result<(), Error> {
+    let last = database.last(BLOCKS)?.and_then(|(key, _)| <[u8; 8]>::try_from(&*key).ok());
+    let (stands, last) = (state.sequence, last.map_or(0, u64::from_be_bytes));
+    if stands == last {
+        return Ok(());
+    }
+    let reason = format!("the ledger is applied up to entry {stands}, but has blocks up to entry {last}");
+    Err(Error::Corrupt { path: database.path().to_owned(), reason })
+}
+
+fn node_key(level: u8, index: u64) -> Vec<u8> {
+    [&[level][..], &index.to_be_bytes()].concat()
+}
+
+fn round_key(exchange: &ExchangeId, round: VotingRound) -> Vec<u8> {
+    [&exchange.as_bytes()[..], &round.get().to_be_bytes()].concat()
+}
+
+pub(super) fn token_key(exchange: &ExchangeId, verdict: Verdict) -> Vec<u8> {
+    [&exchange.as_bytes()[..], &[verdict.code()]].concat()
+}
+
+/// What the entry with this sequence added.
+pub(in crate::store) fn block(database: &Database, sequence: u64) -> Result<Option<VerdictBlock>, Error> {
+    parse_block(database, database.get(BLOCKS, sequence.to_be_bytes())?)
+}
+
+pub(super) fn parse_block(
+    database: &Database,
+    bytes: Option<Vec<u8>>,
+) -> Result<Option<VerdictBlock>, Error> {
+    bytes.map(|bytes| parse(database, VerdictBlock::parse(&bytes))).transpose()
+}
+
+pub(in crate::store) fn parse<T>(
+    database: &Database,
+    record: Result<T, crate::ledger::Error>,
+) -> Result<T, Error> {
+    record.map_err(|error| Error::Corrupt { path: database.path().to_owned(), reason: error.to_string() })
+}

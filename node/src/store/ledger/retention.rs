@@ -1,0 +1,84 @@
+//! Drops the senders' and recipients' signed messages from the ledger after the retention period.
+
+use std::sync::atomic::Ordering;
+
+use fairpost_proto::ids::{Span, Timestamp};
+
+use super::Ledger;
+use super::records::{BLOCKS, DROPPED, META, of_round, parse, put_record};
+use crate::ledger::VerdictBlock;
+use crate::store::{Database, Durability, Error, Order, WriteMode, WriteOps};
+
+/// What a step of dropping did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RetentionProgress {
+    /// How many exchanges lost their signed bytes.
+    pub dropped: usize,
+    /// Whether more may be due.
+    pub more: bool,
+}
+
+impl Ledger {
+    /// The first entry whose signed bytes may be here: those of all before it were dropped.
+    pub fn kept_from(&self) -> Result<u64, Error> {
+        kept_from(&self.generation().database)
+    }
+
+    /// The time by which retention goes: the ledger's own, unless it was advanced.
+    pub fn retention_time(&self) -> Timestamp {
+        let advanced = Timestamp::from_millis(self.0.advanced.load(Ordering::SeqCst));
+        self.0.state.read().time.max(advanced.unwrap_or(Timestamp::EPOCH))
+    }
+
+    /// Has retention go on in a ledger that gets no more entries. It is not stored.
+    pub fn advance_retention_time(&self, now: Timestamp) {
+        self.0.advanced.fetch_max(now.millis(), Ordering::SeqCst);
+    }
+
+    /// Drops the signed bytes of exchanges whose verdict is older than `retention`, by [`Self::retention_time`]; looks
+    /// at so many exchanges, and a block more. Does nothing while a snapshot is read: it promises what was there when
+    /// it began.
+    pub async fn drop_due(&self, retention: Span, most: usize) -> Result<RetentionProgress, Error> {
+        if self.check_room(WriteMode::NothingNew).is_err() {
+            return Ok(RetentionProgress { dropped: 0, more: false });
+        }
+        let _changing = self.0.changing.lock().await;
+        let (generation, now) = (self.generation(), self.retention_time());
+        let database = &generation.database;
+        let mut step = RetentionProgress { dropped: 0, more: false };
+        if self.0.read.load(Ordering::SeqCst) > 0 {
+            return Ok(step);
+        }
+        let (mut ops, mut seen) = (WriteOps::new(), 0);
+        let from = kept_from(database)?;
+        for stored in database.range(BLOCKS, &from.to_be_bytes(), None, Order::Ascending)? {
+            let block = parse(database, VerdictBlock::parse(&stored?.1))?;
+            if block.leaves.iter().map(|leaf| leaf.time).fold(block.time, Timestamp::max).plus(retention)
+                > now
+            {
+                break;
+            }
+            if seen >= most {
+                step.more = true;
+                break;
+            }
+            for leaf in &block.leaves {
+                seen += 1;
+                let held = of_round(database, &leaf.exchange, leaf.round)?;
+                if let Some((exchange, column)) = held.filter(|(held, _)| held.dropped.is_none()) {
+                    put_record(&mut ops, database, column, &exchange.drop_bytes(now))?;
+                    step.dropped += 1;
+                }
+            }
+            ops.put(META, DROPPED, block.sequence.saturating_add(1).to_be_bytes().to_vec());
+        }
+        if !ops.is_empty() {
+            generation.writer.write(ops, Durability::Buffered).await?;
+        }
+        Ok(step)
+    }
+}
+
+fn kept_from(database: &Database) -> Result<u64, Error> {
+    Ok(database.get(META, DROPPED)?.map_or(1, |bytes| bytes.try_into().map_or(1, u64::from_be_bytes)))
+}
