@@ -85,7 +85,7 @@ impl PeerLinks for Peers {
                     debug!(
                         index,
                         status = describe(&status),
-                        "failed to send a member the signed reports that the leader is suspected of being faulty"
+                        "failed to tell another member that the leader is suspected of being faulty"
                     );
                 }
             }

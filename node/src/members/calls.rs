@@ -139,7 +139,7 @@ impl MemberClients {
                     debug!(
                         index,
                         status = describe(&status),
-                        "failed to send a member the signed reports that the leader is suspected of being faulty"
+                        "failed to tell another member that the leader is suspected of being faulty"
                     );
                 }
             }

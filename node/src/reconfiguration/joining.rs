@@ -60,8 +60,8 @@ pub enum Error {
     #[error(transparent)]
     Share(#[from] keys::Error),
     #[error(
-        "this server is not a member yet, so it cannot sign the new cluster configuration: except in a disaster \
-         recovery, the previous members sign it"
+        "this server is still joining, and a joining server signs the new cluster configuration only in a disaster \
+         recovery"
     )]
     NoLoss,
     #[error("this server's previous key share is encrypted: unlock it with `fairpostctl share open`")]
