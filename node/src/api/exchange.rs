@@ -1,5 +1,6 @@
 //! The service for senders and recipients, within one epoch. [`epoch_router`] finds the epoch.
 
+mod denials;
 pub mod early_load_shedding;
 pub mod epoch_router;
 mod forward;

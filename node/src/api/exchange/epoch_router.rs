@@ -27,10 +27,11 @@ use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::request::Method;
 use futures::stream::{self, BoxStream, StreamExt as _};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status};
 
-use super::forward::{EpochDirection, Forwarder};
+use super::denials::is_denial;
+use super::forward::{EpochDirection, Forwarder, is_from_legacy_server};
 use super::{dropped_by_policy, request_timeout, state};
 use crate::api::admission::{Admission, Client};
 use crate::api::epoch_routing::{ActiveEngine, EnginesByEpoch, not_begun};
@@ -59,17 +60,27 @@ enum Route {
 
 /// Answers a unary call by its route; `$stored` makes the answer from the history.
 macro_rules! routed {
-    ($router:ident, $request:ident, $call:ident, $method:expr, $stored:expr) => {
-        match $router.route($method, &$request).await? {
-            Route::Engine(engine) => engine.exchange.$call($request).await,
-            Route::History(record) => Ok(Response::new($stored(*record))),
-            Route::Forward(forwarding) => {
-                let limit = request_timeout(&$request, $router.limit);
-                let call = async |mut client: super::forward::Client, request| client.$call(request).await;
-                Box::pin(forwarding.ask($request.into_inner(), limit, false, call)).await
+    ($router:ident, $request:ident, $call:ident, $method:expr, $stored:expr) => {{
+        let (started, limit) = (Instant::now(), request_timeout(&$request, $router.limit));
+        let (forwarding, message) = match $router.route($method, &$request).await? {
+            Route::History(record) => return Ok(Response::new($stored(*record))),
+            Route::Forward(forwarding) => (forwarding, $request.into_inner()),
+            Route::Engine(engine) => {
+                // Only a cluster with several epochs forwards.
+                if !is_from_legacy_server(&$request) || !engine.contact.ledger.tenure().is_bounded() {
+                    return engine.exchange.$call($request).await;
+                }
+                let message = $request.get_ref().clone();
+                let answer = Box::pin(engine.exchange.$call($request)).await;
+                match is_denial(&answer).then(|| Forwarder::confirming(&$router.history, &engine)).flatten() {
+                    Some(confirming) => (confirming, message),
+                    None => return answer,
+                }
             }
-        }
-    };
+        };
+        let call = async |mut client: super::forward::Client, request| client.$call(request).await;
+        Box::pin(forwarding.ask(message, limit.saturating_sub(started.elapsed()), false, call)).await
+    }};
 }
 
 impl ExchangeRouter {
