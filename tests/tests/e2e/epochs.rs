@@ -1,6 +1,7 @@
 //! From one epoch of a cluster to the next, by real processes.
 
 mod closings;
+mod forwarding;
 mod hand_over;
 mod interrupted;
 mod retire;

@@ -1,0 +1,49 @@
+//! Requests that a server of another epoch has forwarded.
+
+use fairpost::sealed_mail::SealedMail;
+use fairpost_api::v1::State;
+use fairpost_api::v1::exchange_client::ExchangeClient;
+use fairpost_proto::ids::Protocol;
+use fairpost_proto::request::Method;
+use fairpost_tests::{Cluster, People, Settings, envelope, eventually, open, request, undecided};
+use tonic::{Code, Request};
+
+use super::hand_over::client;
+use super::{HOUR, launched};
+
+/// Asks n4 for the status as a server of version 0.1.0-2 in epoch 1 does, which passes on whatever it is told.
+async fn forwarded_status(cluster: &Cluster, people: &People, sealed: &SealedMail) -> Result<State, Code> {
+    let (nro, channel) = (sealed.nro(), cluster.channel(3).unwrap());
+    let asked = request(cluster.trust.cluster(), Method::Status, nro, None);
+    let mut forwarded = Request::new(envelope(&people.sender, asked, nro.bytes(), None).unwrap());
+    for (name, epoch) in [("fairpost-from-epoch", 1), ("fairpost-for-epoch", 0)] {
+        forwarded.metadata_mut().insert(name, epoch.into());
+    }
+    let answer = ExchangeClient::new(channel).get_status(forwarded).await;
+    answer.map(|outcome| outcome.get_ref().state()).map_err(|status| status.code())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lagging_members_deny_nothing_to_legacy_forwarders() {
+    // The next epoch begins long after the test, so the old servers keep their mails.
+    let mut old = Cluster::start(Settings { skew_millis: 300_000, ..Settings::default() }).await.unwrap();
+    let people = People::new(&old).unwrap();
+    let seal = || people.seal(&old, Protocol::Cmp2, HOUR).unwrap();
+    let (mut opened, unopened) = (seal(), seal());
+    let _new = launched(&old, &["n1", "n2", "n3", "n4"]).await;
+
+    old.stop(3).await.unwrap();
+    open(&client(&old, 0), &people, &mut opened).await.unwrap();
+    (0..3).for_each(|server| old.kill(server).unwrap());
+    old.launch(3).unwrap();
+    let (channel, cluster) = (old.channel(3).unwrap(), old.trust.cluster());
+    let lags = async || undecided(&channel, cluster, &people.sender, opened.nro()).await.ok()?.then_some(());
+    eventually("a server that lacks the verdict", lags).await.unwrap();
+    assert_ne!(forwarded_status(&old, &people, &opened).await, Ok(State::Undecided));
+
+    (0..2).for_each(|server| old.launch(server).unwrap());
+    for (sealed, expected) in [(&opened, State::Released), (&unopened, State::Undecided)] {
+        let answered = async || forwarded_status(&old, &people, sealed).await.ok();
+        assert_eq!(eventually("an answer", answered).await.unwrap(), expected);
+    }
+}
