@@ -186,8 +186,9 @@ async fn a_cancelled_change_is_never_applied() {
     let open = ["share", "open", "--config", &config, "--timeout", "60", "--passphrase-file", &passphrase];
     ctl(0, &open).await;
     ctl(0, &["change", "apply", "--dir", &dir, &change]).await;
-    let share =
-        std::fs::read_to_string(Path::new(&config).with_file_name("data/epochs/1/share.toml")).unwrap();
+    // A quorum completes the change, and n1 is the slowest: it encrypts its share.
+    let share = Path::new(&config).with_file_name("data/epochs/1/share.toml");
+    let share = eventually("n1's new share", async || std::fs::read_to_string(&share).ok()).await.unwrap();
     assert!(share.contains("encrypted_share"), "it does not lie in clear");
     fine(&dir).await;
 
