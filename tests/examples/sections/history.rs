@@ -20,11 +20,12 @@ use fairpost_proto::vote::Vote;
 use fairpost_tests::{Cluster, Settings, begun, binary, peak_memory};
 use rand::rngs::OsRng;
 
-use super::{BLOCK, CLIENTS, LOAD_SECONDS, PEOPLE, TURNS, cores, filled, foreground_rate, launch, median};
+use super::{BLOCK, CLIENTS, PEOPLE, TURNS, cores, filled, foreground_rate, launch, median};
 
 /// So many exchanges each core verifies for the bound, with their tokens in batches of [`BATCH`].
 const SAMPLE: usize = 4096;
 const BATCH: usize = 1024;
+const LOAD_SECONDS: u64 = 20;
 /// How often a member is asked what it holds, and how long that may stay the same.
 const POLL: Duration = Duration::from_millis(100);
 const STALLED: Duration = Duration::from_secs(600);
@@ -155,31 +156,52 @@ async fn foreground(cluster: &mut Cluster) -> anyhow::Result<String> {
     has_begun.await;
     let others = settled(cluster, 2).await;
     signal("-CONT").and(others)?;
-    until(cluster, newcomer, 0, |holding| holding.verdicts > 0).await?;
-    // Right after a change, connections and caches are cold.
-    foreground_rate(cluster, 1).await?;
-    let mut during = Vec::new();
-    while during.len() < TURNS {
-        let rate = foreground_rate(cluster, LOAD_SECONDS).await?;
-        if is_archived(&until(cluster, newcomer, 0, |holding| holding.verdicts > 0).await?) {
-            break;
-        }
-        during.push(rate);
-    }
+    let during = steady_rates(cluster, newcomer, |holding| holding.state() == HoldingState::Fetching).await?;
     if during.is_empty() {
         return Ok("The rate during a catch-up was not measured: the catch-up ended too early.".into());
     }
     until(cluster, newcomer, 0, is_archived).await?;
-    let mut without = Vec::new();
-    for _ in 0..during.len() {
-        without.push(foreground_rate(cluster, LOAD_SECONDS).await?);
-    }
-    let (turns, during, without) = (during.len(), median(during), median(without));
+    let without = steady_rates(cluster, newcomer, is_archived).await?;
+    let mean = |rates: &[f64]| rates.iter().sum::<f64>() / rates.len() as f64;
+    let (seconds, during, without) = (during.len(), mean(&during), mean(&without));
     Ok(format!(
         "With {CLIENTS} clients the cluster decides {without:.0} exchanges/s, and {during:.0} while a new member catches \
-         up: {:.2} of its rate. Each is the median of turns of {LOAD_SECONDS} s, of which the catch-up outlasted {turns}.",
+         up: {:.2} of its rate. Load and catch-up overlapped for {seconds} s.",
         during / without
     ))
+}
+
+/// Runs the load. Returns the verdicts of each second in which it ran throughout, and in which this member's holding of
+/// epoch 0 was as wanted. The load pauses to prepare mails, and a catch-up may end at any time.
+async fn steady_rates(
+    cluster: &Cluster,
+    member: usize,
+    wanted: fn(&Holding) -> bool,
+) -> anyhow::Result<Vec<f64>> {
+    let mut samples = Vec::new();
+    let sample = async {
+        loop {
+            if let Ok(status) = cluster.status(member).await {
+                let epochs = status.history.unwrap_or_default().epochs;
+                let is_wanted = epochs.iter().any(|holding| holding.epoch == 0 && wanted(holding));
+                samples.push((Instant::now(), status.evidence_log_size, is_wanted));
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    };
+    tokio::select! {
+        ended = foreground_rate(cluster, LOAD_SECONDS) => ended?,
+        never = sample => never,
+    };
+    let steady = samples.windows(4).filter_map(|window| match *window {
+        [(_, before, _), (start, first, true), (end, last, true), (_, after, _)]
+            if before < first && last < after =>
+        {
+            Some((last - first) as f64 / (end - start).as_secs_f64())
+        }
+        _ => None,
+    });
+    Ok(steady.collect())
 }
 
 /// Saves a backup. Returns the bound, and how `backup verify` did.

@@ -16,7 +16,6 @@ const BLOCK: usize = 64;
 const PEOPLE: usize = 1000;
 /// The foreground load.
 const CLIENTS: usize = 64;
-const LOAD_SECONDS: u64 = 5;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
