@@ -110,6 +110,11 @@ pub enum Error {
     /// Nothing was measured.
     #[error("the cluster answered no test mail within {0:?}; run the benchmark for longer")]
     Nothing(Duration),
+    /// Every run used up its prepared exchanges before one was answered in the measured time.
+    #[error(
+        "the load used up all {0} prepared test mails before the measurement began: lower the rate or the warm-up"
+    )]
+    Exhausted(usize),
     /// The runtime does not start, or a task of it ended early.
     #[error("can't start the async runtime: {0}")]
     Runtime(String),
@@ -215,7 +220,7 @@ impl<'a> CryptoBenchmark<'a> {
         let checked = self.check(&nodes, &runs).await?;
         let answered = runs.iter().map(|run| run.done.len()).sum();
         let again = runs.iter().map(|run| run.again).sum();
-        let Some(Run { done, mut lost, clock, .. }) = runs.pop() else {
+        let Some(Run { exchanges, done, mut lost, clock, .. }) = runs.pop() else {
             return Err(crypto_throughput_limit::Error::Nothing.into());
         };
         bound.measure_tokens(aggregate::whole(clock.token_batch()))?;
@@ -223,7 +228,7 @@ impl<'a> CryptoBenchmark<'a> {
         let counted: Vec<CompletedExchange> =
             done.into_iter().filter(|done| done.at >= clock.started && done.at <= clock.stopped).collect();
         if counted.is_empty() {
-            return Err(Error::Nothing(clock.stopped - clock.started));
+            return Err(no_result(self.options.until, clock.stopped - clock.started, exchanges.len()));
         }
         let (sync, certificates) = (crypto_throughput_limit::median(&syncs), self.people.certificates());
         lost.retain(|(at, _)| (clock.started..=clock.stopped).contains(at));
@@ -416,9 +421,25 @@ fn next_supply(exhausted: usize, expected: f64, in_flight: usize) -> usize {
     ((expected * MARGIN) as usize + 2 * in_flight).max(2 * exhausted)
 }
 
+/// Why a run with this many prepared exchanges counted none in the `measured` time.
+fn no_result(until: StopCondition, measured: Duration, supply: usize) -> Error {
+    match until {
+        StopCondition::Elapsed(wanted) if measured < wanted => Error::Exhausted(supply),
+        _ => Error::Nothing(measured),
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use super::next_supply;
+    use super::*;
+
+    #[test]
+    fn an_exhausted_supply_is_named_as_such() {
+        let (wanted, cut_short) = (Duration::from_secs(8), Duration::from_micros(10));
+        let until = StopCondition::Elapsed(wanted);
+        assert!(matches!(no_result(until, cut_short, 500), Error::Exhausted(500)));
+        assert!(matches!(no_result(until, wanted, 500), Error::Nothing(_)));
+    }
 
     #[test]
     fn the_supply_grows_even_without_answers() {
