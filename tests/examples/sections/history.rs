@@ -165,8 +165,8 @@ async fn foreground(cluster: &mut Cluster) -> anyhow::Result<String> {
     let mean = |rates: &[f64]| rates.iter().sum::<f64>() / rates.len() as f64;
     let (seconds, during, without) = (during.len(), mean(&during), mean(&without));
     Ok(format!(
-        "With {CLIENTS} clients the cluster decides {without:.0} exchanges/s, and {during:.0} while a new member catches \
-         up: {:.2} of its rate. Load and catch-up overlapped for {seconds} s.",
+        "With {CLIENTS} clients the cluster decides {without:.0} exchanges/s, and {during:.0} while a new member \
+         catches up: {:.2} of its rate. Load and catch-up overlapped for {seconds} s.",
         during / without
     ))
 }

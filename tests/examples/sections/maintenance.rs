@@ -32,8 +32,9 @@ async fn upgrades() -> anyhow::Result<String> {
     }
     let [restart, upgrade] = pauses.map(median);
     Ok(format!(
-        "\nWhile four servers of 0.1.0 are drained and restarted one after the other, the longest wait for an open mail is {restart:.2} s. \
-         In a rolling upgrade to 0.2.0, the longest wait is {upgrade:.2} s: {:.2} times as long.\n",
+        "\nWhile four servers of 0.1.0 are drained and restarted one after the other, the longest wait for an open \
+         mail is {restart:.2} s. In a rolling upgrade to 0.2.0, the longest wait is {upgrade:.2} s: {:.2} \
+         times as long.\n",
         upgrade / restart
     ))
 }
