@@ -162,6 +162,7 @@ async fn foreground(cluster: &mut Cluster) -> anyhow::Result<String> {
     }
     until(cluster, newcomer, 0, is_archived).await?;
     let without = steady_rates(cluster, newcomer, is_archived).await?;
+    ensure!(!without.is_empty(), "the load without a catch-up made no steady progress");
     let mean = |rates: &[f64]| rates.iter().sum::<f64>() / rates.len() as f64;
     let (seconds, during, without) = (during.len(), mean(&during), mean(&without));
     Ok(format!(
@@ -171,8 +172,8 @@ async fn foreground(cluster: &mut Cluster) -> anyhow::Result<String> {
     ))
 }
 
-/// Runs the load. Returns the verdicts of each second in which it ran throughout, and in which this member's holding of
-/// epoch 0 was as wanted. The load pauses to prepare mails, and a catch-up may end at any time.
+/// Runs the load. Returns the verdicts of each second in which this member's holding of epoch 0 was as wanted. The load
+/// pauses to prepare mails, so a second counts only if the seconds before and after it had verdicts.
 async fn steady_rates(
     cluster: &Cluster,
     member: usize,
