@@ -112,7 +112,7 @@ pub enum Error {
     Nothing(Duration),
     /// Every run used up its prepared exchanges before one was answered in the measured time.
     #[error(
-        "the load used up all {0} prepared test mails before the measurement began: lower the rate or the warm-up"
+        "the load used up all {0} prepared test mails before any was counted: lower the load or the warm-up"
     )]
     Exhausted(usize),
     /// The runtime does not start, or a task of it ended early.
