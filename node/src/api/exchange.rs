@@ -29,7 +29,7 @@ use tonic::{Request, Response, Status};
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
-use super::admission::concurrency_window::AdmissionPermit;
+use super::admission::concurrency_window::{AdmissionPermit, Rejection};
 use super::admission::layer::InFlightRequestPermit;
 use super::admission::{Admission, Client, ClientId, WorkPermit};
 use super::coordinator::{RequestCoordinator, VerifiedRequest};
@@ -152,7 +152,12 @@ impl ExchangeService {
     }
 
     /// The rejection that [`Self::enter_early`] would return at once for a new exchange, if any.
-    fn shed_at_once(&self, source: ClientNetwork, method: Method, request: &PartyRequest) -> Option<Status> {
+    fn shed_at_once(
+        &self,
+        source: ClientNetwork,
+        method: Method,
+        request: &PartyRequest,
+    ) -> Option<Rejection> {
         let exchange = self.queued_unverified(method, request)?;
         if self.contact.stands(&exchange).ok()? {
             return None;

@@ -15,7 +15,11 @@ pub type Answer<T> = Result<Response<T>, Status>;
 const DOMAIN: &str = "fairpost";
 
 pub(crate) fn rejected(reason: &'static str) {
-    counter!("fairpost_rejections_total", "reason" => reason).increment(1);
+    rejections(reason).increment(1);
+}
+
+pub(crate) fn rejections(reason: &'static str) -> metrics::Counter {
+    counter!("fairpost_rejections_total", "reason" => reason)
 }
 
 /// A field of the request is malformed or does not verify.
@@ -76,6 +80,11 @@ pub fn disk_full() -> Status {
 /// There is too much to do. Asking again after `retry` helps, or another node.
 pub fn overloaded(what: &str, retry: Duration) -> Status {
     rejected("overloaded");
+    overloaded_status(what, retry)
+}
+
+/// The same status, not counted in the metrics.
+pub(crate) fn overloaded_status(what: &str, retry: Duration) -> Status {
     let mut details = ErrorDetails::with_retry_info(Some(retry));
     details.set_error_info("OVERLOADED", DOMAIN, HashMap::new());
     let message = format!("{what}; retry in {} ms, or try another server", retry.as_millis());

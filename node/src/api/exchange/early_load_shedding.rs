@@ -16,12 +16,12 @@ use fairpost_api::v1::PartyRequest;
 use fairpost_proto::request::Method;
 use futures::future::Either;
 use prost::Message as _;
-use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
 use tower::Layer;
 
 use crate::api::admission::Admission;
+use crate::api::admission::concurrency_window::Rejection;
 use crate::api::epoch_routing::EnginesByEpoch;
 use crate::api::http_body_inspection::peek;
 use crate::ledger::DecidingEpoch;
@@ -33,7 +33,7 @@ pub struct EarlyShedLayer {
 }
 
 impl EarlyShedLayer {
-    fn rejection(&self, method: Method, request: &mut http::Request<Body>) -> Option<Status> {
+    fn rejection(&self, method: Method, request: &mut http::Request<Body>) -> Option<Rejection> {
         if !self.admission.window.overflows() {
             return None;
         }
@@ -48,7 +48,7 @@ impl EarlyShedLayer {
         drop(info.connection.begin());
         // A member's connection carries Raft too.
         if info.peer.is_none() {
-            info.connection.batch_io();
+            info.connection.batch_io(self.admission.window.latency());
         }
         Some(rejection)
     }

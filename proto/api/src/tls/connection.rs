@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use fairpost_proto::ids::KeyId;
 use futures::task::AtomicWaker;
 
+use super::io_batching::tick_millis;
+
 /// How many keys of parties are remembered for one connection; the oldest gives way.
 const KEYS: usize = 256;
 /// For how many ticks reads and writes are batched after a request was shed.
@@ -23,6 +25,7 @@ pub struct Connection {
     proven: Mutex<VecDeque<KeyId>>,
     cut: AtomicBool,
     batched_ticks: AtomicU8,
+    tick_millis: AtomicU64,
     /// Of the task that reads and writes.
     driver: AtomicWaker,
 }
@@ -53,6 +56,7 @@ impl Connection {
             proven: Mutex::new(VecDeque::new()),
             cut: AtomicBool::new(false),
             batched_ticks: AtomicU8::new(0),
+            tick_millis: AtomicU64::new(tick_millis(Duration::ZERO)),
             driver: AtomicWaker::new(),
         })
     }
@@ -98,8 +102,10 @@ impl Connection {
         !self.proven.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
-    /// Batches reads and writes for a short time, which makes rejections cheaper and adds some latency.
-    pub fn batch_io(&self) {
+    /// Batches reads and writes for a short time, which makes rejections cheaper and adds some latency: a small
+    /// part of `latency`, which is how long the server takes to serve a request.
+    pub fn batch_io(&self, latency: Duration) {
+        self.tick_millis.store(tick_millis(latency), Ordering::Relaxed);
         self.batched_ticks.store(BATCHED_TICKS, Ordering::Relaxed);
     }
 
@@ -107,11 +113,12 @@ impl Connection {
         self.batched_ticks.load(Ordering::Relaxed) > 0
     }
 
-    /// Uses up one of the batched ticks. Returns whether one was left.
-    pub(super) fn take_batched_tick(&self) -> bool {
+    /// Uses up one of the batched ticks. Returns its length in milliseconds, if one was left.
+    pub(super) fn take_batched_tick(&self) -> Option<u64> {
         self.batched_ticks
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
-            .is_ok()
+            .ok()?;
+        Some(self.tick_millis.load(Ordering::Relaxed))
     }
 
     /// Ends the connection at once, with all that is in progress on it.

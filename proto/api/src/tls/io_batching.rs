@@ -1,7 +1,7 @@
 //! Batches the reads and writes of a connection whose requests are being shed.
 //!
 //! A rejection on its own costs a wake-up with cold caches, a read and a write. In batches it costs about half as much.
-//! Batching delays a request by [`TICK`] at most, and does not limit the throughput.
+//! Batching delays a request by one tick at most, and does not limit the throughput.
 
 use std::io;
 use std::pin::Pin;
@@ -14,8 +14,14 @@ use tokio::time::{Sleep, sleep};
 
 use super::connection::Connection;
 
-/// Half of the shortest retry delay.
-const TICK: Duration = Duration::from_millis(100);
+/// The lengths of a tick in milliseconds. Each is a multiple of the one before, so that ticks of different lengths
+/// coincide. The longest is shorter than the time for which the admission queue holds work.
+const TICKS: [u64; 3] = [100, 200, 400];
+
+/// A slow host needs longer ticks for batches of the same size, and its clients notice them less.
+pub(super) fn tick_millis(latency: Duration) -> u64 {
+    TICKS.into_iter().rfind(|&tick| Duration::from_millis(tick) <= latency / 3).unwrap_or(TICKS[0])
+}
 
 pub(super) struct BatchingStream<S> {
     stream: S,
@@ -50,9 +56,9 @@ impl<S> BatchingStream<S> {
 }
 
 /// All connections share the ticks, so that one wake-up serves them all.
-fn until_next_tick() -> Duration {
+fn until_next_tick(tick_millis: u64) -> Duration {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    TICK.saturating_sub(Duration::from_millis(u64::from(now.subsec_millis()) % TICK.as_millis() as u64))
+    Duration::from_millis(tick_millis - now.as_millis() as u64 % tick_millis)
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for BatchingStream<S> {
@@ -63,8 +69,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for BatchingStream<S> {
     ) -> Poll<io::Result<()>> {
         ready!(self.poll_next_read(context));
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
-        if read.is_pending() && self.connection.take_batched_tick() {
-            self.next_read = Some(Box::pin(sleep(until_next_tick())));
+        if read.is_pending()
+            && let Some(tick_millis) = self.connection.take_batched_tick()
+        {
+            self.next_read = Some(Box::pin(sleep(until_next_tick(tick_millis))));
             // Registers the timer. If it has expired already, the stream wakes this task.
             let _ = self.poll_next_read(context);
         }
@@ -129,7 +137,7 @@ mod tests {
         let (mut client, mut server) = connected();
         assert!(is_read_at_once(&mut client, &mut server).await);
 
-        server.connection.batch_io();
+        server.connection.batch_io(Duration::ZERO);
         for _ in 0..BATCHED_TICKS {
             assert!(!is_read_at_once(&mut client, &mut server).await);
             client.write_all(&vec![7; 500_000]).await.unwrap();
@@ -142,11 +150,17 @@ mod tests {
         assert!(is_read_at_once(&mut client, &mut server).await);
     }
 
+    #[test]
+    fn ticks_grow_with_the_latency() {
+        let ticks = [0, 750, 1200, 60_000].map(|millis| tick_millis(Duration::from_millis(millis)));
+        assert_eq!(ticks, [100, 200, 400, 400]);
+    }
+
     #[tokio::test]
     async fn batched_writes_yield_but_never_wait() {
         let (mut client, mut server) = connected();
         assert!(server.write_u8(1).now_or_never().is_some());
-        server.connection.batch_io();
+        server.connection.batch_io(Duration::ZERO);
         for byte in 2..=10 {
             assert!(server.write_u8(byte).now_or_never().is_none());
             assert!(server.write_u8(byte).now_or_never().is_some());

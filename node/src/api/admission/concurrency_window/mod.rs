@@ -13,6 +13,7 @@
 //! - A client that waits as told is served in its turn (`a_client_that_waits_is_not_starved`).
 
 mod queue;
+mod rejection;
 mod size;
 #[cfg(test)]
 mod tests;
@@ -31,6 +32,7 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use self::queue::{Queue, Request};
+pub(crate) use self::rejection::Rejection;
 use crate::api::error;
 
 /// How long a request waits in the queue at most: longer than an election takes.
@@ -50,6 +52,7 @@ struct Inner {
     keys: RandomState,
     admitted: Counter,
     shed: Counter,
+    rejected: Counter,
 }
 
 /// Clones are the same.
@@ -94,7 +97,8 @@ impl ConcurrencyWindow {
     pub(crate) fn new(most: usize) -> Self {
         let state = Mutex::new(State { queue: Queue::new(most, Instant::now()), answers: HashMap::new() });
         let [admitted, shed] = OUTCOMES.map(outcome);
-        Self(Arc::new(Inner { state, keys: RandomState::new(), admitted, shed }))
+        let rejected = error::rejections("overloaded");
+        Self(Arc::new(Inner { state, keys: RandomState::new(), admitted, shed, rejected }))
     }
 
     /// A place, if one is free and nobody waits.
@@ -132,7 +136,7 @@ impl ConcurrencyWindow {
         answer
             .unwrap_or(Err(LONGEST_WAIT))
             .map(|number| self.permit(number))
-            .map_err(|retry| self.refusal(retry))
+            .map_err(|retry| self.reject(retry).into())
     }
 
     /// Whether the queue is full too.
@@ -141,10 +145,15 @@ impl ConcurrencyWindow {
     }
 
     /// The rejection that [`Self::enter`] would return at once for a request that is not urgent, if any.
-    pub(crate) fn shed_if_last(&self, source: ClientNetwork, what: impl Hash) -> Option<Status> {
+    pub(crate) fn shed_if_last(&self, source: ClientNetwork, what: impl Hash) -> Option<Rejection> {
         let request = Request { source, key: self.0.keys.hash_one(what), is_urgent: false };
         let retry = self.0.state.lock().queue.shed_if_last(request, jitter(), Instant::now())?;
-        Some(self.refusal(retry))
+        Some(self.reject(retry))
+    }
+
+    /// How long a verdict has recently taken.
+    pub(crate) fn latency(&self) -> Duration {
+        self.0.state.lock().queue.size.latency()
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -154,7 +163,7 @@ impl ConcurrencyWindow {
     /// The answer to a request that nobody needs while the node is overloaded. It is to return later than the others.
     pub(crate) fn shed(&self) -> Status {
         let retry = self.0.state.lock().queue.retry(Instant::now());
-        self.refusal(retry.mul_f64(3.0 * jitter()))
+        self.reject(retry.mul_f64(3.0 * jitter())).into()
     }
 
     /// How many wait, and how many are in progress.
@@ -174,9 +183,10 @@ impl ConcurrencyWindow {
         AdmissionPermit { window: self.clone(), number, has_verdict: false }
     }
 
-    fn refusal(&self, retry: Duration) -> Status {
+    fn reject(&self, retry: Duration) -> Rejection {
         self.0.shed.increment(1);
-        error::overloaded("this server is overloaded", retry)
+        self.0.rejected.increment(1);
+        Rejection::new(retry)
     }
 
     fn finish(&self, number: u64, has_verdict: bool) {

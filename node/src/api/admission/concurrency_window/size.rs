@@ -1,8 +1,8 @@
 //! The size of the admission window, from the latency of what it has admitted. Pure: the time is passed in.
 //!
 //! The window grows while it is full and verdicts come within the target latency. After each period in which they came
-//! later, or not at all, it shrinks in proportion, to half at most. The target is a multiple of the latency without
-//! load, so a cluster that spans continents is not taken for an overloaded one.
+//! later, or not at all, it shrinks in proportion. The target is a multiple of the latency without load,
+//! so a cluster that spans continents is not taken for an overloaded one.
 
 use std::time::{Duration, Instant};
 
@@ -14,6 +14,8 @@ const INITIAL: usize = 64;
 const TARGETS: (Duration, Duration) = (Duration::from_millis(750), Duration::from_millis(2500));
 /// The target is so many times the latency without load.
 const TOLERANCE: u32 = 3;
+/// By what factor the window grows in one period at most.
+const MAX_GROWTH: f64 = 1.5;
 /// The latency that is assumed before any was measured.
 const ASSUMED: Duration = Duration::from_millis(100);
 
@@ -56,6 +58,10 @@ impl Size {
         (self.base * TOLERANCE).clamp(TARGETS.0, TARGETS.1)
     }
 
+    pub(super) const fn latency(&self) -> Duration {
+        self.recent
+    }
+
     /// The mean time between two verdicts while the window is full, by Little's law.
     pub(super) fn interval(&self) -> Duration {
         self.recent.div_f64(self.size as f64).max(Duration::from_micros(1))
@@ -84,18 +90,24 @@ impl Size {
         let ended = std::mem::replace(&mut self.period, Period::new(now, in_progress));
         // A period ends with the next event. If that is long in coming, its samples are from before a stall.
         let is_stale = now > ended.began + target * 2;
-        self.recent = match ended.sum.checked_div(ended.samples) {
+        let latency = match ended.sum.checked_div(ended.samples) {
             Some(mean) if !is_stale || oldest <= target => mean,
-            _ if oldest > target => target * 2,
+            _ if oldest > target => oldest,
             _ => return,
         };
-        if self.recent <= target {
+        // An outage says little about the rate after it, so it must not inflate the retry delay.
+        self.recent = latency.min(target * 2);
+        let headroom = target.div_duration_f64(latency);
+        if latency <= target {
             if ended.peak >= self.size {
-                self.size = (self.size + self.size.div_ceil(16)).min(self.most);
+                // The root damps it: the effect of a change shows only in the period after next.
+                let fitting = self.size as f64 * headroom.sqrt().min(MAX_GROWTH);
+                self.size = (fitting as usize + 1).min(self.most);
             }
         } else if ended.peak > FLOOR {
-            let fitting = self.size.min(ended.peak) as f64 * target.div_duration_f64(self.recent);
-            self.size = (fitting as usize).max(FLOOR).min(self.most);
+            // Of the concurrency that caused this latency, so that one burst doesn't shrink the window repeatedly.
+            let fitting = ended.peak as f64 * headroom;
+            self.size = (fitting as usize).max(FLOOR).min(self.size);
         } else if ended.samples > 0 {
             self.base = ended.lowest;
         }
@@ -146,7 +158,30 @@ mod tests {
         let mut size = Size::new(1024, start);
         size.record(Duration::from_millis(10));
         size.observe(INITIAL, stalled, start + stalled);
-        assert_eq!(size.get(), INITIAL / 2);
+        assert_eq!(size.get(), FLOOR);
+    }
+
+    #[test]
+    fn one_slow_burst_shrinks_the_window_once() {
+        let start = Instant::now();
+        let mut size = Size::new(1024, start);
+        let slow = TARGETS.0 * 2;
+        for period in 1..=4 {
+            size.record(slow);
+            size.observe(INITIAL, slow, start + TARGETS.0 * period);
+            assert_eq!(size.get(), INITIAL / 2);
+        }
+    }
+
+    #[test]
+    fn growth_follows_the_latency_headroom() {
+        for (latency, expected) in [(TARGETS.0, INITIAL + 1), (TARGETS.0 * 16 / 25, INITIAL * 5 / 4)] {
+            let start = Instant::now();
+            let mut size = Size::new(1024, start);
+            size.record(latency);
+            size.observe(INITIAL, latency, start + TARGETS.0);
+            assert!((expected..=expected + 1).contains(&size.get()), "{} at {latency:?}", size.get());
+        }
     }
 
     #[test]
@@ -154,7 +189,7 @@ mod tests {
         for (in_progress, expected) in [(1, INITIAL), (INITIAL, FLOOR)] {
             let start = Instant::now();
             let mut size = Size::new(1024, start);
-            for stalled in (0..10).map(Duration::from_secs) {
+            for stalled in (0..15).map(Duration::from_secs) {
                 size.observe(in_progress, stalled, start + stalled);
             }
             assert_eq!(size.get(), expected);
