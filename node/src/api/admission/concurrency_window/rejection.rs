@@ -29,26 +29,31 @@ fn status(delay: Duration) -> Status {
 
 #[derive(Clone, Copy)]
 pub(crate) struct Rejection {
-    /// The index in [`RESPONSES`].
-    step: usize,
+    delay: Duration,
+    /// None if the delay is longer than all in [`RESPONSES`].
+    headers: Option<&'static http::HeaderMap>,
 }
 
 impl Rejection {
     /// Rounds up, because a retry that comes early loses its place in the queue.
     pub(super) fn new(delay: Duration) -> Self {
-        Self { step: RESPONSES.partition_point(|(step, _)| *step < delay).min(RESPONSES.len() - 1) }
+        match RESPONSES.get(RESPONSES.partition_point(|(step, _)| *step < delay)) {
+            Some((delay, headers)) => Self { delay: *delay, headers: Some(headers) },
+            None => Self { delay, headers: None },
+        }
     }
 
     pub(crate) fn into_http(self) -> http::Response<Body> {
+        let Some(headers) = self.headers else { return status(self.delay).into_http() };
         let mut response = http::Response::default();
-        response.headers_mut().clone_from(&RESPONSES[self.step].1);
+        response.headers_mut().clone_from(headers);
         response
     }
 }
 
 impl From<Rejection> for Status {
     fn from(rejection: Rejection) -> Self {
-        status(RESPONSES[rejection.step].0)
+        status(rejection.delay)
     }
 }
 
@@ -70,7 +75,8 @@ mod tests {
         for delay in (DELAYS.0 * 1000..=DELAYS.1 * 1000).step_by(7919).map(Duration::from_micros) {
             assert!((delay..=delay + delay / 8).contains(&sent_delay(delay)), "{delay:?}");
         }
-        assert!(sent_delay(Duration::MAX) >= Duration::from_millis(DELAYS.1));
+        let long = Duration::from_millis(DELAYS.1 * 2);
+        assert_eq!(sent_delay(long), long);
     }
 
     #[test]
