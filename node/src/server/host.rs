@@ -38,7 +38,7 @@ use crate::api::auth::Authenticator;
 use crate::api::call_metrics::CallMetricsLayer;
 use crate::api::cluster::ClusterService;
 use crate::api::epoch_routing::EnginesByEpoch;
-use crate::api::exchange::early_load_shedding::EarlyShedLayer;
+use crate::api::exchange::early_load_shedding::EarlyShedder;
 use crate::api::exchange::epoch_router::ExchangeRouter;
 use crate::api::history::HistoryService;
 use crate::api::reconfiguration::EpochService;
@@ -163,12 +163,17 @@ impl Host {
             arrivals.clone(),
             Arc::clone(&self.admission),
         ));
+        let calls = CallMetricsLayer::new(&[
+            fairpost_api::FILE_DESCRIPTOR_SET,
+            tonic_health::pb::FILE_DESCRIPTOR_SET,
+        ]);
+        let incoming = incoming.with_load_shedder(Arc::new(EarlyShedder {
+            admission: Arc::clone(&self.admission),
+            engines: self.engines.clone(),
+            calls: calls.clone(),
+        }));
         let router = server(limits)
-            .layer(CallMetricsLayer::new(&[
-                fairpost_api::FILE_DESCRIPTOR_SET,
-                tonic_health::pb::FILE_DESCRIPTOR_SET,
-            ]))
-            .layer(EarlyShedLayer { admission: Arc::clone(&self.admission), engines: self.engines.clone() })
+            .layer(calls)
             .layer(arrivals)
             .add_routes(self.add_services(with_reflection(routes)?, halted));
         let mut halted = halted.clone();

@@ -123,6 +123,46 @@ async fn an_outage_under_load_sheds_and_recovers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_flood_is_shed_before_the_grpc_server() {
+    let mut cluster = Cluster::make(Settings::default()).unwrap();
+    cluster.limit(|limits| limits.request_millis = 600_000).unwrap();
+    (0..4).for_each(|node| cluster.launch(node).unwrap());
+    for node in 0..4 {
+        cluster.ready(node).await.unwrap();
+    }
+    let (crowd, channel) = (crowd(&cluster, 200), channel_without_timeout(&cluster));
+    let seal = |pair: &People, valid| pair.seal(&cluster, Protocol::Cmp2, valid).unwrap();
+    let (people, mut stored) = (&crowd[0], seal(&crowd[0], HOUR));
+    open(&cluster.client(0).unwrap(), people, &mut stored).await.unwrap();
+    has_proofs(&cluster, 0, 1).await.unwrap();
+    let mails: Vec<_> = crowd.iter().map(|pair| (pair, seal(pair, HOUR))).collect();
+
+    // Without a quorum the admitted requests keep the window full, however fast the machine is.
+    [2, 3].into_iter().for_each(|node| cluster.signal(node, "STOP").unwrap());
+    let flood = mails.iter().map(async |(pair, mail)| {
+        loop {
+            let shed = redeem_once(&cluster, &channel, &pair.recipient, mail).await.unwrap_err();
+            assert_eq!(shed.code(), Code::ResourceExhausted, "{shed}");
+            assert!(shed.get_details_retry_info().and_then(|info| info.retry_delay).is_some(), "{shed:?}");
+        }
+    });
+    let checks = async {
+        until_metric(&cluster, 0, "fairpost_grpc_early_rejections_total", |count| count >= 1000.0).await;
+        let counted =
+            r#"fairpost_grpc_requests_total{service="Exchange",method="Redeem",code="resource_exhausted"}"#;
+        until_metric(&cluster, 0, counted, |count| count >= 1000.0).await;
+        get_proof(&channel, cluster.trust.cluster(), &people.sender, stored.nro()).await.unwrap();
+        let again = redeem_once(&cluster, &channel, &people.recipient, &stored).await;
+        assert_eq!(again.expect("a stored verdict on the flooded connection"), State::Released);
+    };
+    tokio::select! {
+        () = checks => {}
+        _ = join_all(flood) => {}
+    }
+    [2, 3].into_iter().for_each(|node| cluster.signal(node, "CONT").unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn frozen_servers_back_off_and_decide() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     let (people, client) = (People::new(&cluster).unwrap(), cluster.client(0).unwrap());

@@ -13,7 +13,7 @@ use super::io_batching::tick_millis;
 
 /// How many keys of parties are remembered for one connection; the oldest gives way.
 const KEYS: usize = 256;
-/// For how many ticks reads and writes are batched after a request was shed.
+/// For how many ticks reads are batched after a request was shed.
 pub(super) const BATCHED_TICKS: u8 = 5;
 
 /// A connection: how busy it is, and who has proven to sign over it.
@@ -102,15 +102,11 @@ impl Connection {
         !self.proven.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
-    /// Batches reads and writes for a short time, which makes rejections cheaper and adds some latency: a small
+    /// Batches reads for a short time, which makes rejections cheaper and adds some latency: a small
     /// part of `latency`, which is how long the server takes to serve a request.
     pub fn batch_io(&self, latency: Duration) {
         self.tick_millis.store(tick_millis(latency), Ordering::Relaxed);
         self.batched_ticks.store(BATCHED_TICKS, Ordering::Relaxed);
-    }
-
-    pub(super) fn batches_io(&self) -> bool {
-        self.batched_ticks.load(Ordering::Relaxed) > 0
     }
 
     /// Uses up one of the batched ticks. Returns its length in milliseconds, if one was left.

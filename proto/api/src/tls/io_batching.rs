@@ -1,4 +1,4 @@
-//! Batches the reads and writes of a connection whose requests are being shed.
+//! Batches the reads of a connection whose requests are being shed.
 //!
 //! A rejection on its own costs a wake-up with cold caches, a read and a write. In batches it costs about half as much.
 //! Batching delays a request by one tick at most, and does not limit the throughput.
@@ -28,12 +28,11 @@ pub(super) struct BatchingStream<S> {
     connection: Arc<Connection>,
     /// Set once all that had arrived is read.
     next_read: Option<Pin<Box<Sleep>>>,
-    has_yielded: bool,
 }
 
 impl<S> BatchingStream<S> {
     pub(super) const fn new(stream: S, connection: Arc<Connection>) -> Self {
-        Self { stream, connection, next_read: None, has_yielded: false }
+        Self { stream, connection, next_read: None }
     }
 
     fn poll_next_read(&mut self, context: &mut Context<'_>) -> Poll<()> {
@@ -42,16 +41,6 @@ impl<S> BatchingStream<S> {
             self.next_read = None;
         }
         Poll::Ready(())
-    }
-
-    /// Yields once before a write, so that the tasks that are ready can add their responses to it.
-    fn poll_next_write(&mut self, context: &Context<'_>) -> Poll<()> {
-        if std::mem::take(&mut self.has_yielded) || !self.connection.batches_io() {
-            return Poll::Ready(());
-        }
-        self.has_yielded = true;
-        context.waker().wake_by_ref();
-        Poll::Pending
     }
 }
 
@@ -86,7 +75,6 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for BatchingStream<S> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        ready!(self.poll_next_write(context));
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
@@ -95,7 +83,6 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for BatchingStream<S> {
         context: &mut Context<'_>,
         buffers: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        ready!(self.poll_next_write(context));
         Pin::new(&mut self.stream).poll_write_vectored(context, buffers)
     }
 
@@ -154,19 +141,5 @@ mod tests {
     fn ticks_grow_with_the_latency() {
         let ticks = [0, 750, 1200, 60_000].map(|millis| tick_millis(Duration::from_millis(millis)));
         assert_eq!(ticks, [100, 200, 400, 400]);
-    }
-
-    #[tokio::test]
-    async fn batched_writes_yield_but_never_wait() {
-        let (mut client, mut server) = connected();
-        assert!(server.write_u8(1).now_or_never().is_some());
-        server.connection.batch_io(Duration::ZERO);
-        for byte in 2..=10 {
-            assert!(server.write_u8(byte).now_or_never().is_none());
-            assert!(server.write_u8(byte).now_or_never().is_some());
-        }
-        let mut written = [0; 10];
-        client.read_exact(&mut written).await.unwrap();
-        assert!(written.into_iter().eq(1..=10));
     }
 }

@@ -39,6 +39,7 @@ mod connection;
 mod credentials;
 mod incoming;
 mod io_batching;
+mod load_shedding;
 mod peer;
 mod yielding_reader;
 
@@ -48,4 +49,5 @@ pub use config::{ExpectedPeer, client_config, server_config};
 pub use connection::{Connection, InFlightRequestGuard};
 pub use credentials::{Credentials, CredentialsError};
 pub use incoming::{ConnectInfo, Incoming, IncomingOptions, IsKnownPeer, TlsStream};
+pub use load_shedding::{EncodedStatus, LoadShedder};
 pub use peer::{Error, PeerCertificate};

@@ -23,6 +23,10 @@ impl<S> YieldingReader<S> {
         let portion = portion.max(1);
         Self { stream, portion, left: portion }
     }
+
+    pub(super) const fn get_mut(&mut self) -> &mut S {
+        &mut self.stream
+    }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for YieldingReader<S> {
