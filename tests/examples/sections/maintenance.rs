@@ -19,23 +19,23 @@ pub(super) async fn section(exchanges: usize) -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// Restarts all servers of the released version one after the other: by turns with that version, and with today's.
+/// Upgrades the servers of the released version one after the other, and then restarts them in the same way.
 async fn upgrades() -> anyhow::Result<String> {
     let old = Release::of(RELEASED)?.context("this clone does not have the released commit")?;
+    let today = Release::today();
     let mut pauses = [const { Vec::new() }; 2];
     for _ in 0..TURNS {
         let mut cluster = old.cluster(Settings::default()).await?;
-        for (pauses, release) in pauses.iter_mut().zip([old.clone(), Release::today()]) {
-            let restart = async |cluster: &mut Cluster| rolling_restart(cluster, &release).await;
+        for pauses in &mut pauses {
+            let restart = async |cluster: &mut Cluster| rolling_restart(cluster, &today).await;
             pauses.push(under_load(&mut cluster, restart).await?.1);
         }
     }
-    let [restart, upgrade] = pauses.map(median);
+    let [upgrade, restart] = pauses.map(median);
     Ok(format!(
-        "\nWhile four servers of 0.1.0 are drained and restarted one after the other, the longest wait for an open \
-         mail is {restart:.2} s. In a rolling upgrade to 0.2.0, the longest wait is {upgrade:.2} s: {:.2} \
-         times as long.\n",
-        upgrade / restart
+        "\nWhile four servers are drained and restarted one after the other, the longest wait for an open mail is \
+         {restart:.2} s. In a rolling upgrade from 0.1.0 it is {upgrade:.2} s. The two are not comparable, because the \
+         old servers are a debug build.\n"
     ))
 }
 
