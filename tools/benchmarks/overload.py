@@ -17,6 +17,8 @@ CLIENTS = (1, 10, 30)
 SECONDS, WARM_UP = 8, 4
 # A verdict takes seconds on a starved host, so a short run would measure only the window's first adjustment.
 STARVED_FACTOR = 3
+# A run on a starved host spans only some 40 log entries, so its rate is noisy.
+STARVED_ROUNDS = 3
 LOAD = ("--people", 250, "--connections", 16, "--no-proof")
 
 Host = Callable[[Cluster], AbstractContextManager[None]]
@@ -39,6 +41,21 @@ def on_one_core(binaries: pathlib.Path, directory: pathlib.Path) -> Iterator[Clu
 
 def sweep(binaries: pathlib.Path, directory: pathlib.Path, name: str) -> Report:
     """Closed and open loops on one kind of host."""
+    rounds = STARVED_ROUNDS if name == "starved" else 1
+    return medians([sweep_once(binaries, directory, name) for _ in range(rounds)])
+
+
+def medians(rounds: list[Report]) -> Report:
+    """For each load the run with the median rate, and the disruptions of all rounds."""
+
+    def median(runs: tuple[Report, ...]) -> Report:
+        return sorted(runs, key=lambda run: run["exchanges_per_second"])[len(runs) // 2]
+
+    loops = {key: list(map(median, zip(*(one[key] for one in rounds), strict=True))) for key in ("closed", "open")}
+    return loops | {key: sum(one[key] for one in rounds) for key in ("elections", "eras")}
+
+
+def sweep_once(binaries: pathlib.Path, directory: pathlib.Path, name: str) -> Report:
     host, saturating = HOSTS[name]
     say(f"overload: {name}")
     disruptions = {"elections": 0.0, "eras": 0.0}

@@ -4,7 +4,7 @@ from itertools import takewhile
 
 from bench_report import ETCD, FAIRPOST, Series, document, panel, table
 
-from .overload import RATES, SECONDS, STARVED_FACTOR
+from .overload import RATES, SECONDS, STARVED_FACTOR, STARVED_ROUNDS
 from .servers import Report
 
 COLOURS = {"quiet": FAIRPOST, "starved": "#1f5fa8", "slow disk": "#9a6700", "etcd, starved": ETCD}
@@ -60,7 +60,8 @@ def section(sweeps: dict[str, Report], recipes: list[Report]) -> str:
 
 All four servers share one core, and the load comes from another. *Starved* adds 16 busy loops, which leave the servers
 a fifth of their core. *Slow disk* adds 100 ms to each sync of the leader. Each measurement uses a new
-cluster and lasts {SECONDS} s, or {SECONDS * STARVED_FACTOR} s on the starved host.
+cluster and lasts {SECONDS} s. On the starved host it lasts {SECONDS * STARVED_FACTOR} s, and each figure is the median
+of {STARVED_ROUNDS} alternating rounds. The peak is the highest rate at any load.
 
 ![Goodput and p99 by offered load](overload.svg)
 
