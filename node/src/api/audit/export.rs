@@ -188,3 +188,29 @@ pub(super) fn paced<T: Send + 'static>(
 fn stops() -> Status {
     error::unavailable("the server is shutting down: resume when it is back, or use another server")
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+    use std::time::Instant;
+
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_export_pauses_only_beside_new_verdicts() {
+        const WORK: Duration = Duration::from_millis(10);
+        let verdicts = Arc::new(AtomicU64::new(0));
+        let counted = Arc::clone(&verdicts);
+        let chunks = stream::iter(0..3).inspect(|_| std::thread::sleep(WORK)).boxed();
+        let mut export = paced(chunks, BackgroundThrottle::new(move || counted.load(Ordering::SeqCst)));
+        for chunk in 0..2 {
+            assert_eq!(export.next().now_or_never(), Some(Some(chunk)));
+        }
+        verdicts.store(100, Ordering::SeqCst);
+        let began = Instant::now();
+        assert_eq!(export.next().await, Some(2));
+        assert!(began.elapsed() >= 24 * WORK);
+    }
+}
