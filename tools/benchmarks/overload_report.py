@@ -60,8 +60,8 @@ def section(sweeps: dict[str, Report], recipes: list[Report]) -> str:
 
 All four servers share one core, and the load comes from another. *Starved* adds 16 busy loops, which leave the servers
 a fifth of their core. *Slow disk* adds 100 ms to each sync of the leader. Each measurement uses a new
-cluster and lasts {SECONDS} s. On the starved host it lasts {SECONDS * STARVED_FACTOR} s, and each figure is the median
-of {STARVED_ROUNDS} alternating rounds. The peak is the highest rate at any load.
+cluster and lasts {SECONDS} s. On the starved host it lasts {SECONDS * STARVED_FACTOR} s, and is made
+{STARVED_ROUNDS} times; the run with the median rate is shown. The peak is the highest rate at any load.
 
 ![Goodput and p99 by offered load](overload.svg)
 
