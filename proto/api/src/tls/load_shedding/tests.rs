@@ -129,7 +129,7 @@ async fn rejected_and_served_calls_share_a_connection() {
         // The rejected messages add up to many times the flow-control window.
         for round in 0..100 {
             let message =
-                |label: usize| vec![if label % 3 == 0 { b's' } else { b'r' }; 1 + label * 37 % 1500];
+                |label: usize| vec![if label.is_multiple_of(3) { b's' } else { b'r' }; 1 + label * 37 % 1500];
             let labels = round * 30..(round + 1) * 30;
             let calls = labels.map(async |label| (label, call(&client, label, &message(label)).await));
             for (label, is_rejected) in join_all(calls).await {
