@@ -75,9 +75,24 @@ pub fn measure<A: AsRef<OsStr>>(
     })
 }
 
-/// The most memory that a process has held so far, in bytes (proc(5), VmHWM); none if it has ended.
+/// The most memory that a child process has held so far, in bytes (proc(5), VmHWM); none if it has ended, or does not
+/// run its program yet.
 pub fn peak_memory(process: u32) -> Option<u64> {
+    // `spawn` can return while the child still shares this process's address space, and so reports its memory.
+    if std::fs::read_link(format!("/proc/{process}/exe")).ok()? == std::env::current_exe().ok()? {
+        return None;
+    }
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
     Some(line.trim().trim_end_matches(" kB").parse::<u64>().ok()? * 1024)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_parents_memory_is_not_the_childs() {
+        assert_eq!(peak_memory(std::process::id()), None);
+    }
 }

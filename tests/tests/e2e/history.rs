@@ -24,7 +24,7 @@ use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::task::JoinHandle;
 use tonic::transport::{Channel, Server};
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 use crate::epochs::approved;
 use crate::loss::ctl;
@@ -177,7 +177,13 @@ impl History for ByzantineSource {
         asked: Request<ExportLogRequest>,
     ) -> Result<Response<Self::ExportLogStream>, Status> {
         let after = asked.get_ref().after_sequence;
-        let log = self.honest.clone().export_log(asked.into_inner()).await?.into_inner();
+        // The honest member limits concurrent exports. Passing its rejection on would send the caller elsewhere.
+        let export = async || {
+            let answer = self.honest.clone().export_log(*asked.get_ref()).await;
+            let is_busy = answer.as_ref().is_err_and(|status| status.code() == Code::ResourceExhausted);
+            (!is_busy).then_some(answer)
+        };
+        let log = eventually("a free export slot", export).await.unwrap()?.into_inner();
         if let Fault::Stalls(requests) = &self.fault {
             let _ = requests.send(after);
             let stalled =
