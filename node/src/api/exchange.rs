@@ -1,9 +1,9 @@
 //! The service for senders and recipients, within one epoch. [`epoch_router`] finds the epoch.
 
-mod denials;
 pub mod early_load_shedding;
 pub mod epoch_router;
 mod forward;
+mod unproven_answers;
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -30,8 +30,8 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status};
 
-use super::denials::is_denial;
-use super::forward::{EpochDirection, Forwarder, is_from_legacy_server};
+use super::forward::{EpochDirection, Forwarder, is_from_legacy_server, watched};
+use super::unproven_answers::UnprovenAnswer;
 use super::{dropped_by_policy, request_timeout, state};
 use crate::api::admission::{Admission, Client};
 use crate::api::epoch_routing::{ActiveEngine, EnginesByEpoch, not_begun};
@@ -72,7 +72,8 @@ macro_rules! routed {
                 }
                 let message = $request.get_ref().clone();
                 let answer = Box::pin(engine.exchange.$call($request)).await;
-                match is_denial(&answer).then(|| Forwarder::confirming(&$router.history, &engine)).flatten() {
+                let denial = UnprovenAnswer::of(&answer).filter(UnprovenAnswer::is_denial);
+                match denial.and_then(|denial| Forwarder::confirming(&$router.history, &engine, &denial)) {
                     Some(confirming) => (confirming, message),
                     None => return answer,
                 }
@@ -228,7 +229,7 @@ impl Service for ExchangeRouter {
             Route::Forward(forwarding) => {
                 let call = async |mut client: super::forward::Client, request| client.watch(request).await;
                 let watching = Box::pin(forwarding.ask(request.into_inner(), WATCHED, true, call)).await?;
-                Ok(watching.map(|outcomes| outcomes.boxed()))
+                Ok(watching.map(|outcomes| watched(outcomes).boxed()))
             }
         }
     }

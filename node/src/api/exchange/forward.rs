@@ -3,16 +3,17 @@
 //! A forwarded request is not forwarded again. Version 0.1.0-2 instead passes requests from one epoch to the next;
 //! those continue in the same direction, which prevents loops.
 //!
-//! An answer that denies the verdict is passed on only if [enough members](super::denials) give it. Version 0.1.0-2
-//! passes on the first answer, so the member that it asks collects the denials instead ([`Forwarder::confirming`]).
+//! An answer that the client cannot verify is passed on only if [enough members](super::unproven_answers) give it.
+//! Version 0.1.0-2 passes on the first answer, so the member that it asks collects the denials instead
+//! ([`Forwarder::confirming`]).
 
 use std::time::Duration;
 
 use fairpost_api::v1::exchange_client::ExchangeClient;
-use fairpost_api::v1::{HoldingState, PartyRequest};
+use fairpost_api::v1::{HoldingState, Outcome, PartyRequest};
 use fairpost_api::{FOR_EPOCH, limits};
 use fairpost_proto::cert_chain::key_id;
-use futures::stream::{FuturesUnordered, StreamExt as _};
+use futures::stream::{FuturesUnordered, Stream, StreamExt as _, TryStreamExt as _};
 use rand::seq::SliceRandom as _;
 use tokio::time::Instant;
 use tonic::transport::Channel;
@@ -20,7 +21,7 @@ use tonic::{Code, Request, Response, Status};
 use tonic_types::StatusExt as _;
 use tracing::debug;
 
-use super::denials::{Denials, ForwardedResponse, is_denial};
+use super::unproven_answers::{ForwardedResponse, UnprovenAnswer, UnprovenAnswerTally};
 use crate::api::epoch_routing::ActiveEngine;
 use crate::api::error;
 use crate::history_replication::{self, Peer};
@@ -42,7 +43,7 @@ pub(super) struct Forwarder {
     /// In the order in which they are asked.
     peers: Vec<Peer>,
     from: u32,
-    denials: Denials,
+    tally: UnprovenAnswerTally,
     /// The answer if none of them has one.
     otherwise: Status,
 }
@@ -70,28 +71,26 @@ impl Forwarder {
                 peer.is_current || peer.holdings.is_some() || peer.epoch + 1 == from
             }
         });
-        peers.shuffle(&mut rand::thread_rng());
-        peers.sort_by_key(|peer| {
-            let held = peer.holdings.iter().flat_map(|holdings| &holdings.epochs);
-            let held =
-                held.filter(|it| !matches!(it.state(), HoldingState::Missing | HoldingState::Fetching));
-            std::cmp::Reverse((peer.holdings.is_some(), held.count()))
-        });
+        let trust = history.trust();
+        order_by_history(&mut peers, trust.view().epoch());
         let otherwise =
             error::unavailable("the epoch that decides this exchange has not begun on this server yet");
-        let trust = history.trust();
         let epochs = match direction {
             EpochDirection::Earlier => 0..from,
             EpochDirection::Later => from + 1..trust.view().epoch() + 1,
         };
-        Ok(Self { peers, from, denials: Denials::new(trust, epochs), otherwise })
+        Ok(Self { peers, from, tally: UnprovenAnswerTally::new(trust, epochs), otherwise })
     }
 
     /// Asks the other members of an engine that has denied the verdict. None if its own denial is enough.
-    pub(super) fn confirming(history: &history_replication::Handle, engine: &ActiveEngine) -> Option<Self> {
+    pub(super) fn confirming(
+        history: &history_replication::Handle,
+        engine: &ActiveEngine,
+        denial: &UnprovenAnswer,
+    ) -> Option<Self> {
         let (from, own) = (engine.epoch(), key_id(&engine.exchange.identity.verifying_key()));
-        let mut denials = Denials::new(history.trust(), from..from + 1);
-        denials.add(own);
+        let mut tally = UnprovenAnswerTally::new(history.trust(), from..from + 1);
+        let is_enough = tally.add(own, denial);
         let mut peers = history.peers();
         peers.retain(|peer| {
             let key = peer.member.key_id();
@@ -99,15 +98,15 @@ impl Forwarder {
         });
         let otherwise =
             error::unavailable("too few members confirm that this mail has no outcome yet: retry");
-        (!denials.are_enough()).then_some(Self { peers, from, denials, otherwise })
+        (!is_enough).then_some(Self { peers, from, tally, otherwise })
     }
 
     pub(super) fn or_else(self, otherwise: Status) -> Self {
         Self { otherwise, ..self }
     }
 
-    /// Asks one member after the other until one has an answer, for at most `limit`. After a denial it asks all the
-    /// others at once, so that a hung member delays nothing.
+    /// Asks one member after the other until one has an answer, for at most `limit`. After an unproven answer it asks
+    /// all the others at once, so that a hung member delays nothing.
     pub(super) async fn ask<T, F>(
         self,
         request: PartyRequest,
@@ -119,11 +118,11 @@ impl Forwarder {
         T: ForwardedResponse,
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let Self { peers, from, mut denials, otherwise } = self;
+        let Self { peers, from, mut tally, otherwise } = self;
         let deadline = Instant::now() + limit;
         let (mut peers, mut pending, mut overloaded) = (peers.into_iter(), FuturesUnordered::new(), None);
         loop {
-            for peer in peers.by_ref().take(if denials.is_empty() { 1 } else { usize::MAX }) {
+            for peer in peers.by_ref().take(if tally.is_empty() { 1 } else { usize::MAX }) {
                 let mut forwarded = Request::new(request.clone());
                 for (name, value) in [(FORWARDED, 1), (FROM_EPOCH, from), (FOR_EPOCH, peer.epoch)] {
                     forwarded.metadata_mut().insert(name, value.into());
@@ -142,16 +141,36 @@ impl Forwarder {
                 Err(status) if lacks_it(&status) => {
                     debug!(%status, "a member could not answer a forwarded request")
                 }
-                answer if is_denial(&answer) => {
-                    denials.add(member);
-                    if denials.are_enough() {
+                answer => {
+                    if UnprovenAnswer::of(&answer).is_none_or(|unproven| tally.add(member, &unproven)) {
                         return answer;
                     }
                 }
-                answer => return answer,
             }
         }
     }
+}
+
+/// Puts the members with the most past epochs first, in random order. A Byzantine member can claim no more than all of
+/// them, so it cannot get ahead of an honest member with the whole history.
+fn order_by_history(peers: &mut [Peer], current_epoch: u32) {
+    peers.shuffle(&mut rand::thread_rng());
+    peers.sort_by_key(|peer| {
+        let held = (0..current_epoch).filter_map(|epoch| peer.holding(epoch));
+        let held = held.filter(|it| !matches!(it.state(), HoldingState::Missing | HoldingState::Fetching));
+        std::cmp::Reverse((peer.holdings.is_some(), held.count()))
+    });
+}
+
+/// The messages of a forwarded watch. One member's error becomes "retry", because the client would count it as this
+/// server's own rejection.
+pub(super) fn watched(
+    outcomes: impl Stream<Item = Result<Outcome, Status>>,
+) -> impl Stream<Item = Result<Outcome, Status>> {
+    outcomes.map_err(|status| {
+        debug!(%status, "a forwarded watch failed");
+        error::unavailable("the member to which this watch was forwarded has ended it: retry")
+    })
 }
 
 /// Whether a server of version 0.1.0-2 has forwarded this request, and will pass on any answer.
@@ -167,10 +186,11 @@ fn lacks_it(status: &Status) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
     use std::future::pending;
     use std::sync::Arc;
 
-    use fairpost_api::v1::{Outcome, State};
+    use fairpost_api::v1::{Holding, Holdings, State};
     use fairpost_proto::ids::Timestamp;
     use parking_lot::Mutex;
     use tonic::transport::Endpoint;
@@ -184,23 +204,24 @@ mod tests {
     const UNDECIDED: Script = Some(Ok(State::Undecided));
     const RELEASED: Script = Some(Ok(State::Released));
 
+    fn peer(world: &World, member: usize) -> Peer {
+        // No call is made on it.
+        let channel = Endpoint::from_static("http://member.invalid").connect_lazy();
+        let member = world.view.members()[member].clone();
+        Peer { member, epoch: 0, is_current: true, streams: channel.clone(), channel, holdings: None }
+    }
+
+    fn rejection(reason: &'static str) -> Script {
+        Some(Err(error::precondition(reason, "rejected".into(), &[])))
+    }
+
     /// Forwards to these members of a cluster of four, in this order. Returns the answer and how many were asked.
     async fn forward(members: &[(usize, Script)]) -> (Result<State, Code>, usize) {
         let world = World::new();
-        // No call is made on it.
-        let channel = Endpoint::from_static("http://member.invalid").connect_lazy();
-        let peer = |(member, _): &(usize, Script)| Peer {
-            member: world.view.members()[*member].clone(),
-            epoch: 0,
-            is_current: true,
-            channel: channel.clone(),
-            streams: channel.clone(),
-            holdings: None,
-        };
         let forwarder = Forwarder {
-            peers: members.iter().map(peer).collect(),
+            peers: members.iter().map(|(member, _)| peer(&world, *member)).collect(),
             from: 1,
-            denials: Denials::new(Arc::new(world.trust()), 0..1),
+            tally: UnprovenAnswerTally::new(Arc::new(world.trust()), 0..1),
             otherwise: error::unavailable("retry"),
         };
         let scripts = Mutex::new(members.iter());
@@ -232,6 +253,56 @@ mod tests {
         assert_eq!(forward(&too_few).await.0, Err(Code::Unavailable));
         let enough = [(0, UNDECIDED), (1, None), (2, UNDECIDED), (3, UNDECIDED)];
         assert_eq!(forward(&enough).await.0, Ok(State::Undecided));
+    }
+
+    #[tokio::test]
+    async fn one_byzantine_member_cannot_reject_a_request() {
+        for reason in ["clock", "evidence_dropped", "too_late\u{1}", "invented"] {
+            let members = [(0, rejection(reason)), (0, rejection(reason)), (1, None), (2, RELEASED)];
+            assert_eq!(forward(&members).await.0, Ok(State::Released), "{reason}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_rejection_needs_two_members_that_agree() {
+        assert_eq!(
+            forward(&[(0, rejection("clock")), (1, rejection("lifetime"))]).await.0,
+            Err(Code::Unavailable)
+        );
+        let agreeing = [(0, rejection("clock")), (1, None), (2, rejection("clock"))];
+        assert_eq!(forward(&agreeing).await.0, Err(Code::FailedPrecondition));
+    }
+
+    #[tokio::test]
+    async fn the_last_denial_cannot_choose_the_answer() {
+        let members = [(0, UNDECIDED), (1, UNDECIDED), (2, rejection("too_late")), (3, UNDECIDED)];
+        assert_eq!(forward(&members).await.0, Ok(State::Undecided));
+    }
+
+    #[tokio::test]
+    async fn invented_epochs_put_no_member_first() {
+        let world = World::new();
+        let with_epochs = |member: usize, epochs: u32| {
+            let holding =
+                |epoch| Holding { epoch, state: HoldingState::Archived.into(), ..Holding::default() };
+            let holdings = Holdings { epochs: (0..epochs).map(holding).collect(), ..Holdings::default() };
+            Peer { holdings: Some(Arc::new(holdings)), ..peer(&world, member) }
+        };
+        let mut peers = [with_epochs(0, 1), with_epochs(1, 2), with_epochs(2, 50)];
+        let first = (0..100).map(|_| {
+            order_by_history(&mut peers, 2);
+            peers[0].member.name.clone()
+        });
+        let expected = world.view.members()[1..3].iter().map(|member| member.name.clone());
+        assert_eq!(first.collect::<BTreeSet<_>>(), expected.collect());
+    }
+
+    #[tokio::test]
+    async fn a_forwarded_watch_passes_on_no_rejection() {
+        let sent = [Ok(Outcome::default()), Err(error::too_late(Timestamp::EPOCH, Timestamp::EPOCH))];
+        let passed: Vec<_> =
+            watched(futures::stream::iter(sent)).map_err(|status| status.code()).collect().await;
+        assert_eq!(passed, [Ok(Outcome::default()), Err(Code::Unavailable)]);
     }
 
     #[tokio::test]
