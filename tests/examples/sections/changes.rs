@@ -32,48 +32,57 @@ struct Costs {
 
 pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String> {
     let mut clusters = Vec::new();
-    for (nodes, exchanges) in [(4, small), (4, large), (10, small)] {
+    for (nodes, exchanges, is_control) in
+        [(4, small, false), (4, large, false), (4, small, true), (10, small, false)]
+    {
         let settings = Settings { nodes, skew_millis: 2000, ..Settings::default() };
-        clusters.push((exchanges, filled(settings, exchanges, true).await?));
+        clusters.push((exchanges, is_control, filled(settings, exchanges, true).await?));
     }
     eprintln!("the clusters are filled");
     let mut text = format!(
         "## Reconfiguration\n\nOne client opens a mail every {} ms, each {OPEN} mails after it was sealed. Each cluster is \
          restarted one server at a time, and then has its key refreshed twice: first with the stored exchanges in the \
-         epoch that ends, then with them in the history. A change is followed until the old epoch has retired.\n\n\
+         epoch that ends, then with them in the history. A change is followed until the old epoch has retired. Serving mails \
+         for longer fills write buffers and caches, so a small *control* cluster stays under load after its first change \
+         for as long as the large cluster did.\n\n\
          | servers | stored | longest wait in the restart (s) | in the two changes (s) | until retired (s) | \
          peak memory before, with the changes (MB) | a server stops, starts (s) |\n| --- | --: | --: | --: | --: | --: | --: |\n",
         PAUSE.as_millis()
     );
-    let mut worst = Vec::new();
-    for (exchanges, mut cluster) in clusters {
+    let (mut worst, mut previous_duration) = (Vec::new(), Duration::ZERO);
+    for (exchanges, is_control, mut cluster) in clusters {
+        let (label, min_duration) =
+            if is_control { (" (control)", previous_duration) } else { ("", Duration::ZERO) };
         let Costs {
             restart,
             changes: [one, two],
             retired: [first, second],
             memory: [before, peak],
             stop_and_start: [stop, start],
-        } = Box::pin(measure(&mut cluster)).await?;
+        } = Box::pin(measure(&mut cluster, min_duration)).await?;
+        previous_duration = Duration::from_secs_f64(first);
         let row = format!(
-            "| {} | {exchanges} | {restart:.2} | {one:.2}, {two:.2} | {first:.0}, {second:.0} | {before:.0}, {peak:.0} | {stop:.1}, {start:.1} |",
+            "| {} | {exchanges}{label} | {restart:.2} | {one:.2}, {two:.2} | {first:.0}, {second:.0} | {before:.0}, {peak:.0} | {stop:.1}, {start:.1} |",
             cluster.nodes.len()
         );
         eprintln!("{row}");
         writeln!(text, "{row}")?;
         worst.push((one.max(two), peak));
     }
-    if let [(wait, memory), (large_wait, large_memory), ..] = worst[..] {
+    if let [(wait, memory), (large_wait, large_memory), (control_wait, control_memory), ..] = worst[..] {
         let (wait, memory) = (large_wait / wait, large_memory / memory);
+        let (control_wait, control_memory) = (large_wait / control_wait, large_memory / control_memory);
         writeln!(
             text,
             "\nWith {large} exchanges the longest wait is {wait:.2} times that with {small}, and the peak memory {memory:.2} \
-             times."
+             times. Compared with the control cluster, the ratios are {control_wait:.2} and {control_memory:.2}."
         )?;
     }
     Ok(text)
 }
 
-async fn measure(cluster: &mut Cluster) -> anyhow::Result<Costs> {
+/// The load continues for at least `min_duration` after the first change.
+async fn measure(cluster: &mut Cluster, min_duration: Duration) -> anyhow::Result<Costs> {
     launch(cluster).await?;
     let memory = |cluster: &Cluster| {
         let peaks = cluster.nodes.iter().filter_map(|node| peak_memory(node.process()?));
@@ -82,7 +91,12 @@ async fn measure(cluster: &mut Cluster) -> anyhow::Result<Costs> {
     let restart = async |cluster: &mut Cluster| rolling_restart(cluster, &Release::today()).await;
     let ((), restart) = under_load(cluster, restart).await?;
     let before = memory(cluster);
-    let (first, one) = under_load(cluster, refresh).await?;
+    let first_change = async |cluster: &mut Cluster| {
+        let retired = refresh(cluster).await?;
+        sleep(min_duration.saturating_sub(Duration::from_secs_f64(retired))).await;
+        Ok(retired)
+    };
+    let (first, one) = under_load(cluster, first_change).await?;
     let (second, two) = under_load(cluster, refresh).await?;
     let (peak, began) = (memory(cluster), Instant::now());
     cluster.stop(0).await?;
