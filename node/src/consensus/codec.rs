@@ -43,7 +43,7 @@ pub enum Error {
     At { at: usize, problem: Box<Error> },
     #[error("the data is truncated: {expected} more bytes expected, {found} found")]
     Short { expected: u64, found: u64 },
-    #[error("{found} trailing bytes")]
+    #[error("{found} trailing bytes follow the encoded value")]
     Trailing { found: usize },
     #[error("expected an encoded flag of 0 or 1, found {found}")]
     Flag { found: u8 },
@@ -51,7 +51,7 @@ pub enum Error {
     Kind { expected: u8, found: u8 },
     #[error("expected a Unix time in milliseconds, found {found}")]
     Time { found: u64 },
-    #[error("version {expected} expected, {found} found")]
+    #[error("encoding version {expected} expected, {found} found")]
     Version { expected: u8, found: u8 },
     #[error("expected a list of at most {expected} items, found {found}")]
     TooMany { expected: u64, found: u64 },

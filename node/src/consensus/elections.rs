@@ -196,7 +196,7 @@ impl Handle {
     pub(super) fn bars_from_lead(&self, tail: &mut UnappliedTail) -> Option<String> {
         let inner = self.inner();
         if self.is_resting() {
-            return Some("it was told to step down, or is shutting down".into());
+            return Some("this server was told to step down, or is shutting down".into());
         }
         let clock = || inner.clocks.check_tail(tail.latest(self)).map(|unfit| unfit.to_string());
         let doubted =

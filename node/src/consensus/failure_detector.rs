@@ -137,8 +137,8 @@ impl FailureDetector {
                         by,
                         suspect,
                         term,
-                        "received a complaint about a member that this server does not know as \
-                        the leader of that term"
+                        "received a complaint about a faulty leader, but this server does not know the \
+                         accused member as the leader of that Raft term"
                     );
                 }
                 metrics::suspected(electorate.name(by), electorate.name(suspect));
@@ -214,7 +214,7 @@ impl Handle {
     /// another leader would begin anew. Nobody can silence all so: `f + 1` honest ones of the quorum have what the snapshot has.
     pub fn suspect(&self, leader: u64, term: u64) {
         if !self.accepts() {
-            self.accuse(leader, term, &"it makes no progress");
+            self.accuse(leader, term, &"the leader makes no progress");
         }
     }
 

@@ -48,7 +48,7 @@ pub enum Error {
     Unavailable { waited_millis: u128 },
     #[error("a proposal of {found} bytes is too large; the limit is {expected}")]
     TooLarge { expected: usize, found: usize },
-    #[error("consensus options: {0}")]
+    #[error("invalid consensus options: {0}")]
     Options(String),
     #[error("cannot form a cluster: {0}")]
     Members(String),
@@ -308,7 +308,7 @@ impl Handle {
             let applied = now.last_applied.map(|applied| applied.index);
             applied >= end || applied >= now.last_log_index
         };
-        self.0.raft.wait(Some(patience)).metrics(applied, "the whole log").await.is_ok()
+        self.0.raft.wait(Some(patience)).metrics(applied, "all Raft log entries to be applied").await.is_ok()
     }
 
     /// Whether Raft is at work: it is asked, because after a fatal error its metrics may still say that all

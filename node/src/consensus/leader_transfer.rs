@@ -220,7 +220,11 @@ impl Handle {
             let applied = now.last_applied.map(|applied| applied.index);
             there.map(|there| there.index) == now.last_log_index && applied == now.last_log_index
         };
-        let waited = self.raft().wait(Some(lease)).metrics(level, "a successor with the complete log").await;
+        let waited = self
+            .raft()
+            .wait(Some(lease))
+            .metrics(level, "the next leader to have the complete Raft log")
+            .await;
         waited.map_err(|_| {
             "the member chosen as the next leader is missing Raft log entries, or does not \
             answer"

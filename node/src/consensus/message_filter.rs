@@ -77,7 +77,7 @@ pub enum Violation {
         "the term is {found}, which is implausibly high for a Raft election term: expected at most {latest}"
     )]
     FarAhead { latest: u64, found: u64 },
-    #[error("node {found} is not a member of the current configuration")]
+    #[error("node {found} is not a member of the current cluster configuration")]
     NoMember { found: u64 },
     /// A grant is none, or for another election.
     #[error("{0}")]
@@ -98,9 +98,9 @@ pub enum Violation {
          of the log"
     )]
     BeforeFirst,
-    #[error("entry {expected} expected, {found} found")]
+    #[error("the Raft log entries are not consecutive: entry {expected} expected, {found} found")]
     NotConsecutive { expected: u64, found: u64 },
-    #[error("entry {found} conflicts with the log that is committed here up to entry {committed}")]
+    #[error("entry {found} conflicts with the log that this server has committed, up to entry {committed}")]
     Rewrites { committed: String, found: String },
     #[error(
         "entry {index} is out of term order: it was written by leader {found}, follows an entry of {last}, and was \
@@ -168,7 +168,7 @@ pub(super) fn check_appended(request: &AppendRequest, answer: &AppendResponse) -
 
 /// Checks what a voter says to a candidate.
 pub(super) fn check_elected(request: &ElectionRequest, answer: &ElectionResponse) -> Result<(), Violation> {
-    check_numbers("the voter's last entry", answer.last_log_id.as_ref())?;
+    check_numbers("the voter's last log ID", answer.last_log_id.as_ref())?;
     check_ahead(request.vote.leader_id.term, answer.vote.leader_id.term)
 }
 
@@ -189,7 +189,7 @@ pub(super) fn check_times(request: &AppendRequest, latest: Timestamp) -> Result<
 /// Checks entries, or a heartbeat, of a leader.
 pub(super) fn check_append(from: u64, request: &AppendRequest) -> Result<(), Violation> {
     elected(from, &request.vote)?;
-    check_numbers("the committed entry", request.leader_commit.as_ref())?;
+    check_numbers("the committed log ID", request.leader_commit.as_ref())?;
     let mut last = request.prev_log_id;
     check_term(&request.vote, None, last.as_ref())?;
     for entry in &request.entries {
@@ -248,7 +248,7 @@ pub(super) fn check_install(from: u64, request: &InstallRequest) -> Result<(), V
     elected(from, &request.vote)?;
     let last = request.meta.last_log_id.as_ref();
     let membership = request.meta.last_membership.log_id();
-    check_numbers("the membership entry", membership.as_ref())?;
+    check_numbers("the membership entry's log ID", membership.as_ref())?;
     check_term(&request.vote, membership.as_ref(), last)
 }
 
@@ -279,7 +279,7 @@ fn elected(from: u64, vote: &Vote) -> Result<(), Violation> {
 /// The entry's leader comes not before `last`'s and not after the sender.
 fn check_term(vote: &Vote, last: Option<&LogId>, entry: Option<&LogId>) -> Result<(), Violation> {
     let Some(entry) = entry else { return Ok(()) };
-    check_numbers("the entry's number", Some(entry))?;
+    check_numbers("the entry's log ID", Some(entry))?;
     let last = last.map(|last| last.leader_id).unwrap_or_default();
     if entry.leader_id < last || entry.leader_id > vote.leader_id {
         return Err(Violation::WrongTerm {
@@ -430,13 +430,13 @@ pub(super) mod tests {
     #[test]
     fn numbers_from_which_openraft_could_not_count_on_are_refused() {
         let refused = |what, found| Err(Violation::TooGreat { what, found });
-        let entry = "the entry's number";
+        let entry = "the entry's log ID";
         let end = append(Some(log_id(1, u64::MAX)), &[log_id(1, 0)]);
         assert_eq!(check_append(2, &end), refused(entry, u64::MAX));
         let beat = append(Some(log_id(1, MAX_NUMBER + 1)), &[]);
         assert_eq!(check_append(2, &beat), refused(entry, MAX_NUMBER + 1));
         let commit = AppendRequest { leader_commit: Some(log_id(1, u64::MAX)), ..append(None, &[]) };
-        assert_eq!(check_append(2, &commit), refused("the committed entry", u64::MAX));
+        assert_eq!(check_append(2, &commit), refused("the committed log ID", u64::MAX));
         let term = AppendRequest { vote: Vote::new_committed(u64::MAX, 2), ..append(None, &[]) };
         assert_eq!(check_append(2, &term), refused("the term", u64::MAX));
         let elect =
@@ -448,16 +448,16 @@ pub(super) mod tests {
         let install = InstallRequest { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
         assert_eq!(check_install(2, &install), refused(entry, u64::MAX));
         let commit = AppendRequest { leader_commit: Some(log_id(u64::MAX, 1)), ..append(None, &[]) };
-        assert_eq!(check_append(2, &commit), refused("the committed entry", u64::MAX));
+        assert_eq!(check_append(2, &commit), refused("the committed log ID", u64::MAX));
         let last_membership = StoredMembership::new(Some(log_id(1, u64::MAX)), Default::default());
         let meta = SnapshotMeta { last_membership, ..Default::default() };
         let install = InstallRequest { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
-        assert_eq!(check_install(2, &install), refused("the membership entry", u64::MAX));
+        assert_eq!(check_install(2, &install), refused("the membership entry's log ID", u64::MAX));
         let asked = elect(3, 1);
         for id in [log_id(u64::MAX, 1), log_id(1, u64::MAX)] {
             let voted =
                 ElectionResponse { vote: Vote::new(3, 1), vote_granted: false, last_log_id: Some(id) };
-            assert_eq!(check_elected(&asked, &voted), refused("the voter's last entry", u64::MAX));
+            assert_eq!(check_elected(&asked, &voted), refused("the voter's last log ID", u64::MAX));
         }
     }
 

@@ -183,7 +183,10 @@ pub async fn start<M: ReplicatedStateMachine, T: Transport>(
 async fn recover(handle: Handle, recovering: watch::Sender<Option<LogId>>) {
     let lost = *recovering.borrow();
     let (raft, log) = (handle.raft().clone(), handle.inner().log.clone());
-    let far = raft.wait(None).metrics(|now| now.last_applied >= lost, "the lost ledger").await;
+    let far = raft
+        .wait(None)
+        .metrics(|now| now.last_applied >= lost, "the lost state machine to be restored")
+        .await;
     // It fails when Raft stops.
     if far.is_err() {
         return;

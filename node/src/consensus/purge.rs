@@ -153,7 +153,7 @@ impl Service {
         trigger.snapshot().await.map_err(|error| fail(&error))?;
         let wait = || inner.raft.wait(Some(RAFT_STEP_TIME));
         let far = |index: Option<u64>| index.is_some_and(|index| index >= to);
-        let made = wait().metrics(|now| far(now.snapshot.map(|id| id.index)), "a snapshot").await;
+        let made = wait().metrics(|now| far(now.snapshot.map(|id| id.index)), "a snapshot to be built").await;
         made.map_err(|error| fail(&error))?;
         trigger.purge_log(to).await.map_err(|error| fail(&error))?;
         let purged = wait().metrics(|now| far(now.purged.map(|id| id.index)), "a purged log").await;

@@ -54,7 +54,7 @@ const HEAD_BYTES: usize = 4096;
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
     #[error("this server is not the leader; {}", leader.map_or("no \
-        leader is known".to_owned(), |leader| format!("member {leader} is")))]
+        leader is known".to_owned(), |leader| format!("member {leader} is the leader")))]
     NotLeader { leader: Option<u16> },
     #[error("the commands total {found} bytes; the limit for one entry is {expected}")]
     TooLarge { expected: usize, found: usize },
@@ -179,9 +179,11 @@ impl Service {
         drop(spans);
         let mut results = match outcome {
             Ok(results) if results.len() == batch.len() => Ok(results.into_iter()),
-            Ok(results) => {
-                Err(Error::Unknown(format!("{} results for {} commands", results.len(), batch.len())))
-            }
+            Ok(results) => Err(Error::Unknown(format!(
+                "the state machine returned {} results for {} commands",
+                results.len(),
+                batch.len()
+            ))),
             Err(error) => Err(error),
         };
         for call in calls {
@@ -195,7 +197,7 @@ impl Service {
     }
 
     async fn propose(&mut self, commands: &[Command]) -> Result<Vec<CommandResult>, Error> {
-        let under_way = || Error::Unknown("an earlier entry is still in flight".into());
+        let under_way = || Error::Unknown("an earlier Raft log entry is still in flight".into());
         if self.stamps.0.is_none() && !self.options.raft.has_applied_all(APPLY_TIME).await {
             return Err(under_way());
         }

@@ -119,7 +119,7 @@ pub(super) fn chunks(source: Arc<dyn SnapshotSource>, held: Bytes) -> BoxStream<
 }
 
 fn gone() -> state_machine_trait::Error {
-    state_machine_trait::Error::new("sending a snapshot", "the receiver has closed the call")
+    state_machine_trait::Error::new("sending a snapshot", "the receiver has closed the gRPC stream")
 }
 
 /// Writes records down as chunks.

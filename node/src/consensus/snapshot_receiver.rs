@@ -49,7 +49,7 @@ impl Handle {
         let mut chunks = std::pin::pin!(chunks);
         let head = match chunks.next().await {
             Some(chunk) => small(chunk)?,
-            None => return Err(Refusal::BrokenOff("no data received".into())),
+            None => return Err(Refusal::BrokenOff("no snapshot data received".into())),
         };
         let head: InstallRequest = message::decode(head)?;
         message_filter::check_install(from, &head).map_err(|broken| self.broken(&head.vote, broken, None))?;
@@ -134,8 +134,9 @@ impl Handle {
         // Raft answers behind all that it was sent before, also by calls that were given up.
         let (_, committed) = self.standing().await?;
         let wait = self.raft().wait(Some(patience));
-        let applied = wait.metrics(|now| now.last_applied >= committed, "all committed entries").await;
-        let busy = |_| Refusal::NotTaken("earlier entries are not applied yet".into());
+        let applied =
+            wait.metrics(|now| now.last_applied >= committed, "all committed entries to be applied").await;
+        let busy = |_| Refusal::NotTaken("earlier Raft log entries are not applied yet".into());
         applied.map(|_| committed).map_err(busy)
     }
 
@@ -203,7 +204,9 @@ where
     loop {
         let slow = || {
             let seconds = began.elapsed().as_secs();
-            Refusal::BrokenOff(format!("timed out after receiving {bytes} bytes in {seconds} s"))
+            Refusal::BrokenOff(format!(
+                "the snapshot download timed out after receiving {bytes} bytes in {seconds} s"
+            ))
         };
         let patience = next_chunk_timeout(bytes, began.elapsed()).ok_or_else(slow)?;
         let chunk = tokio::select! {

@@ -64,14 +64,15 @@ impl AppliedPosition {
 pub(super) type Position = (Option<LogId>, StoredMembership);
 
 pub(super) fn position(applied: AppliedPosition) -> Result<Position, state_machine_trait::Error> {
-    let damaged = |source| state_machine_trait::Error::new("reading the ledger's applied position", source);
+    let damaged =
+        |source| state_machine_trait::Error::new("reading the state machine's applied index", source);
     let position = applied.position.map(LogId::decode).transpose().map_err(damaged)?;
     let membership = applied.membership.map(StoredMembership::decode).transpose().map_err(damaged)?;
     Ok((position, membership.unwrap_or_default()))
 }
 
 fn committed(entry: Entry) -> Result<CommittedEntry, state_machine_trait::Error> {
-    let unfit = |source| state_machine_trait::Error::new("storing a position", source);
+    let unfit = |source| state_machine_trait::Error::new("storing the applied log index", source);
     let log_id = entry.log_id;
     let (proposal, membership) = match entry.payload {
         EntryPayload::Blank => (None, None),
@@ -110,7 +111,10 @@ impl<M: ReplicatedStateMachine> RaftStateMachine<TypeConfig> for StateMachine<M>
         let outcomes = self.machine.apply(entries).await.map_err(|error| fail(AnyError::new(&error)))?;
         if outcomes.len() != expected {
             let found = outcomes.len();
-            return Err(fail(AnyError::error(format!("{expected} outcomes expected, {found} found"))).into());
+            return Err(fail(AnyError::error(format!(
+                "expected {expected} results from the state machine, found {found}"
+            )))
+            .into());
         }
         Ok(outcomes.into_iter().map(ApplyResult).collect())
     }
@@ -135,7 +139,10 @@ impl<M: ReplicatedStateMachine> RaftStateMachine<TypeConfig> for StateMachine<M>
             SnapshotData::Staged(staged) => staged,
             SnapshotData::Made(source) => self.stage(meta, source).await.map_err(fail)?,
             SnapshotData::Nothing => {
-                return Err(fail(state_machine_trait::Error::new("installing a snapshot", "it is empty")));
+                return Err(fail(state_machine_trait::Error::new(
+                    "installing a snapshot",
+                    "the snapshot is empty",
+                )));
             }
         };
         staged.install().await.map_err(fail)
@@ -158,8 +165,8 @@ impl<M: ReplicatedStateMachine> StateMachine<M> {
         meta: &SnapshotMeta,
         source: Arc<dyn SnapshotSource>,
     ) -> Result<Box<dyn StagedSnapshot>, state_machine_trait::Error> {
-        let applied =
-            applied(meta).map_err(|error| state_machine_trait::Error::new("storing a position", error))?;
+        let applied = applied(meta)
+            .map_err(|error| state_machine_trait::Error::new("storing the applied log index", error))?;
         let (feed, records) = SnapshotRecords::channel();
         let read = move || {
             source.read(&[], &mut |record| {

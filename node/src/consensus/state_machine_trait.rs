@@ -120,7 +120,7 @@ impl SnapshotRecords {
 }
 
 fn broke_off() -> Error {
-    Error::new("receiving a snapshot", "it was cut short")
+    Error::new("receiving a snapshot", "the snapshot stream ended early")
 }
 
 /// A snapshot that was verified and lies ready, synced. Dropped, it is gone.

@@ -10,9 +10,9 @@ use super::types::Member;
 /// Why a member gave no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    #[error("not reached: {0}")]
+    #[error("the other member is unreachable: {0}")]
     Unreachable(String),
-    #[error("refused: {0}")]
+    #[error("the Raft request was refused: {0}")]
     Refused(String),
     /// It does not know the question: its version is an earlier one.
     #[error("the other member's software version does not support this call")]
