@@ -104,7 +104,7 @@ fn run(config: PathBuf, log: &str, format: LogFormat) -> anyhow::Result<()> {
             start_again().into()
         }
         Ok(server::StopReason::ReplaceHistory) => {
-            manager.status("its history store is damaged: restarting with an empty one");
+            manager.status("the history database is damaged: restarting with an empty one");
             start_again().into()
         }
         Err(error) => error,

@@ -41,7 +41,7 @@ use supervisor::Supervisor;
 /// How long requests under way may take after the node was told to stop.
 const DRAIN: Duration = Duration::from_secs(5);
 /// Why a node ends whose Raft broke down.
-const RAFT_STOPPED: &str = "consensus has stopped on this server, and the log says why";
+const RAFT_STOPPED: &str = "consensus has stopped on this server, and the server's log output says why";
 
 /// Why a node has stopped, if nothing failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -101,7 +101,7 @@ impl LedgerMachine {
         // Checking signatures takes a while: not on the threads that keep the network going.
         let decided = tokio::task::spawn_blocking(move || this.decide(&proposal, index))
             .await
-            .map_err(|error| Error::new("applying an entry", error))??;
+            .map_err(|error| Error::new("applying a Raft log entry", error))??;
         let (applied, results) = match decided {
             Ok(applied) => {
                 let results =
@@ -123,14 +123,14 @@ impl LedgerMachine {
             Ok(entry) if self.ledger.level(&self.view) == FeatureLevel::FIRST && revokes(&entry) => {
                 // For the servers that know the first level alone, it is none.
                 throttled!(self.reported, "none" => warn, index, "ignoring an entry that requires a higher \
-                    feature level");
+                    feature level (cluster version)");
                 return Ok(Err(entry.commands.len()));
             }
             Ok(entry) => entry,
             Err(error) => {
                 throttled!(
                     self.reported, "none" => warn,
-                    index, %error, "ignoring a malformed entry"
+                    index, %error, "ignoring a malformed entry in the Raft log"
                 );
                 return Ok(Err(0));
             }
@@ -148,7 +148,7 @@ impl LedgerMachine {
             }
         }
         Ok(applied.map_err(|void| {
-            throttled!(self.reported, "void" => warn, index, %void, "ignoring an invalid entry");
+            throttled!(self.reported, "void" => warn, index, %void, "ignoring an invalid entry in the Raft log");
             let (expected, found) =
                 (self.ledger.state().sequence.saturating_add(1), entry.head.payload().sequence);
             // One that comes too early is of a leader that did not know yet what another had ordered.

@@ -81,7 +81,13 @@ pub(super) fn not_begun() -> Status {
 /// The epoch that a call names.
 pub(super) fn named_epoch(headers: &http::HeaderMap) -> Result<Option<u32>, Status> {
     let parse = |value: &http::HeaderValue| value.to_str().ok()?.parse().ok();
-    let malformed = || error::bad_field("epoch", "malformed", format!("{FOR_EPOCH} must be an epoch number"));
+    let malformed = || {
+        error::bad_field(
+            "epoch",
+            "malformed",
+            format!("the request header {FOR_EPOCH} must be an epoch number"),
+        )
+    };
     headers.get(FOR_EPOCH).map(|value| parse(value).ok_or_else(malformed)).transpose()
 }
 
@@ -126,9 +132,11 @@ impl EnginesByEpoch {
         extensions: &http::Extensions,
     ) -> Result<Arc<ActiveEngine>, Status> {
         if let Some(epoch) = named_epoch(headers)? {
-            return self
-                .get(epoch)
-                .ok_or_else(|| error::unavailable(format!("epoch {epoch} is not running on this server")));
+            return self.get(epoch).ok_or_else(|| {
+                error::unavailable(format!(
+                    "the cluster configuration of epoch {epoch} is not running on this server"
+                ))
+            });
         }
         let port = extensions.get::<ConnectInfo>().map(|info| info.connection.port());
         let all = self.0.read();

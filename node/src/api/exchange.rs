@@ -295,8 +295,11 @@ impl ExchangeService {
         }
         // What to do next must be said before the caller gives up.
         let certified = tokio::time::timeout(limit / 10 * 9, witness.certified(&admitted.exchange)).await;
-        let certified = certified
-            .map_err(|_| error::unavailable("this server has no quorum certificate for the verdict yet"))?;
+        let certified = certified.map_err(|_| {
+            error::unavailable(
+                "this server has no quorum certificate (signed votes) for the mail's outcome yet",
+            )
+        })?;
         let certified = certified.map_err(error::internal)?;
         let exchange = self.with_evidence(&certified)?;
         if let Some(dropped) = exchange.dropped {
@@ -440,7 +443,7 @@ fn proof(
 }
 
 fn undecided() -> Status {
-    let message = "the exchange is undecided: there is nothing to prove yet".to_owned();
+    let message = "the mail's outcome is undecided: there is nothing to prove yet".to_owned();
     error::precondition("undecided", message, &[])
 }
 
@@ -450,8 +453,8 @@ fn elsewhere() -> Status {
 
 fn dropped_by_policy(dropped: Timestamp) -> Status {
     let message = format!(
-        "this exchange's signed statements were deleted at {dropped}, when the retention period ended; the verdict and \
-         its threshold signature are still available"
+        "the signed statements of this mail's sender and recipient were deleted at {dropped}, when the \
+         retention period ended; the mail's outcome and the cluster's signature on it are still available"
     );
     error::precondition("evidence_dropped", message, &[("dropped_millis", dropped.millis().to_string())])
 }

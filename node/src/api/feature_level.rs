@@ -33,7 +33,7 @@ pub(super) async fn raise(contact: &RequestCoordinator, approved: Vec<u8>) -> Re
                 return Err(error::precondition("not_raised", result.reason, &[]));
             }
             other => {
-                debug!(?other, "failed to commit the upgrade to the Raft log; retrying");
+                debug!(?other, "failed to commit the cluster upgrade to the Raft log; retrying");
                 contact.consensus.leader_changed(RETRY).await;
             }
         }

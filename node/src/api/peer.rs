@@ -170,7 +170,10 @@ impl Peer for PeerService {
             .map_err(|fault| malformed("suspicions", fault.to_string()))?;
         if !command.is_empty() {
             let Ok(Command::Party(demand)) = Command::parse(&command) else {
-                return Err(malformed("command", "expected a command from a sender or recipient".into()));
+                return Err(malformed(
+                    "command",
+                    "expected a command from a mail's sender or recipient".into(),
+                ));
             };
             let asked = self.contact.trials.asked(&self.contact, member, demand);
             asked.map_err(|fault| error::evidence("command", &fault))?;
@@ -232,7 +235,7 @@ impl Peer for PeerService {
         let GetStatementRequest { exchange, round } = request.into_inner();
         let exchange = wire::exchange(&exchange)?;
         let malformed =
-            || error::bad_field("round", "malformed", "the round number must be at least 1".into());
+            || error::bad_field("round", "malformed", "the voting round number must be at least 1".into());
         let round = VotingRound::new(round).ok_or_else(malformed)?;
         let statement =
             self.contact.collector.statement(&exchange, round).await.map_err(|fault| match fault {

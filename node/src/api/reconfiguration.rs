@@ -64,8 +64,9 @@ impl EpochService {
         let newest = self.history.trust();
         let next = epoch.checked_add(1).and_then(|next| newest.view_of(next));
         Authenticator::new(next.unwrap_or(newest.view())).member(request)?;
-        let engine =
-            self.engines.get(epoch).ok_or_else(|| not_now(&"that epoch is not running on this server"))?;
+        let engine = self.engines.get(epoch).ok_or_else(|| {
+            not_now(&"the requested cluster configuration (epoch) is not running on this server")
+        })?;
         Ok(engine.member.hand_over.clone())
     }
 
@@ -253,7 +254,10 @@ impl Epochs for EpochService {
         Authenticator::new(next.unwrap_or(newest.view())).member(&request)?;
         let claims = self.engines.all().iter().find_map(|engine| engine.member.claims(epoch));
         let claims = claims.ok_or_else(|| {
-            not_now(&"this server has no list of the exchanges that it claimed in that epoch")
+            not_now(
+                &"this server has no list of the mails that it voted on, or may still vote on, in the \
+                requested epoch",
+            )
         })?;
         let size = claims.size();
         let piece =

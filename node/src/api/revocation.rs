@@ -37,7 +37,7 @@ pub(super) async fn revoke(contact: &RequestCoordinator, approved: Vec<u8>) -> R
                 let _ = timeout(RETRY, here.wait_for(|last| *last >= result.sequence)).await;
             }
             other => {
-                debug!(?other, "failed to commit the revocation to the Raft log; retrying");
+                debug!(?other, "failed to commit the certificate revocation to the Raft log; retrying");
                 contact.consensus.leader_changed(RETRY).await;
             }
         }

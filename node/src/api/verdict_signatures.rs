@@ -100,5 +100,5 @@ fn busy() -> Status {
 }
 
 fn too_many(found: usize, most: usize) -> Status {
-    error::bad_field("tokens", "too_many", format!("received {found} items; expected 1 to {most}"))
+    error::bad_field("tokens", "too_many", format!("the request has {found} items; expected 1 to {most}"))
 }

@@ -157,11 +157,11 @@ impl Seats {
             }
             match party {
                 ClientQuotaKey::Certified(_) => {
-                    format!("too many watches: this key has {each} open on this server, the limit for one key")
+                    format!("too many watches: this client key has {each} open on this server, the limit for one key")
                 }
                 ClientQuotaKey::NamedBy(_) => format!(
-                    "too many watches: this sender's recipients without a certificate have reached their limit of \
-                     {each} on this server"
+                    "too many watches: one sender's recipients who have no X.509 certificate have reached \
+                     their limit of {each} on this server"
                 ),
             }
         })?;

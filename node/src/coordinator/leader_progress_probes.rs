@@ -118,7 +118,7 @@ impl LeaderProbes {
         let contact = contact.clone();
         tokio::spawn(async move {
             let (_place, _running, _waits) = (place, running, contact.waiting.enter());
-            debug!(%exchange, member, "a request is slow: probing whether the leader makes progress");
+            debug!(%exchange, member, "a client request is slow: probing whether the leader makes progress");
             let consensus = &contact.consensus;
             let timed = timer.run(|was_restarted| async move {
                 tokio::select! {

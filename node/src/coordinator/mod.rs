@@ -260,7 +260,7 @@ impl RequestCoordinator {
             let result = match self.submit_command(&command).await {
                 Ok(result) => result,
                 Err(problem) => {
-                    debug!(problem, "failed to commit a command; retrying");
+                    debug!(problem, "failed to commit a command to the Raft log; retrying");
                     self.consensus.leader_changed(RETRY).await;
                     continue;
                 }

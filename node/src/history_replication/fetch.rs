@@ -222,7 +222,11 @@ struct Batch {
 impl Batches {
     /// The next record, for a batch that has so many bytes already.
     async fn record(&mut self, bytes: &mut usize) -> Result<Vec<u8>, Error> {
-        let record = self.records.next().await?.ok_or_else(|| invalid("its log ends early"))?;
+        let record = self
+            .records
+            .next()
+            .await?
+            .ok_or_else(|| invalid("the log fetched from another member ends early"))?;
         *bytes += record.len();
         if *bytes > MAX_BATCH_BYTES {
             Err(invalid("a log entry that the other member sent is too large"))
@@ -236,7 +240,10 @@ impl Batches {
         while bytes < BATCH_BYTES && self.header.sequence < self.until {
             let Record::Entry(entry) = Record::parse(&self.record(&mut bytes).await?).map_err(invalid)?
             else {
-                return Err(invalid("expected an entry"));
+                return Err(invalid(
+                    "the log fetched from another member is malformed: expected an entry, found a \
+                     different kind of record",
+                ));
             };
             let mut kept = Vec::new();
             for leaf in &entry.leaves {

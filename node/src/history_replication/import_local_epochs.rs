@@ -91,7 +91,11 @@ impl RunningEpoch {
 
     /// Entries from this one on, as many as make a batch.
     fn read(&self, from: u64, until: u64) -> Result<Vec<LoggedEntry>, Error> {
-        let replaced = || Error::Invalid("a snapshot replaced the ledger in the meantime".into());
+        let replaced = || {
+            Error::Invalid(
+                "a snapshot replaced the ledger (state machine) while it was being archived".into(),
+            )
+        };
         let (mut entries, mut size) = (Vec::new(), 0);
         for sequence in from..=until {
             let tally = self.witness.tally(&self.ledger.block(sequence)?.ok_or_else(replaced)?)?;

@@ -127,7 +127,8 @@ impl Handle {
         let opened = store::History::path(data).exists().then(|| store::History::open(data, memory));
         let store = match opened.transpose() {
             Err(problem @ (store::Error::Corrupt { .. } | store::Error::Failed { .. })) => {
-                error!(%problem, "the history store is damaged; fetching it again from the other members");
+                error!(%problem, "the history store (archive of past mails) is damaged; fetching it again \
+                    from the other members");
                 set_aside(data)?;
                 None
             }
@@ -253,8 +254,8 @@ impl Handle {
         if matches!(error, store::Error::Corrupt { path, .. } if path.starts_with(&own))
             && !self.0.is_damaged.swap(true, Ordering::Relaxed)
         {
-            error!(%error, "the history store is damaged; it will be fetched again if the other members have a \
-                complete copy");
+            error!(%error, "the history store (archive of past mails) is damaged; it will be fetched again \
+                if the other members have a complete copy");
         }
     }
 

@@ -76,7 +76,7 @@ impl Handle {
             if self.0.is_damaged.load(Ordering::Relaxed) && self.others_hold_everything() {
                 match non_secret_file::write(&self.0.options.data.join(DAMAGE_MARKER), b"") {
                     Ok(()) => return,
-                    Err(error) => warn!(%error, "failed to move the damaged history store aside"),
+                    Err(error) => warn!(%error, "failed to move the damaged history database aside"),
                 }
             }
             tokio::select! {

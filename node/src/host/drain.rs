@@ -2,9 +2,9 @@
 
 use tokio::sync::watch;
 
-const DRAINED: &str = "an operator drained it: it accepts no requests until `fairpostctl member drain --undo NAME`, \
-    or a restart";
-const STOPPING: &str = "it is stopping";
+const DRAINED: &str = "an operator drained this server: it accepts no requests until `fairpostctl member \
+    drain --undo NAME`, or a restart";
+const STOPPING: &str = "the server is stopping";
 
 /// Whether this node is drained, and why. Clones are the same.
 #[derive(Clone, Debug, Default)]

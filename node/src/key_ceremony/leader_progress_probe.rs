@@ -102,8 +102,8 @@ async fn run(orderer: &MessageProposer, account: ProbeRequester, message: &Messa
             // Whoever leads next is not kept waiting by one that does not answer.
             tokio::select! {
                 given = orderer.submit(account, bytes, false) => if let Err(problem) = given {
-                    debug!(problem, "the leader has not yet committed the key ceremony message that this server sent \
-                        to check its progress; retrying");
+                    debug!(problem, "the leader has not yet committed this server's probe message in the \
+                        key ceremony; retrying");
                 },
                 _ = leader.changed() => {}
             }

@@ -123,7 +123,9 @@ impl ReplicatedStateMachine for CeremonyMachine {
             this.changed();
             outcomes
         };
-        tokio::task::spawn_blocking(applying).await.map_err(|error| Error::new("applying messages", error))
+        tokio::task::spawn_blocking(applying)
+            .await
+            .map_err(|error| Error::new("applying key ceremony messages", error))
     }
 
     fn applied(&self) -> Result<AppliedPosition, Error> {

@@ -300,17 +300,20 @@ fn read(path: &Path, owner: &Owner) -> Result<(Content, Option<[u8; 16]>), Error
         None => None,
         Some(id) => {
             let id = hex::decode(id).ok().and_then(|id| id.try_into().ok());
-            Some(id.ok_or_else(|| malformed("the witness id is not 16 bytes of hexadecimal".into()))?)
+            Some(id.ok_or_else(|| {
+                malformed("the `witness` field (database ID) is not 16 bytes of hexadecimal".into())
+            })?)
         }
     };
     let content = match (text.format, &text.share, &text.encrypted_share) {
         (1, Some(share), None) => {
-            let share = hex::decode(share).map_err(|_| malformed("the share is not hexadecimal".into()))?;
+            let share =
+                hex::decode(share).map_err(|_| malformed("the key share is not hexadecimal".into()))?;
             Content::Share(checked(path, owner, &Zeroizing::new(share))?)
         }
         (2, None, Some(encrypted)) => {
             let encrypted = hex::decode(encrypted);
-            let problem = "the encrypted share is not hexadecimal";
+            let problem = "the encrypted key share is not hexadecimal";
             Content::Encrypted(encrypted.map_err(|_| malformed(problem.into()))?)
         }
         (3, None, None) => Content::Erased,
@@ -339,9 +342,10 @@ fn read(path: &Path, owner: &Owner) -> Result<(Content, Option<[u8; 16]>), Error
 /// The share, if it is one, and this member's.
 fn checked(path: &Path, owner: &Owner, bytes: &[u8]) -> Result<KeyShare, Error> {
     let malformed = |problem: String| malformed(path, problem);
-    let share: Zeroizing<[u8; 32]> = Zeroizing::new(
-        bytes.try_into().map_err(|_| malformed(format!("a share of {} bytes, not 32", bytes.len())))?,
-    );
+    let share: Zeroizing<[u8; 32]> =
+        Zeroizing::new(bytes.try_into().map_err(|_| {
+            malformed(format!("the file holds a key share of {} bytes, not 32", bytes.len()))
+        })?);
     let share = KeyShare::from_bytes(&share).map_err(|error| malformed(error.to_string()))?;
     if owner.public != Some(share.public_share()) {
         return Err(Error::Mismatch { path: path.to_owned() });
@@ -404,7 +408,9 @@ impl KeySource for ShareFile {
         let (content, witness) = read(&self.path, &self.owner)?;
         if witness != self.witness {
             let problem =
-                "it has been bound to a different witness database since this server started".into();
+                "the key share has been bound to a different witness database (signing record) since this \
+                 server started"
+                    .into();
             return Err(Error::Malformed { path: self.path.clone(), problem });
         }
         let share = match (content, passphrase) {

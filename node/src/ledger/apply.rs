@@ -86,7 +86,7 @@ pub enum Outcome {
 /// Why a whole entry changes nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidEntry {
-    #[error("the entry's header: {0}")]
+    #[error("the log entry's header is invalid: {0}")]
     Head(#[from] SignerError),
     #[error("the log entry has sequence number {found}, expected {expected}")]
     Sequence { expected: u64, found: u64 },

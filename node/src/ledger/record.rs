@@ -93,13 +93,14 @@ impl LedgerState {
         let mut reader = Reader::new(bytes);
         let parts = reader.array("the ledger's state", 7)?;
         let sequence = reader.uint()?;
-        let head = Digest::new(reader.bytes32("the last head's digest")?);
-        let history = Digest::new(reader.bytes32("the ledger's history")?);
+        let head = Digest::new(reader.bytes32("the last entry header's digest")?);
+        let history = Digest::new(reader.bytes32("the digest of the ledger's history")?);
         let time = read_time(&mut reader)?;
         let size = reader.uint()?;
-        let count = reader.array("the log's right edge", 64)?;
-        let nodes =
-            (0..count).map(|_| reader.bytes32("a node").map(Digest::new)).collect::<Result<Vec<_>, _>>()?;
+        let count = reader.array("the log's Merkle subtree roots", 64)?;
+        let nodes = (0..count)
+            .map(|_| reader.bytes32("a Merkle tree node").map(Digest::new))
+            .collect::<Result<Vec<_>, _>>()?;
         let raised = read_raised(&mut reader, parts > 6)?;
         reader.finish()?;
         Ok(Self { sequence, head, history, time, log: MerkleFrontier::from_parts(size, nodes)?, raised })
@@ -183,21 +184,24 @@ impl VerdictBlock {
 
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
-        let parts = reader.array("a block", 10)?;
+        let parts = reader.array("a ledger block", 10)?;
         let (sequence, index) = (reader.uint()?, reader.uint()?);
         let time = read_time(&mut reader)?;
         let log_size = reader.uint()?;
-        let log_root = Digest::new(reader.bytes32("the log's root")?);
-        let head = Digest::new(reader.bytes32("the head's digest")?);
-        let count = reader.array("the block's leaves", fairpost_proto::log_entry::MAX_COMMANDS as u64)?;
+        let log_root = Digest::new(reader.bytes32("the log's Merkle root")?);
+        let head = Digest::new(reader.bytes32("the entry header's digest")?);
+        let count =
+            reader.array("the block's Merkle leaves", fairpost_proto::log_entry::MAX_COMMANDS as u64)?;
         let leaves = (0..count).map(|_| Leaf::parse(reader.bytes()?)).collect::<Result<_, _>>()?;
-        let history = Digest::new(reader.bytes32("the block's history")?);
+        let history = Digest::new(reader.bytes32("the block's history digest")?);
         let has_raised = parts > 8 && !reader.null();
         let raised = read_raised(&mut reader, has_raised)?;
         let mut revocations = Vec::new();
         if parts > 9 {
-            let count =
-                reader.array_from_one("the revocations", fairpost_proto::log_entry::MAX_COMMANDS as u64)?;
+            let count = reader.array_from_one(
+                "the list of certificate revocations",
+                fairpost_proto::log_entry::MAX_COMMANDS as u64,
+            )?;
             for _ in 0..count {
                 revocations.push(reader.bytes()?.to_vec());
             }
@@ -220,8 +224,8 @@ fn read_raised(reader: &mut Reader<'_>, is_there: bool) -> Result<Option<Feature
     }
     let found = reader.uint()?;
     let level = u16::try_from(found).ok().and_then(FeatureLevel::new).ok_or(cbor::Error::Value {
-        what: "the cluster's level",
-        expected: "one that this version supports: upgrade fairpostd",
+        what: "the cluster's feature level",
+        expected: "a level that this version supports: upgrade fairpostd",
         found: found.to_string(),
     })?;
     Ok(Some(level))
@@ -257,7 +261,7 @@ impl DecidedMailRecord {
 
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
-        reader.array_of("an exchange", 6, "6")?;
+        reader.array_of("a mail's record", 6, "6")?;
         let leaf = Leaf::parse(reader.bytes()?)?;
         let sequence = reader.uint()?;
         let place = read_place(&mut reader)?;

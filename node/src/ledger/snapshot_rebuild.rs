@@ -78,8 +78,9 @@ impl LedgerPosition {
     /// If it is something else.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
-        reader.array_of("the receiver's position", 3, "3")?;
-        let (sequence, history) = (reader.uint()?, Digest::new(reader.bytes32("the ledger's history")?));
+        reader.array_of("the snapshot receiver's log position", 3, "3")?;
+        let (sequence, history) =
+            (reader.uint()?, Digest::new(reader.bytes32("the digest of the ledger's history")?));
         let exchanges = read_place(&mut reader)?;
         reader.finish()?;
         Ok(Self { sequence, history, exchanges })
@@ -193,7 +194,10 @@ impl LedgerRebuilder {
         let (sequence, index, time) = self.progress.last;
         self.complete()?;
         if block.sequence != sequence.saturating_add(1) {
-            return Err(wrong(format!("block {} follows block {sequence}", block.sequence)));
+            return Err(wrong(format!(
+                "the snapshot's blocks are not consecutive: block {} follows block {sequence}",
+                block.sequence
+            )));
         }
         if block.sequence > self.state.sequence {
             return Err(wrong(format!(

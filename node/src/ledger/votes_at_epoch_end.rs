@@ -39,7 +39,7 @@ fn damaged(problem: &str) -> io::Error {
     io::Error::new(
         ErrorKind::InvalidData,
         format!(
-            "invalid list of claimed exchanges (those that a member has voted on, or still may): {problem}"
+            "invalid list of claimed exchanges (mails that a member has voted on, or still may): {problem}"
         ),
     )
 }
@@ -82,11 +82,12 @@ impl VotedMails {
         let file = File::open(path)?;
         let size = file.metadata()?.len();
         let count = (size / RECORD).checked_sub(2).filter(|_| size % RECORD == 0);
-        let count = count.ok_or_else(|| damaged("the end is cut off"))?;
+        let count = count.ok_or_else(|| damaged("the end of the file is cut off"))?;
         let head = record(&file, 0)?;
         let since = head.strip_prefix(TAG).and_then(|millis| millis.try_into().ok());
         let since = since.map(u64::from_be_bytes).and_then(Timestamp::from_millis);
-        let claims = Self { file, since: since.ok_or_else(|| damaged("the header is wrong"))?, count };
+        let claims =
+            Self { file, since: since.ok_or_else(|| damaged("the header of the file is invalid"))?, count };
         let (mut digest, mut before) = (Sha256::new_with_prefix(head), None);
         for exchange in claims.exchanges() {
             let exchange = exchange?;
@@ -96,7 +97,11 @@ impl VotedMails {
             digest.update(exchange.as_bytes());
         }
         let is_whole = <[u8; 32]>::from(digest.finalize()) == record(&claims.file, count + 1)?;
-        if is_whole { Ok(claims) } else { Err(damaged("the digest at the end does not match")) }
+        if is_whole {
+            Ok(claims)
+        } else {
+            Err(damaged("the digest at the end of the file does not match its content"))
+        }
     }
 
     /// The file's size.

@@ -48,7 +48,7 @@ use crate::messages::signer::{SignerError, signed_by};
 /// Why a round is not opened.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("NRO: {0}")]
+    #[error("the sender's signed statement (NRO) is invalid: {0}")]
     Nro(cose::Error),
     #[error("cannot open a new voting round on mail {0}: the log has no first round for that mail")]
     NoFirst(ExchangeId),
@@ -85,7 +85,7 @@ pub enum Error {
          {source}"
     )]
     Certificate { place: usize, source: vote::Error },
-    #[error("{verdict} at {time}: {source}")]
+    #[error("the evidence for the mail outcome {verdict} at {time} is invalid: {source}")]
     Evidence { verdict: Verdict, time: Timestamp, source: evidence::Error },
     #[error(
         "the evidence submitted for the new voting round differs from what the quorum voted on: its digests are \

@@ -59,14 +59,14 @@ impl Authenticator {
 
     /// The gate before there is a view: for those whom the proposal names.
     pub fn of_proposal(proposal: &Proposal) -> Self {
-        Self(Roster::new(proposal.members(), &proposal.draft().operators, "the proposal".into()))
+        Self(Roster::new(proposal.members(), &proposal.draft().operators, "the cluster proposal".into()))
     }
 
     /// The gate before an epoch: for the members after a change, and the operators of before and after it.
     pub fn of_change(view: &View, next: &Proposal) -> Self {
         let before = &view.constitution().operators;
         let operators = [&before[..], &next.draft().operators[..]].concat();
-        Self(Roster::new(next.members(), &operators, "the change".into()))
+        Self(Roster::new(next.members(), &operators, "the reconfiguration".into()))
     }
 
     /// From now on this gate and its clones admit these members, and the operators of the newest view alone.
@@ -82,7 +82,7 @@ impl Authenticator {
         let key = certificate.identity_key_id();
         let (index, identity) = self.0.load().member(key).ok_or_else(|| {
             refuse(format!(
-                "only members may call this, and {key} is not a member in {}",
+                "only members may call this method, and {key} is not a member in {}",
                 self.0.load().named_in
             ))
         })?;
@@ -113,7 +113,7 @@ impl Authenticator {
         let key = certificate.identity_key_id();
         let operator = self.0.load().operator(key).ok_or_else(|| {
             refuse(format!(
-                "only operators may call this, and {key} is not an operator in {}",
+                "only operators may call this method, and {key} is not an operator in {}",
                 self.0.load().named_in
             ))
         })?;
@@ -140,7 +140,7 @@ impl Authenticator {
             }
             None if self.0.load().member(key).is_some() => self.member(request).map(Some),
             None => Err(refuse(format!(
-                "only operators and members may call this, and {key} is neither in {}",
+                "only operators and members may call this method, and {key} is neither in {}",
                 self.0.load().named_in
             ))),
         }

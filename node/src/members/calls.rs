@@ -166,7 +166,7 @@ impl MemberClients {
         let forward =
             ForwardedCommand { command: command.to_bytes(), parent: RemoteSpanContext::current(), answer };
         member.commands.try_send(forward).map_err(|_| "too many commands are queued for the leader")?;
-        receiver.await.map_err(|_| "the call ended without an answer")?
+        receiver.await.map_err(|_| "the call to the leader ended without an answer")?
     }
 }
 
@@ -321,7 +321,7 @@ impl Members for MemberClients {
                 .map_err(ShareRequestError::None)?
                 .try_send(ask)
                 .map_err(|_| none("too many requests are queued for this member"))?;
-            receiver.await.map_err(|_| none("the call ended without an answer"))?
+            receiver.await.map_err(|_| none("the call to the member ended without an answer"))?
         })
     }
 

@@ -48,7 +48,7 @@ pub fn too_late(expires: Timestamp, time: Timestamp) -> Status {
 pub fn too_early(time: Timestamp) -> Status {
     precondition(
         "too_early",
-        format!("at {time} the exchange can't expire yet: its deadline and grace period have not passed"),
+        format!("at {time} the mail can't expire yet: its deadline and grace period have not passed"),
         &[],
     )
 }
@@ -72,8 +72,8 @@ pub fn disk_full() -> Status {
     rejected("disk_full");
     let mut details = ErrorDetails::with_retry_info(Some(Duration::from_secs(1)));
     details.set_error_info("DISK_FULL", DOMAIN, HashMap::new());
-    let message = "this server's disk is full: it accepts no new exchanges, but still serves verdicts and proofs; try \
-        another server, or retry later";
+    let message = "this server's disk is full: it accepts no new exchanges (mails), but still serves the \
+        outcomes and proofs of existing ones; try another server, or retry later";
     Status::with_error_details(Code::Unavailable, message, details)
 }
 
@@ -96,7 +96,7 @@ pub fn deadline(waited: Duration) -> Status {
     rejected("deadline");
     let details = ErrorDetails::with_retry_info(Some(Duration::from_millis(200)));
     let message = format!(
-        "no verdict within {} ms; it is safe to retry, on this or another server",
+        "the mail's outcome was not decided within {} ms; it is safe to retry, on this or another server",
         waited.as_millis()
     );
     Status::with_error_details(Code::DeadlineExceeded, message, details)

@@ -35,7 +35,7 @@ pub trait VoteReceiver: Send + Sync + 'static {
 /// What a member answers; an error says why there is no answer, for the log.
 pub type CallFuture<T> = BoxFuture<'static, Result<T, String>>;
 
-const UNREACHED: &str = "not reached";
+const UNREACHED: &str = "the member is unreachable";
 
 /// What members tell each other of the log's eras ([`crate::recovery::log_reset`]).
 #[derive(Clone, Debug, Default)]

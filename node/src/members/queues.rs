@@ -198,7 +198,9 @@ async fn forward_batch(mut client: PeerClient<EpochChannel>, batch: Vec<Forwarde
     let mut results = answer.map(|answer| answer.results.into_iter());
     for answer in answers {
         let result = match &mut results {
-            Ok(results) => results.next().ok_or_else(|| "fewer results than commands".to_owned()),
+            Ok(results) => {
+                results.next().ok_or_else(|| "the leader returned fewer results than commands".to_owned())
+            }
             Err(problem) => Err(problem.clone()),
         };
         // Whoever asked may have given up.
@@ -224,7 +226,7 @@ async fn collect_batch(client: PeerClient<EpochChannel>, asks: Vec<ShareQuery>) 
         waiting.entry(ask.exchange.as_bytes().to_vec()).or_default().push(ask);
     }
     let problem = match within(ALL_SHARES, collect_shares(client, &mut waiting)).await {
-        Ok(()) => "fewer responses than requests".to_owned(),
+        Ok(()) => "the member sent fewer responses than requests".to_owned(),
         Err(status) => describe(&status),
     };
     for ask in waiting.into_values().flatten() {
@@ -260,7 +262,12 @@ pub(super) fn read_share(result: &ShareResult) -> ShareReply {
         return Err(ShareRequestError::Nothing);
     }
     let verdict = u8::try_from(result.verdict).ok().and_then(Verdict::from_code);
-    let other = || ShareRequestError::None(format!("verdict {}, expected 1 to 4", result.verdict));
+    let other = || {
+        ShareRequestError::None(format!(
+            "the member sent the unknown verdict code {}, expected 1 to 4",
+            result.verdict
+        ))
+    };
     let verdict = verdict.ok_or_else(other)?;
     let gift = if result.token.is_empty() {
         SignatureShare::parse(bytes).map(PartialOrFullSignature::Share)

@@ -82,8 +82,11 @@ pub(crate) fn token_copy(message: &VerdictToken) -> Result<ReplicatedVerdictSign
     let malformed = |fault: &str| error::bad_field("tokens", "malformed", fault.to_owned());
     let verdict = u8::try_from(message.verdict).ok().and_then(Verdict::from_code);
     let verdict = verdict.ok_or_else(|| malformed("a verdict code must be 1 to 4"))?;
-    let token =
-        message.token.as_slice().try_into().map_err(|_| malformed("a token must be 96 bytes long"))?;
+    let token = message
+        .token
+        .as_slice()
+        .try_into()
+        .map_err(|_| malformed("a threshold signature (token) must be 96 bytes long"))?;
     Ok(ReplicatedVerdictSignature { exchange: exchange(&message.exchange)?, verdict, token })
 }
 

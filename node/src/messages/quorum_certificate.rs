@@ -49,7 +49,7 @@ pub const OWN: Duration = Duration::from_millis(100);
 /// Why something that is handed over does not hold.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("the quorum certificate: {0}")]
+    #[error("the quorum certificate is invalid: {0}")]
     Certificate(#[from] vote::Error),
     #[error(
         "the quorum voted on evidence with the digests {expected:?}, but its certificate came with evidence that has \
@@ -61,7 +61,7 @@ pub enum Error {
         "the acknowledgement that member {0} signed is a duplicate, or is for a different quorum certificate"
     )]
     Acknowledgement(KeyId),
-    #[error("an acknowledgement: {0}")]
+    #[error("a member's acknowledgement of the quorum certificate is invalid: {0}")]
     Signer(#[from] SignerError),
     #[error("{found} members have acknowledged the quorum certificate, but {needed} are required")]
     NotAcknowledged { needed: usize, found: usize },

@@ -137,7 +137,8 @@ impl EpochFilePaths {
     fn cancelled(&self) -> Result<BTreeSet<Digest>, Error> {
         let Some(bytes) = bytes(&self.cancelled)? else { return Ok(BTreeSet::new()) };
         let digests = bytes.chunks(32).map(Digest::from_slice).collect::<Option<_>>();
-        let damaged = || Error::Damaged { path: self.cancelled.clone(), problem: "it is truncated".into() };
+        let damaged =
+            || Error::Damaged { path: self.cancelled.clone(), problem: "the file is truncated".into() };
         digests.ok_or_else(damaged)
     }
 
@@ -162,7 +163,7 @@ impl EpochFilePaths {
         let damaged = |problem: String| Error::Damaged { path: self.ends.clone(), problem };
         let view = View::parse_view(&view, trust.cluster()).map_err(|error| damaged(error.to_string()))?;
         let millis = from.try_into().ok().map(u64::from_be_bytes).and_then(Timestamp::from_millis);
-        let from = millis.ok_or_else(|| damaged("it has no timestamp".into()))?;
+        let from = millis.ok_or_else(|| damaged("the file has no timestamp".into()))?;
         Ok(Some(SignedNextConfig { view, from }))
     }
 

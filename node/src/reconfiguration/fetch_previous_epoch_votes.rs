@@ -153,7 +153,9 @@ impl ClaimFetcher<'_> {
         let (mut server, request) =
             (server.clone(), timed(GetClaimsRequest { epoch: self.before.epoch(), offset }));
         let given = timeout(ANSWER, server.get_claims(request)).await;
-        let given = given.map_err(|_| Status::deadline_exceeded("no answer"))??.into_inner();
+        let given = given
+            .map_err(|_| Status::deadline_exceeded("the other member did not answer in time"))??
+            .into_inner();
         Ok((given.size, given.piece))
     }
 }

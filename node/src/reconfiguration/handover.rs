@@ -182,7 +182,8 @@ impl EpochHandover {
         let will_freeze = witness.may_sign() && ledger.tenure().ends().is_some_and(|end| end.is_agreed);
         // Such a server does not know all that it has signed.
         if witness.is_rolled_back() || witness.has_lost_store() || !will_freeze && !*self.is_frozen.borrow() {
-            let message = "this server cannot determine what it signed in that epoch";
+            let message = "this server cannot determine what it signed under the requested cluster \
+                configuration (epoch)";
             return Err(error::precondition("other_epoch", message.into(), &[]));
         }
         match timeout(2 * DRAIN, self.is_frozen.subscribe().wait_for(|is_frozen| *is_frozen)).await {
@@ -259,7 +260,10 @@ impl EpochHandover {
         ledger.tenure().reach(HandoverStage::Frozen);
         drop(voting);
         let files = files.clone();
-        persist("recording that this epoch is frozen", move || files.put_frozen()).await;
+        persist("recording that voting has ended under the old cluster configuration", move || {
+            files.put_frozen()
+        })
+        .await;
         self.is_frozen.send_replace(true);
         info!("epoch closed: the members of the new cluster configuration take over the pending mails");
     }
@@ -314,7 +318,8 @@ impl EpochHandover {
     async fn erase_share(&self) {
         if !self.own.files.is_settled() {
             let files = self.own.files.clone();
-            persist("recording that this epoch is settled", move || files.put_settled()).await;
+            persist("recording that the old key share is no longer needed", move || files.put_settled())
+                .await;
         }
         self.is_settled.store(true, Ordering::Relaxed);
         let witness = self.own.witness.clone();

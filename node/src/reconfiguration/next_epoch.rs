@@ -122,7 +122,7 @@ impl SharedEpochState {
     pub fn config_of(&self, directory: &Path, trust: &Trust, share_before: &Path) -> Result<Config, Error> {
         let _writing = self.writing.lock();
         let (_, member) =
-            read_card(directory)?.ok_or_else(|| damaged(&directory.join(CARD), "it is missing"))?;
+            read_card(directory)?.ok_or_else(|| damaged(&directory.join(CARD), "the file is missing"))?;
         let config = self.derive(trust, &member, share_before)?;
         let (path, text) = (directory.join(CONFIG), text(directory, &config)?);
         if fs::read_to_string(&path).is_ok_and(|before| before != text)

@@ -31,7 +31,7 @@ pub(super) async fn forward_revocations(ledger: &Ledger, next: &View, own: KeyId
     let (mut entries, mut done) = (ledger.watch(), HashSet::new());
     loop {
         let read = ledger.clone();
-        let all = persist("reading revocations", move || read.revocations()).await;
+        let all = persist("reading certificate revocations", move || read.revocations()).await;
         for revocation in all.into_iter().filter(|revocation| done.insert(Digest::of(revocation))) {
             if let Err(problem) =
                 ApprovedRevocation::parse(&revocation).and_then(|approved| approved.agreed(next))

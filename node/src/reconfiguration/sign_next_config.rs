@@ -107,7 +107,9 @@ impl SigningRequest {
         let root = Digest::from_slice(&request.log_root);
         let root = root.ok_or_else(|| wrong("log_root", "a Merkle root must be 32 bytes long".into()))?;
         let from = Timestamp::from_millis(request.from_millis);
-        let from = from.ok_or_else(|| wrong("from_millis", "it is after the year 9999".into()))?;
+        let from = from.ok_or_else(|| {
+            wrong("from_millis", "the new cluster configuration's start time is after the year 9999".into())
+        })?;
         Ok(Self { change, shares, log: (request.log_size, root), from })
     }
 }

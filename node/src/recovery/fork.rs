@@ -155,7 +155,7 @@ fn end(to: u64, ledger: &Ledger, log: &LogStore) -> Result<(Option<u64>, Bytes),
     let purged = |missing| Error::Purged { to, missing };
     let kept = match to {
         0 => None,
-        to => Some(ledger.block(to)?.ok_or_else(|| purged("its block"))?.index),
+        to => Some(ledger.block(to)?.ok_or_else(|| purged("its block in the ledger"))?.index),
     };
     let position = log.position(kept)?.ok_or_else(|| purged("its position in the Raft log"))?;
     Ok((kept, position))
@@ -372,7 +372,7 @@ async fn bring_in(
             warn!(%exchange, ?deadline, "a client request lost in a log truncation was rejected on resubmission: \
                 after the mail's deadline, this server will propose to record the mail as expired");
             // What is wrong with a certificate may name its person.
-            debug!(%exchange, problem, "reason for the rejection");
+            debug!(%exchange, problem, "reason why the resubmitted client request was rejected");
             Ok(deadline.map(|deadline| Turn { from: deadline, exchange, expires: Some(deadline) }))
         }
     }
@@ -398,7 +398,7 @@ async fn expire(
         Handed::Refused(problem) => {
             warn!(%exchange, "failed to record a mail as expired: its request was lost in a log truncation and could \
                 not be resubmitted, so the mail remains undecided");
-            debug!(%exchange, problem, "reason why it did not expire");
+            debug!(%exchange, problem, "reason why the mail could not be recorded as expired");
         }
     }
     Ok(None)
@@ -451,8 +451,8 @@ async fn openings(ledger: &Ledger, witness: &Store, orders: &impl CommandResubmi
                 // Whether that is so the ledger says, the next time.
                 match orders.order(Command::Round(opening)).await {
                     Ok(()) => {
-                        debug!(%exchange, %round, "the leader reports that a voting round from the truncated fork \
-                            is open again")
+                        debug!(%exchange, %round, "the leader reports that it has reopened a mail's voting \
+                            round that was lost in a log truncation")
                     }
                     Err(problem) => {
                         debug!(%exchange, %round, problem, "failed to reopen a mail's voting round that was lost in \

@@ -22,7 +22,7 @@ pub enum Error {
     NoCluster { trust: PathBuf, proposal: PathBuf },
     #[error("the proposal {path}: {problem}")]
     Proposal { path: PathBuf, problem: String },
-    #[error("the key ceremony: {0}")]
+    #[error("the key ceremony failed: {0}")]
     Ceremony(#[from] crate::key_ceremony::Error),
     #[error("the trust file {path}: {source}")]
     Trust { path: PathBuf, source: trust::Error },

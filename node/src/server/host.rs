@@ -152,7 +152,7 @@ impl Host {
         tasks: &mut JoinSet<()>,
     ) -> Result<BoxFuture<'static, Result<(), tonic::transport::Error>>, Error> {
         let (listeners, routes) =
-            self.unserved.take().ok_or_else(|| Error::Fatal("it is already serving".into()))?;
+            self.unserved.take().ok_or_else(|| Error::Fatal("the gRPC server is already running".into()))?;
         let limits = &self.config().limits;
         let incoming =
             incoming(UnboundedReceiverStream::new(listeners), &self.credentials, limits, &self.gate)?;

@@ -106,8 +106,9 @@ impl Supervisor {
         self.find_later();
         if self.slots.is_empty() {
             return Err(Error::Fatal(
-                "its first cluster configuration (epoch) has been shut down permanently, and its data directory has no \
-                 later one".into(),
+                "this server's first cluster configuration (epoch) has been shut down permanently, and its \
+                 data directory has no later one"
+                    .into(),
             ));
         }
         // Before anything is served: connections wait meanwhile, where calls would be refused.
@@ -317,7 +318,7 @@ impl Supervisor {
             JoinStage::Epoch(trust, change) => (
                 Authenticator::of_change(trust.view(), change.change().next()),
                 Some(JoiningServer::new(&config, trust, change, Arc::clone(&host.succession.identity))?),
-                "waiting for the next epoch: start it with `fairpostctl change apply`",
+                "waiting for the next epoch (cluster configuration): start it with `fairpostctl change apply`",
             ),
         };
         info!(waits);

@@ -174,12 +174,13 @@ impl SharedState {
         let own = self.past.member.index;
         match report {
             ThrottledLogEvent::EntryRefused { sequence, refusal } => {
-                throttled!(self.reported, (own, "entry") => warn, sequence, %refusal, "refusing to vote on an entry");
+                throttled!(self.reported, (own, "entry") => warn, sequence, %refusal, "refusing to vote on a log \
+                    entry");
             }
             ThrottledLogEvent::LeafRefused { leaf, refusal } => throttled!(
                 self.reported, (own, "leaf") => warn,
                 exchange = %leaf.exchange, round = %leaf.round, verdict = %leaf.verdict, %refusal, "refusing to vote \
-                    on a verdict"
+                    on a mail's proposed outcome"
             ),
             ThrottledLogEvent::Fork { from, signer, sequence, ours, theirs } => throttled!(
                 self.reported, (from, "root") => error,
@@ -191,7 +192,7 @@ impl SharedState {
             ),
             ThrottledLogEvent::AcknowledgementIgnored { from, signer, exchange, problem } => throttled!(
                 self.reported, (from, "acknowledgement") => warn,
-                %exchange, from, %signer, problem, "ignoring an invalid acknowledgement"
+                %exchange, from, %signer, problem, "ignoring an invalid acknowledgement of a quorum certificate"
             ),
         }
     }

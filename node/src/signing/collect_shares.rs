@@ -77,7 +77,7 @@ const TRY: Duration = Duration::from_secs(3);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("{found} valid signature shares, but {needed} are required")]
+    #[error("collected only {found} valid signature shares, but {needed} are required")]
     TooFew { needed: usize, found: usize },
     #[error(transparent)]
     Witness(#[from] WitnessError),
@@ -125,7 +125,9 @@ impl PendingShare {
 fn of_verdict(answer: ShareReply, verdict: Verdict) -> Result<PartialOrFullSignature, ShareRequestError> {
     let (found, gift) = answer?;
     let other = || {
-        ShareRequestError::None(format!("the signature share is for the verdict {found}, not for {verdict}"))
+        ShareRequestError::None(format!(
+            "the signature share is for the mail outcome {found}, not for {verdict}"
+        ))
     };
     if found == verdict { Ok(gift) } else { Err(other()) }
 }
@@ -392,7 +394,8 @@ impl SignatureShareCollector {
     }
 
     fn none(&self, exchange: &ExchangeId, member: u16, problem: ShareRequestError) {
-        debug!(%exchange, member = self.name(member), %problem, "no share");
+        debug!(%exchange, member = self.name(member), %problem, "a member gave no valid share of the \
+            threshold signature");
         if let ShareRequestError::Malformed { bytes, problem } = problem {
             self.blame.malformed_share(member, exchange, &problem, &bytes);
         }

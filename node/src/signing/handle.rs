@@ -149,7 +149,8 @@ impl Handle {
             return Err(safety_rules::Refusal::OtherEpoch.into());
         }
         let cluster = self.0.past.member.view.cluster();
-        let share = self.0.share.share().ok_or_else(|| Error::Closed("it has no key share".into()))?;
+        let share =
+            self.0.share.share().ok_or_else(|| Error::Closed("this server has no key share".into()))?;
         if let Some(signed) = self.0.signed.lock().get(&(exchange, verdict)) {
             return Ok((verdict, *signed));
         }
@@ -161,7 +162,8 @@ impl Handle {
     /// This server's share of the token over the next view. Whoever asks sees to it that there is one.
     pub fn sign_view(&self, view: &View) -> Result<SignatureShare, Error> {
         self.0.engine(|engine| engine.check_open()).map_err(|closed| Error::Closed(closed.0))?;
-        let share = self.0.share.share().ok_or_else(|| Error::Closed("it has no key share".into()))?;
+        let share =
+            self.0.share.share().ok_or_else(|| Error::Closed("this server has no key share".into()))?;
         Ok(share.sign(&view.message()))
     }
 

@@ -40,7 +40,7 @@ pub enum Error {
     Malformed(#[from] cose::Error),
     #[error(transparent)]
     Signed(#[from] SignerError),
-    #[error("it is signed by {found}, expected {expected}")]
+    #[error("the message is signed by {found}, expected {expected}")]
     Signer { expected: KeyId, found: KeyId },
 }
 

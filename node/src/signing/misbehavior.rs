@@ -297,7 +297,8 @@ impl Handle {
         let member = self.0.name(&signer);
         throttled!(
             self.0.reported, (signer, Some(Kind::Opening)) => warn,
-            member, subject, "a leader committed an invalid command: it is blamed, and asked last for signature shares"
+            member, subject, "a leader committed an invalid command: it is marked as faulty (blamed), and \
+                asked last for signature shares"
         );
         let evidence = Writer::new().array(2).bytes(head.bytes()).bytes(&command.to_bytes()).finish();
         self.0.keep(signer, Kind::Opening, subject, evidence);
@@ -315,7 +316,7 @@ impl Handle {
                 member = member.name,
                 kind = kind.word(),
                 subject,
-                "a blamed member sent more invalid data"
+                "a member already marked as faulty sent more invalid data"
             );
         } else {
             warn!(
@@ -345,7 +346,7 @@ impl Handle {
         throttled!(
             self.0.reported, (signer, Some(Kind::Ballots)) => error,
             member, subject, first = %first.ballot, second = %second.ballot,
-            "a member signed two conflicting votes for one entry"
+            "a member signed two conflicting votes for one log entry"
         );
         metrics::equivocated(&member);
         let [one, other] = both.each_ref().map(Signed::bytes);

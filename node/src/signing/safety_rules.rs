@@ -22,7 +22,7 @@ pub enum Refusal {
          which rules that out"
     )]
     Promised { promised: VotingRound, asked: VotingRound },
-    #[error("the entry's timestamp is {time}, but it arrived at {seen}: more than {skew} apart")]
+    #[error("the log entry's timestamp is {time}, but the entry arrived at {seen}: more than {skew} apart")]
     NotWitnessed { time: Timestamp, seen: Timestamp, skew: Span },
     #[error(
         "this server cannot check the log entry's timestamp ({time}), because it has no record of the entry's \

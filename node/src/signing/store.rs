@@ -139,7 +139,7 @@ impl StoredRoundChange {
 
     fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
-        reader.array_of("a statement", 4, "4")?;
+        reader.array_of("a request for a new voting round", 4, "4")?;
         let number = reader.uint()?;
         let certificate = reader.bytes_or_null()?.map(QuorumCertificate::parse).transpose();
         let certificate = certificate.map_err(|error| Error::Damaged(error.to_string()))?;
@@ -298,9 +298,11 @@ impl Store {
     pub fn log(&self) -> Result<Option<MerkleTreeHead>, Error> {
         let Some(bytes) = self.database.get(META, LOG)? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
-        reader.array_of("a log", 2, "2")?;
-        let log =
-            MerkleTreeHead { size: reader.uint()?, root: Digest::new(reader.bytes32("the log's root")?) };
+        reader.array_of("the signed log position", 2, "2")?;
+        let log = MerkleTreeHead {
+            size: reader.uint()?,
+            root: Digest::new(reader.bytes32("the log's Merkle root")?),
+        };
         reader.finish()?;
         Ok(Some(log))
     }
@@ -327,7 +329,9 @@ impl Store {
                 round => self.acknowledged(exchange, round)?.map(|(_, leaf)| leaf),
             },
             promised: promised
-                .map(|bytes| parse_round(&bytes).ok_or_else(|| damaged("a promise")))
+                .map(|bytes| {
+                    parse_round(&bytes).ok_or_else(|| damaged("a record of a requested voting round"))
+                })
                 .transpose()?,
         })
     }
@@ -342,7 +346,10 @@ impl Store {
     pub fn all_promised(&self) -> Result<Vec<ExchangeId>, Error> {
         let promised = self.database.range(PROMISED, &[], None, Order::Ascending)?;
         promised
-            .map(|entry| ExchangeId::from_slice(&entry?.0).ok_or_else(|| damaged("a promise's key")))
+            .map(|entry| {
+                ExchangeId::from_slice(&entry?.0)
+                    .ok_or_else(|| damaged("the database key of a requested voting round"))
+            })
             .collect()
     }
 
@@ -368,9 +375,9 @@ impl Store {
     pub fn kept_from(&self) -> Result<u64, Error> {
         match self.database.get(META, KEPT)? {
             None => Ok(1),
-            Some(bytes) => {
-                Ok(u64::from_be_bytes(bytes.try_into().map_err(|_| damaged("an entry's number"))?))
-            }
+            Some(bytes) => Ok(u64::from_be_bytes(
+                bytes.try_into().map_err(|_| damaged("a log entry's sequence number"))?,
+            )),
         }
     }
 
@@ -433,7 +440,8 @@ impl Store {
     pub fn last_chosen(&self) -> Result<u64, Error> {
         let last = self.database.last(BALLOTS)?;
         last.map_or(Ok(0), |(key, _)| {
-            let key: [u8; 8] = key.as_ref().try_into().map_err(|_| damaged("a ballot's key"))?;
+            let key: [u8; 8] =
+                key.as_ref().try_into().map_err(|_| damaged("the database key of a batch of votes"))?;
             Ok(u64::from_be_bytes(key))
         })
     }
@@ -442,15 +450,19 @@ impl Store {
     pub fn chosen(&self, block: &VerdictBlock) -> Result<Option<ChosenBallot>, Error> {
         let Some(bytes) = self.database.get(BALLOTS, block.sequence.to_be_bytes())? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
-        let named = match reader.array("a ballot", 4)? {
+        let named = match reader.array("a batch of votes", 4)? {
             3 => false,
             4 => true,
-            found => return Err(cbor::Error::Length { what: "a ballot", expected: "3 or 4", found }.into()),
+            found => {
+                return Err(
+                    cbor::Error::Length { what: "a batch of votes", expected: "3 or 4", found }.into()
+                );
+            }
         };
         let number = reader.uint()?;
         let leaves = VerdictBitmap::parse(reader.bytes()?, block.leaves.len());
-        let ballot = Digest::new(reader.bytes32("the ballot's root")?);
-        let log = if named { Some(Digest::new(reader.bytes32("the log's root")?)) } else { None };
+        let ballot = Digest::new(reader.bytes32("the Merkle root of a batch of votes")?);
+        let log = if named { Some(Digest::new(reader.bytes32("the log's Merkle root")?)) } else { None };
         reader.finish()?;
         Ok(leaves.and_then(|leaves| ChosenBallot::of(block, number, leaves, ballot, log)))
     }
@@ -459,7 +471,7 @@ impl Store {
     pub fn chose(&self, sequence: u64) -> Result<Option<bool>, Error> {
         let Some(bytes) = self.database.get(BALLOTS, sequence.to_be_bytes())? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
-        reader.array("a ballot", 4)?;
+        reader.array("a batch of votes", 4)?;
         let _number = reader.uint()?;
         Ok(Some(reader.bytes()?.iter().any(|byte| *byte != 0)))
     }
@@ -469,7 +481,9 @@ impl Store {
     pub fn number(&self) -> Result<u64, Error> {
         match self.database.get(META, NUMBER)? {
             None => Ok(0),
-            Some(bytes) => Ok(u64::from_be_bytes(bytes.try_into().map_err(|_| damaged("the counter"))?)),
+            Some(bytes) => {
+                Ok(u64::from_be_bytes(bytes.try_into().map_err(|_| damaged("the signature counter"))?))
+            }
         }
     }
 
@@ -488,7 +502,7 @@ impl Store {
         }
         let (mut number, mut log) = (self.number()?, self.log()?);
         for (block, leaves) in choices {
-            number = number.checked_add(1).ok_or_else(|| damaged("the counter"))?;
+            number = number.checked_add(1).ok_or_else(|| damaged("the signature counter"))?;
             let ballot = vote_tally::root(block, leaves);
             let record = Writer::new()
                 .array(4)
@@ -522,11 +536,14 @@ impl Store {
     pub fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, Error> {
         let mut held = self.database.prefix(HELD, exchange.as_bytes(), Order::Descending)?;
         let Some((key, value)) = held.next().transpose()? else { return Ok(None) };
-        let round = key.get(32..).and_then(parse_round).ok_or_else(|| damaged("a certificate's key"))?;
+        let round = key
+            .get(32..)
+            .and_then(parse_round)
+            .ok_or_else(|| damaged("the database key of a quorum certificate"))?;
         let mut reader = Reader::new(&value);
-        reader.array_of("a certificate's position", 3, "3")?;
+        reader.array_of("a quorum certificate's log position", 3, "3")?;
         let sequence = reader.uint()?;
-        let entry = Digest::new(reader.bytes32("the entry's name")?);
+        let entry = Digest::new(reader.bytes32("the log entry's digest")?);
         let place = crate::ledger::read_place(&mut reader)?;
         reader.finish()?;
         Ok(Some(QuorumCertificateLocation { round, sequence, entry, place }))
@@ -551,7 +568,7 @@ impl Store {
         stated: StoredRoundChange,
         openings: &[NewRoundJustification],
     ) -> Result<StoredRoundChange, Error> {
-        let number = self.number()?.checked_add(1).ok_or_else(|| damaged("the counter"))?;
+        let number = self.number()?.checked_add(1).ok_or_else(|| damaged("the signature counter"))?;
         let stated = StoredRoundChange { number, ..stated };
         let mut ops = WriteOps::new();
         ops.put(PROMISED, exchange.as_bytes(), round.get().to_be_bytes().to_vec());
@@ -573,7 +590,7 @@ impl Store {
         };
         let mut reader = Reader::new(&bytes);
         reader.array_of("an acknowledgement", 2, "2")?;
-        let acknowledged = (reader.uint()?, Digest::new(reader.bytes32("the leaf's hash")?));
+        let acknowledged = (reader.uint()?, Digest::new(reader.bytes32("the Merkle leaf's hash")?));
         reader.finish()?;
         Ok(Some(acknowledged))
     }
@@ -582,7 +599,7 @@ impl Store {
     pub async fn acknowledge(&self, leaves: &[Leaf]) -> Result<(), Error> {
         let (mut ops, mut number) = (WriteOps::new(), self.number()?);
         for leaf in leaves {
-            number = number.checked_add(1).ok_or_else(|| damaged("the counter"))?;
+            number = number.checked_add(1).ok_or_else(|| damaged("the signature counter"))?;
             let record = Writer::new().array(2).uint(number).bytes(leaf.hash().as_bytes()).finish();
             ops.put(ACKNOWLEDGED, round_key(&leaf.exchange, leaf.round), record);
         }

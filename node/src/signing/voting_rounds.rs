@@ -198,8 +198,8 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
     let fail = |error: &dyn std::error::Error| error.to_string();
     let (own_index, view) = (options.witness.member().index, &options.witness.member().view);
     let standing = options.witness.ledger().standing(&exchange).map_err(|error| fail(&error))?;
-    let last = standing.ok_or("it is not in the ledger")?.round;
-    let next = last.next().ok_or("it has reached the maximum number of voting rounds")?;
+    let last = standing.ok_or("the mail is not in the ledger (state machine)")?.round;
+    let next = last.next().ok_or("the mail has reached the maximum number of voting rounds")?;
     let own = async {
         let statement = options.collector.statement(&exchange, next).await.map_err(|error| fail(&error))?;
         let evidence = options.witness.evidence(&exchange).map_err(|error| fail(&error))?;

@@ -90,7 +90,9 @@ pub enum Error {
          are required"
     )]
     NotCommitted { index: u64, expected: usize, found: usize },
-    #[error("the snapshot's last block is from entry {found}, but it claims to end at entry {expected}")]
+    #[error(
+        "the snapshot's last block is from entry {found}, but the snapshot claims to end at entry {expected}"
+    )]
     Beyond { expected: u64, found: u64 },
     #[error("the snapshot has voting round {found} of mail {exchange} out of order, after {} \
         rounds", last.map_or(0, VotingRound::get))]
@@ -283,7 +285,7 @@ impl SnapshotReader {
     pub(crate) fn begin(first: Option<&[u8]>, retention: Span, latest: Timestamp) -> Result<Self, Error> {
         let rebuild = match first.and_then(<[u8]>::split_first) {
             Some((&STATE, state)) => LedgerRebuilder::toward(state, retention, latest).map_err(Error::Record),
-            other => Err(Error::Kind { expected: "the state", found: other.map(|(kind, _)| *kind) }),
+            other => Err(Error::Kind { expected: "the state record", found: other.map(|(kind, _)| *kind) }),
         };
         Ok(Self { rebuild: rebuild.map_err(|problem| problem.in_record(1))?, records: 1 })
     }

@@ -105,7 +105,7 @@ fn split(message: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
 /// What the record of the exchange with this id says without its evidence.
 pub(super) fn standing(exchange: ExchangeId, record: &[u8]) -> Result<DecidedMailStatus, Error> {
     let mut reader = Reader::new(record);
-    let _parts = reader.array("an exchange", 8)?;
+    let _parts = reader.array("a mail's record", 8)?;
     let (round, verdict, _time, sequence, place) = read_head(&mut reader)?;
     Ok(DecidedMailStatus { exchange, verdict, sequence, place, round })
 }
@@ -117,7 +117,7 @@ pub(super) fn unpack<E: From<Error>>(
     certificate: &mut dyn FnMut(&Digest) -> Result<Vec<u8>, E>,
 ) -> Result<DecidedMailRecord, E> {
     let mut reader = Reader::new(record);
-    let count = reader.array("an exchange", 8).map_err(Error::from)?;
+    let count = reader.array("a mail's record", 8).map_err(Error::from)?;
     let head = read_head(&mut reader).map_err(Error::from)?;
     let (round, verdict, time, sequence, place) = head;
     let exchange = if count == 8 {
@@ -138,7 +138,7 @@ pub(super) fn unpack<E: From<Error>>(
 /// Calls `found` with the digest of each certificate that was taken out of a record.
 pub(super) fn certificates(record: &[u8], found: &mut dyn FnMut(&Digest)) -> Result<(), Error> {
     let mut reader = Reader::new(record);
-    if reader.array("an exchange", 8)? == 8 {
+    if reader.array("a mail's record", 8)? == 8 {
         return Ok(());
     }
     read_head(&mut reader)?;
@@ -168,7 +168,7 @@ fn read_head(reader: &mut Reader<'_>) -> Result<Head, cbor::Error> {
 type Dropped = (Digest, Option<Digest>, fairpost_proto::ids::Timestamp);
 
 fn read_dropped(reader: &mut Reader<'_>) -> Result<Dropped, cbor::Error> {
-    let nro = Digest::new(reader.bytes32("the NRO's digest")?);
+    let nro = Digest::new(reader.bytes32("the digest of the sender's signed statement")?);
     let evidence =
         if reader.null() { None } else { Some(Digest::new(reader.bytes32("the evidence's digest")?)) };
     Ok((nro, evidence, read_time(reader)?))

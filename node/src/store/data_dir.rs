@@ -319,7 +319,10 @@ mod tests {
         fs::write(path.join(IDENTITY), br#"{"format": 7, "shape": "unknown"}"#).unwrap();
         let newer = DataDir::open(&path, &identity("alpha", 1)).unwrap_err();
         assert_eq!(newer, Error::Format { path: path.clone(), expected: 6, found: 7 });
-        assert!(newer.to_string().ends_with("use the version that wrote it, or a newer one"), "{newer}");
+        assert!(
+            newer.to_string().ends_with("use the version that wrote the data, or a newer one"),
+            "{newer}"
+        );
         fs::write(path.join(IDENTITY), br#"{"format": 3}"#).unwrap();
         let older = DataDir::open(&path, &identity("alpha", 1)).unwrap_err().to_string();
         assert!(

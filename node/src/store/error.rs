@@ -59,7 +59,7 @@ pub enum Error {
     NoIdentity { path: PathBuf, file: &'static str },
     #[error("{}: {reason}", path.display())]
     Failed { path: PathBuf, reason: String },
-    #[error("{} has no column {column}: this is a bug in fairpostd", path.display())]
+    #[error("{} has no column family {column}: this is a bug in fairpostd", path.display())]
     NoColumn { path: PathBuf, column: &'static str },
     /// The writer was closed: the node is shutting down.
     #[error("the {store} database accepts no more writes: this server is shutting down")]
@@ -71,9 +71,10 @@ pub enum Error {
 /// What to do with a folder of another format.
 const fn advice(expected: u32, found: u32) -> &'static str {
     if found < expected {
-        "there is no migration between them; use the version that wrote it, or create a new cluster with this one"
+        "there is no migration between the two formats; use the version that wrote the data, or create a \
+         new cluster with this version"
     } else {
-        "use the version that wrote it, or a newer one"
+        "use the version that wrote the data, or a newer one"
     }
 }
 

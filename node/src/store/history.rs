@@ -304,8 +304,9 @@ impl History {
         let mut frontier = MerkleFrontier::new();
         if stored > 0 {
             let Some(bytes) = self.0.database.get(FRONTIERS, key(epoch, stored))? else { return Ok(None) };
-            let (size, nodes) =
-                bytes.split_first_chunk().ok_or_else(|| self.corrupt("a truncated Merkle tree frontier"))?;
+            let (size, nodes) = bytes
+                .split_first_chunk()
+                .ok_or_else(|| self.corrupt("the stored subtree roots of a Merkle tree are truncated"))?;
             let nodes = nodes.as_chunks().0.iter().copied().map(Digest::new).collect();
             let parsed = MerkleFrontier::from_parts(u64::from_be_bytes(*size), nodes);
             frontier = parsed.map_err(|error| self.corrupt(error))?;

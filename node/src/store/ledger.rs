@@ -272,7 +272,7 @@ impl Ledger {
         let current = self.generation();
         let missing = || Error::Corrupt {
             path: current.database.path().to_owned(),
-            reason: format!("voting round {} of exchange {} is missing", stood.round, stood.exchange),
+            reason: format!("voting round {} of mail {} is missing", stood.round, stood.exchange),
         };
         let found = of_round(&current.database, &stood.exchange, stood.round)?;
         found.map(|(exchange, _)| exchange).ok_or_else(missing)

@@ -36,13 +36,13 @@ impl LegacyArchive {
         let Some(proof) = self.0.get(PROOFS, id.as_bytes())? else { return Ok(None) };
         let corrupt = |reason: String| Error::Corrupt { path: self.0.path().to_owned(), reason };
         let DecidedMailRecord { leaf, nro, evidence, dropped, .. } =
-            exchange(&self.0, id)?.ok_or_else(|| corrupt(format!("exchange {id} is missing")))?;
+            exchange(&self.0, id)?.ok_or_else(|| corrupt(format!("the record of mail {id} is missing")))?;
         let read = || {
             let mut reader = Reader::new(&proof);
             reader.array_of("a proof", 3, "3")?;
             let epoch = reader.uint()?;
             let certificate = reader.bytes()?.to_vec();
-            let token = reader.fixed::<{ Token::SIZE }>("the token", "96 bytes")?;
+            let token = reader.fixed::<{ Token::SIZE }>("the threshold signature", "96 bytes")?;
             reader.finish().map(|()| (epoch, Some(certificate), token))
         };
         let (epoch, certificate, token) = read().map_err(|error| corrupt(error.to_string()))?;

@@ -40,7 +40,7 @@ impl Ledger {
         let (database, mut ops) = (&generation.database, WriteOps::new());
         let corrupt = |reason: String| Error::Corrupt { path: database.path().to_owned(), reason };
         let block = |sequence| {
-            let missing = || corrupt(format!("block {sequence} is missing"));
+            let missing = || corrupt(format!("ledger block {sequence} is missing"));
             self.block(sequence)?.ok_or_else(missing)
         };
         let state = state_at(database, to)?;

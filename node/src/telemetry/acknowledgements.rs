@@ -124,7 +124,7 @@ fn read(path: &Path) -> Result<Vec<Acknowledgement>, String> {
     };
     let Form { version, acknowledged } = serde_json::from_slice(&text).map_err(|error| error.to_string())?;
     if version != VERSION {
-        return Err(format!("version {version}, expected {VERSION}"));
+        return Err(format!("file format version {version}, expected {VERSION}"));
     }
     Ok(acknowledged)
 }

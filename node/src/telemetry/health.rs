@@ -56,7 +56,7 @@ struct Looked {
 
 impl Default for Health {
     fn default() -> Self {
-        let not_ready = Some("it has just started".to_owned());
+        let not_ready = Some("the server has just started".to_owned());
         let checks = vec![Check::new("start", not_ready.clone())];
         Self(Arc::new(Mutex::new(Looked { not_ready, checks })))
     }

@@ -36,13 +36,13 @@ impl Lifecycle {
 
     pub(super) fn not_ready(&self) -> Option<String> {
         let because = match self {
-            Self::Starting => "it is opening its databases",
+            Self::Starting => "the server is opening its databases",
             Self::Ceremony => {
                 "it is waiting for the key ceremony, which generates the cluster's key: start it with `fairpostctl \
                  key ceremony`"
             }
             Self::Running(running) => return running.own.health.not_ready(),
-            Self::Stopping => "it is stopping",
+            Self::Stopping => "the server is stopping",
         };
         Some(because.to_owned())
     }

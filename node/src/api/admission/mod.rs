@@ -251,7 +251,7 @@ impl Admission {
                 "too many concurrent requests for this signing key"
             }
             (QueueFull::Lane, Some(ClientId::Party(ClientQuotaKey::NamedBy(_)))) => {
-                "too many concurrent requests from this sender's recipients without a certificate"
+                "too many concurrent requests from recipients of one sender who have no X.509 certificate"
             }
             (QueueFull::Lane, _) => "too many concurrent requests on this connection",
             (QueueFull::Group, _) => "too many concurrent requests from this address",

@@ -52,7 +52,8 @@ pub(super) fn span(
 ) -> Result<(u64, u64), Status> {
     let until = if asked.until_sequence == 0 { last } else { asked.until_sequence };
     let beyond = |what: &str, found: u64| {
-        let message = format!("{what} {found} does not exist yet: this server's last entry is {last}");
+        let message =
+            format!("{what} {found} does not exist yet: the last entry of this server's log is {last}");
         Err(error::bad_field("sequence", "out_of_range", message))
     };
     if until > last {

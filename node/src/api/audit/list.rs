@@ -41,14 +41,15 @@ impl ListQuery {
             })?),
         };
         if !(1..=MOST).contains(&request.limit) {
-            let message = format!("the page size must be 1 to {MOST} exchanges, not {}", request.limit);
+            let message = format!("the page size must be 1 to {MOST} mails, not {}", request.limit);
             return Err(bad_field("limit", "out_of_range", message));
         }
         let verdict = match request.verdict {
             0 => None,
             number => {
                 let verdict = u8::try_from(number).ok().and_then(Verdict::from_code);
-                let message = || format!("the verdict filter must be 1 to 4, or 0 for all, not {number}");
+                let message =
+                    || format!("the verdict filter must be 1 to 4, or 0 for all mail outcomes, not {number}");
                 Some(verdict.ok_or_else(|| bad_field("verdict", "out_of_range", message()))?)
             }
         };

@@ -169,7 +169,9 @@ fn search(
 
 /// The ledger is not the one any more that an answer began with.
 fn replaced() -> Status {
-    error::unavailable("a snapshot replaced this server's ledger during the request: start again")
+    error::unavailable(
+        "a snapshot replaced this server's ledger (state machine) during the request: start again",
+    )
 }
 
 const fn code(verdict: Verdict) -> u32 {

@@ -43,7 +43,7 @@ impl PastExport {
         let (Some(store), Some(view), Some(node)) = (found, trust.view_of(epoch), state.origin) else {
             return Err(error::precondition(
                 "other_epoch",
-                format!("this server has no log of epoch {epoch}"),
+                format!("this server has no log of epoch {epoch} (cluster configuration)"),
                 &[],
             ));
         };

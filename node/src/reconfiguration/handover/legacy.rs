@@ -87,9 +87,11 @@ impl EpochHandover {
         let _voting = witness.pause_voting().await;
         ledger.tenure().reach(HandoverStage::Closing);
         let own = self.clone();
-        let claims =
-            persist("writing the list of exchanges that this server claims", move || own.write_claims())
-                .await;
+        let claims = persist(
+            "writing the list of mails that this server has voted on or may still vote on",
+            move || own.write_claims(),
+        )
+        .await;
         info!(
             bytes = claims.size(),
             "epoch closed: this server keeps the mails that it has voted on or may still vote on, and the members of \
@@ -123,12 +125,18 @@ impl EpochHandover {
     /// are missing.
     async fn settle(&self) {
         let (claims, own) = (self.own.ledger.tenure().closed().await, self.clone());
-        let mut lacking = persist("looking for tokens", move || own.lacking(claims.exchanges())).await;
+        let mut lacking = persist("checking which mails still lack a threshold signature", move || {
+            own.lacking(claims.exchanges())
+        })
+        .await;
         let pauses = Backoff::new();
         while !lacking.is_empty() {
             pauses.pause().await;
             let own = self.clone();
-            lacking = persist("looking for tokens", move || own.lacking(lacking.into_iter().map(Ok))).await;
+            lacking = persist("checking which mails still lack a threshold signature", move || {
+                own.lacking(lacking.into_iter().map(Ok))
+            })
+            .await;
         }
         self.is_settled.store(true, Ordering::Relaxed);
     }

@@ -64,7 +64,7 @@ impl StateImporter {
 
     async fn try_to_complete(self: &Arc<Self>) -> Result<(), Error> {
         let epoch = self.before.epoch();
-        let store = self.history.store().ok_or(Error::Invalid("there is no history"))?;
+        let store = self.history.store().ok_or(Error::Invalid("the history database is not available"))?;
         let held = prefixes(&store, epoch)?;
         self.inherit_unproved(&store, &held).await?;
         let mut request = ListExchangeIdsRequest { epoch, held, ..Default::default() };
@@ -82,8 +82,10 @@ impl StateImporter {
         let lists = (0..self.members.len()).map(|place| self.follow_to_the_end(place, request.clone()));
         let quorum = self.before.quorum();
         let times = lists.collect::<FuturesUnordered<_>>().take(quorum.q()).collect().await;
-        let verdicts =
-            self.history.verdicts_before(self.epoch()).ok_or(Error::Invalid("the history is damaged"))?;
+        let verdicts = self
+            .history
+            .verdicts_before(self.epoch())
+            .ok_or(Error::Invalid("the history database is damaged"))?;
         let completion = (merge_member_reports::since(times, quorum.f()), verdicts);
         self.store.put_completion(completion).await?;
         let _ = self.completion.set(completion);

@@ -193,7 +193,13 @@ impl StateExporter {
             None => Some(self.ledger.tenure().claimed_before().since),
         };
         let (since, outside) = since.zip(self.outside.lock().clone()).ok_or_else(not_inherited)?;
-        let outdated = || error::bad_field("cursor", "malformed", "it is out of date: start again".into());
+        let outdated = || {
+            error::bad_field(
+                "cursor",
+                "malformed",
+                "the pagination cursor is out of date: start again".into(),
+            )
+        };
         let cursor = Cursor::parse(&request.cursor, outside.name).ok_or_else(outdated)?;
         let (ids, next) = self.page(request, cursor, &outside.exchanges).map_err(error::internal)?;
         if self.ledger.edition() != outside.edition {
@@ -231,8 +237,10 @@ impl StateExporter {
                     if ids.len() >= IdPage::SIZE || sequence - first >= IdPage::SIZE as u64 {
                         return Ok((ids, Some(Cursor::Ledger { sequence })));
                     }
-                    let block =
-                        self.ledger.block_once(sequence)?.ok_or(Error::Invalid("an entry is missing"))?;
+                    let block = self
+                        .ledger
+                        .block_once(sequence)?
+                        .ok_or(Error::Invalid("a log entry is missing from the ledger (state machine)"))?;
                     ids.extend(block.leaves.iter().map(|leaf| leaf.exchange));
                 }
                 (ids, request.with_earlier_epochs.then_some(Cursor::History { from: IdPage::FIRST }))

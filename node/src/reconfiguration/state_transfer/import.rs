@@ -227,9 +227,10 @@ impl StateImporter {
                     .is_some_and(|view| record.verify_except_token(view, clock::now()).is_ok())
             };
             let best = records.into_iter().find(verifies);
-            return best
-                .map(Finding::Decided)
-                .ok_or(Error::Invalid("its token comes without a valid record"));
+            return best.map(Finding::Decided).ok_or(Error::Invalid(
+                "the previous members sent a mail's threshold signature without a \
+                    valid record of its outcome",
+            ));
         }
         let summaries = all.iter().zip(&certificates).map(|(answer, certificate)| MemberMailReport {
             certified: certificate.as_ref().and_then(|it| Some((it.epoch()?, it.leaf().round))),

@@ -107,7 +107,7 @@ pub(super) async fn start(
     raft.on_equivocation(Arc::new(move |both| blame.entries(both)));
     peers.answer_to(witness.clone());
     signing::actor::announce(&witness);
-    tasks.spawn_vital("the signing task (witness) failed", witnessing.run(tasks.halted()));
+    tasks.spawn_vital("the signing task failed", witnessing.run(tasks.halted()));
     tasks.spawn_vital("failed to store the records of misbehaving members", blaming.run(tasks.halted()));
     tasks.spawn(watch_convicted(witness.blame().watch_convicted(), raft.clone()));
     let (contact, copies) = start_contact(setting, &view, (raft.clone(), peers, witness.clone()), tasks);
@@ -118,7 +118,10 @@ pub(super) async fn start(
         evidence_retention::Service::new(ledger.clone(), witness_store.clone(), view.parameters().retention);
     tasks.spawn(retaining.run(tasks.halted()));
     let handing_in = fork::resubmit(Arc::clone(&view), ledger.clone(), witness_store, contact.clone());
-    tasks.spawn_vital("failed to resubmit the requests from a truncated fork", handing_in);
+    tasks.spawn_vital(
+        "failed to resubmit the requests that were lost when a forked log was truncated",
+        handing_in,
+    );
     let heads = EntryHeaders {
         view: Arc::clone(&view),
         ledger: ledger.clone(),

@@ -190,9 +190,8 @@ impl<F: EngineInputs> Engine<F> {
                 self.messages.push(OutgoingMessage::Report(report));
                 let is_forged = matches!(problem, InvalidVoteReason::Signer(SignerError::Signature(_)));
                 if is_forged {
-                    let what = format!(
-                        "an acknowledgement for exchange {exchange} with a forged signature of {signer}"
-                    );
+                    let what =
+                        format!("an acknowledgement for mail {exchange} with a forged signature of {signer}");
                     self.messages.push(OutgoingMessage::Forged {
                         from,
                         what,

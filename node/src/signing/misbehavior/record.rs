@@ -93,10 +93,10 @@ impl Record {
 
     pub(crate) fn parse(member: KeyId, kind: Kind, bytes: &[u8]) -> Result<Self, cbor::Error> {
         let mut reader = Reader::new(bytes);
-        reader.array_of("a blame record", 5, "5")?;
+        reader.array_of("a record of a member's misbehaviour", 5, "5")?;
         let (first, last) = (read_time(&mut reader)?, read_time(&mut reader)?);
         let count = reader.uint()?;
-        let subject = reader.text("the reason for the blame", SUBJECT)?.to_owned();
+        let subject = reader.text("the description of the misbehaviour", SUBJECT)?.to_owned();
         let evidence = reader.bytes()?.to_vec();
         reader.finish()?;
         Ok(Self { member, kind, first, last, count, subject, evidence })
@@ -120,7 +120,7 @@ impl ClearedMisbehavior {
 
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, cbor::Error> {
         let mut reader = Reader::new(bytes);
-        reader.array_of("a record of cleared blame", 3, "3")?;
+        reader.array_of("a record of cleared misbehaviour", 3, "3")?;
         let time = read_time(&mut reader)?;
         let by = KeyId::new(reader.bytes32("the operator's key")?);
         let records = reader.uint()?;

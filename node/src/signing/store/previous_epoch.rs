@@ -59,7 +59,7 @@ impl Store {
     pub fn inherited(&self, exchange: &ExchangeId) -> Result<Option<StateFromEarlierEpochs>, Error> {
         let Some(bytes) = self.database.get(META, key(exchange))? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
-        reader.array_of("an inherited exchange", 4, "4")?;
+        reader.array_of("a mail imported from the previous cluster configuration", 4, "4")?;
         let (since, is_blocked) = (read_time(&mut reader)?, reader.uint()? != 0);
         let voted = VotingRound::new(u32::try_from(reader.uint()?).unwrap_or(u32::MAX));
         let certificate = reader.bytes_or_null()?.map(QuorumCertificate::parse).transpose();

@@ -151,7 +151,9 @@ impl Store {
     pub fn times_left(&self) -> Result<u64, Error> {
         match self.database.get(META, TIMES)? {
             None => Ok(0),
-            Some(bytes) => Ok(u64::from_be_bytes(bytes.try_into().map_err(|_| damaged("a count"))?)),
+            Some(bytes) => {
+                Ok(u64::from_be_bytes(bytes.try_into().map_err(|_| damaged("the count of log truncations"))?))
+            }
         }
     }
 
@@ -196,7 +198,7 @@ impl Store {
     /// What operators had ordered in branches that this server left.
     pub fn left_commands(&self) -> Result<Vec<Command>, Error> {
         let all = self.database.prefix(META, COMMAND, Order::Ascending)?;
-        all.map(|entry| Command::parse(&entry?.1).map_err(|_| damaged("a command of an operator"))).collect()
+        all.map(|entry| Command::parse(&entry?.1).map_err(|_| damaged("an operator's command"))).collect()
     }
 
     /// Which later rounds were opened in branches that this server left. Only that: what opened them may be more than memory holds.

@@ -99,8 +99,8 @@ impl Handle {
     pub fn made(&self, exchange: &ExchangeId, verdict: Verdict, token: &Token) {
         let copy = ReplicatedVerdictSignature { exchange: *exchange, verdict, token: token.to_bytes() };
         if self.0.made.try_send(copy).is_err() {
-            debug!(%exchange, "the token replication queue is full: the other members will fetch the dropped \
-                tokens later");
+            debug!(%exchange, "the queue for replicating threshold signatures is full: the other members \
+                will fetch the dropped ones later");
         }
     }
 
@@ -126,7 +126,8 @@ impl Handle {
             {
                 debug!(
                     from,
-                    "too many tokens from this member are awaiting verification: dropping one, to be fetched later"
+                    "too many threshold signatures from this member are awaiting verification: dropping \
+                     one, to be fetched later"
                 );
             }
         }

@@ -262,11 +262,7 @@ impl RepairScan {
         if first > self.written {
             self.inner.ledger.put_proved_from(self.database, first).await?;
             if self.written == 1 {
-                info!(
-                    entries = first - 1,
-                    "the scan for missing proofs found a complete proof for every mail outcome in the log entries \
-                     scanned so far"
-                );
+                info!(entries = first - 1, "no proofs are missing in the log entries scanned so far");
             }
             self.written = first;
         }

@@ -105,7 +105,9 @@ impl Import<'_> {
         let mut frontier = self.store.0.last_frontier.lock();
         if (frontier.size(), frontier.root()) != (self.state.log_size, self.state.log_root()) {
             let stored = self.store.frontier(self.epoch, self.state.sequence)?;
-            *frontier = stored.ok_or_else(|| self.store.corrupt("the end of a log is missing"))?;
+            *frontier = stored.ok_or_else(|| {
+                self.store.corrupt("the stored Merkle tree state at the end of an archived log is missing")
+            })?;
         }
         let mut next = frontier.clone();
         let entry = &logged.entry;

@@ -92,7 +92,7 @@ impl LedgerReadView {
                 let missing = || Error::Corrupt {
                     path: database.path().to_owned(),
                     reason: format!(
-                        "ledger block {} refers to exchange {}, whose record is missing",
+                        "ledger block {} refers to mail {}, whose record is missing",
                         block.sequence, leaf.exchange
                     ),
                 };

@@ -46,7 +46,7 @@ pub(in crate::store) fn state_at(database: &Database, to: u64) -> Result<LedgerS
         return Ok(LedgerState::empty());
     }
     let corrupt = |reason: String| Error::Corrupt { path: database.path().to_owned(), reason };
-    let missing = || corrupt(format!("block {to} is missing"));
+    let missing = || corrupt(format!("ledger block {to} is missing"));
     let VerdictBlock { head, history, time, log_size, raised, .. } =
         block(database, to)?.ok_or_else(missing)?;
     let log = MerkleFrontier::at(&Tree(database), log_size).map_err(|error| corrupt(error.to_string()))?;
@@ -100,7 +100,7 @@ fn unpack(database: &Database, id: &ExchangeId, record: &[u8]) -> Result<Decided
     let mut certificate = |digest: &Digest| {
         let missing = || Error::Corrupt {
             path: database.path().to_owned(),
-            reason: format!("certificate {digest} of exchange {id} is missing"),
+            reason: format!("certificate {digest} of mail {id} is missing"),
         };
         database.get_shared(CERTIFICATES, digest.as_bytes())?.ok_or_else(missing).map_err(Unpacking::Store)
     };

@@ -145,7 +145,9 @@ fn unerased<'a>(
         let before =
             status.epoch_from_millis.filter(|_| status.history.as_ref().is_some_and(has_engine_before));
         let from = Timestamp::from_millis(own.or(before)?)?;
-        let text = format!("{name} has not erased its key share of the epoch that ended at {from}");
+        let text = format!(
+            "{name} has not erased its key share of the cluster configuration (epoch) that ended at {from}"
+        );
         (from.plus(ERASED_WITHIN) <= now).then_some((*name, text))
     })
 }

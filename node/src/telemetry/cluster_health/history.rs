@@ -203,13 +203,13 @@ impl<'a> Answers<'a> {
             return Some((Kind::HistoryLost, None, text));
         } else if !late.is_empty() {
             format!(
-                "epoch {epoch} has not handed its open mails over to {} yet: keep its machines running",
+                "the servers of epoch {epoch} have not handed their pending mails over to {} yet: keep them running",
                 late.join(", ")
             )
         } else if held < needed {
             format!(
-                "{held} members have a copy of epoch {epoch}, but {needed} are required: keep the machines of former \
-                 members running"
+                "{held} members have a copy of the log of epoch {epoch}, but {needed} are required: keep \
+                 the machines of former members running"
             )
         } else {
             return None;

@@ -41,7 +41,10 @@ impl ChangeUnderWay {
     pub(super) fn alarm(&self) -> Option<String> {
         let Self { change, last_step, is_stalled, .. } = self;
         is_stalled.then(|| {
-            format!("change {change} has stalled since {last_step}: run `fairpostctl change apply` again, or `change cancel`")
+            format!(
+                "configuration change {change} has stalled since {last_step}: run `fairpostctl change \
+                apply` again, or `change cancel`"
+            )
         })
     }
 }

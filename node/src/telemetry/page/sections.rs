@@ -48,12 +48,12 @@ impl Display for Summary<'_> {
             f,
             "Quorum",
             &format!("{} of {}", quorum.quorum, quorum.members),
-            "signatures needed for a verdict",
+            "signatures needed to decide a mail",
         )?;
         figure(f, "Margin", &quorum.margin.max(0).to_string(), &quorum.margin_in_words())?;
         figure(f, "Leader", report.leader.as_deref().unwrap_or("none"), "orders the requests")?;
         let waiting = report.nodes.iter().filter_map(|node| node.uncertified).max().unwrap_or(0);
-        figure(f, "Undecided", &Number(waiting).to_string(), "verdicts waiting for signatures")?;
+        figure(f, "Undecided", &Number(waiting).to_string(), "mails waiting for signatures")?;
         let oldest = report.oldest_uncertified_seconds.map(|seconds| {
             let seconds = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
             HumanDuration(seconds).to_string()
@@ -75,19 +75,19 @@ fn figure(f: &mut Formatter<'_>, name: &str, value: &str, note: &str) -> fmt::Re
 /// The state in a sentence.
 fn reason(page: &Document<'_>) -> String {
     let Some(report) = page.report else {
-        let because = page.not_ready.unwrap_or("it is about to join its cluster");
+        let because = page.not_ready.unwrap_or("the server is about to join its cluster");
         return format!("This server is not ready: {because}.");
     };
     match (report.state, report.leader.is_some(), report.alarms.len()) {
         (ClusterHealth::Fine, ..) => "Every member is ready, and there are no alarms.".into(),
         (ClusterHealth::Degraded, ..) if report.is_acknowledged() => {
-            "The cluster is deciding verdicts, and all alarms are acknowledged.".into()
+            "The cluster is deciding mail outcomes, and all alarms are acknowledged.".into()
         }
         (ClusterHealth::Degraded, _, 1) => {
-            "The cluster is deciding verdicts, but one alarm needs attention.".into()
+            "The cluster is deciding mail outcomes, but one alarm needs attention.".into()
         }
         (ClusterHealth::Degraded, _, alarms) => {
-            format!("The cluster is deciding verdicts, but {alarms} alarms need attention.")
+            format!("The cluster is deciding mail outcomes, but {alarms} alarms need attention.")
         }
         (ClusterHealth::NoQuorum, ..) if report.quorum.margin < 0 => format!(
             "No verdict can be reached now: {} of {} members can sign, but {} are required.",

@@ -117,7 +117,7 @@ fn what_is_wrong_is_said_in_words() {
     degraded.nodes[0].blames = Some(vec!["n3".into()]);
     let shown = text(&page(Some(&degraded), "running", None));
     for words in [
-        "Degraded The cluster is deciding verdicts, but one alarm needs attention.",
+        "Degraded The cluster is deciding mail outcomes, but one alarm needs attention.",
         "Alarms n4 does not answer: refused",
         "n4 no answer refused – unknown",
         "blamed by n1",
