@@ -85,7 +85,7 @@ pub fn decode(label: &'static str, text: &str) -> Result<Vec<u8>, Error> {
     }
     Err(problem.unwrap_or_else(|| {
         let other = text.lines().find(|line| line.contains("-----BEGIN "));
-        let found = other.map_or("no block at all".to_owned(), crate::excerpt::plain);
+        let found = other.map_or("no PEM block".to_owned(), crate::excerpt::plain);
         Error::Missing { expected: label, found }
     }))
 }
@@ -306,7 +306,7 @@ mod tests {
         assert!(matches!(decode(CARD, &card.replace("Y2", "*")), Err(Error::Base64 { .. })));
         assert_eq!(
             decode(CARD, "").unwrap_err(),
-            Error::Missing { expected: CARD, found: "no block at all".into() }
+            Error::Missing { expected: CARD, found: "no PEM block".into() }
         );
     }
 

@@ -298,7 +298,7 @@ impl View {
         reader.array_of("the previous view", 3, "3")?;
         let view = Digest::new(reader.bytes32("the previous view's digest")?);
         let log_size = reader.uint()?;
-        let log_root = Digest::new(reader.bytes32("the final root")?);
+        let log_root = Digest::new(reader.bytes32("the previous log's final Merkle root")?);
         map.finish(&reader)?;
         reader.finish()?;
         Self::check(bytes, cluster, epoch, Some(PreviousConfigLink { view, log_size, log_root }), body)

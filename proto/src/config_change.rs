@@ -66,10 +66,10 @@ pub enum Error {
         found: usize,
     },
     /// It is not the canonical CBOR that the format requires.
-    #[error("change: {0}")]
+    #[error("invalid configuration change: {0}")]
     Cbor(#[from] cbor::Error),
     /// The proposed next view is invalid.
-    #[error("change: {0}")]
+    #[error("invalid configuration change: {0}")]
     Proposal(#[from] cluster_proposal::Error),
     /// It is of another cluster.
     #[error("the configuration change is for cluster {found}, but this cluster is {expected}")]
@@ -156,7 +156,7 @@ pub enum Error {
         found: PublicKey,
     },
     /// The change results in an invalid view.
-    #[error("change: {0}")]
+    #[error("invalid configuration change: {0}")]
     Next(#[from] cluster_view::Error),
     /// An approval is not well-formed, or its signature does not verify.
     #[error("invalid approval of a configuration change: {0}")]

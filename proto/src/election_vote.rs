@@ -26,7 +26,7 @@ pub use self::VoteGrant as Grant;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not a well-formed grant, or its signature does not verify.
-    #[error("grant: {0}")]
+    #[error("invalid leader election vote: {0}")]
     Cose(#[from] cose::Error),
     /// It lets somebody else lead, or at another time.
     #[error(

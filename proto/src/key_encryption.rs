@@ -137,7 +137,7 @@ impl EncryptedFileKey {
         if expected == Some(found) {
             return Ok(file_key);
         }
-        let expected = expected.map_or_else(|| "no point".to_owned(), hex::encode);
+        let expected = expected.map_or_else(|| "no valid curve point".to_owned(), hex::encode);
         Err(Error::WrongU { expected, found: hex::encode(found) })
     }
 }

@@ -42,13 +42,13 @@ const OPERATORS: u64 = Quorum::MAX_SERVERS as u64;
 #[non_exhaustive]
 pub enum Error {
     /// It is not the canonical CBOR that the format requires.
-    #[error("escrow: {0}")]
+    #[error("invalid key share escrow: {0}")]
     Cbor(#[from] cbor::Error),
     /// A key or the commitment is malformed.
-    #[error("escrow: {0}")]
+    #[error("invalid key share escrow: {0}")]
     Key(#[from] threshold_signing::Error),
     /// Nothing can be sealed to an operator's key.
-    #[error("escrow: {0}")]
+    #[error("invalid key share escrow: {0}")]
     Sealing(#[from] mail_sealing::Error),
     /// The view names no operators.
     #[error("the cluster has no operators")]

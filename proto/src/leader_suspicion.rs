@@ -27,7 +27,7 @@ pub use self::VerifiedSuspicion as Checked;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not a well-formed suspicion, or its signature does not verify.
-    #[error("suspicion: {0}")]
+    #[error("invalid no-confidence vote against the leader: {0}")]
     Cose(#[from] cose::Error),
     /// It is for another cluster.
     #[error("the no-confidence vote against the leader is for cluster {found}, expected {expected}")]
@@ -58,7 +58,7 @@ pub enum Error {
         found: KeyId,
     },
     /// A member suspects itself.
-    #[error("member {member} suspects itself")]
+    #[error("invalid no-confidence vote against the leader: member {member} suspects itself")]
     Itself {
         /// The member.
         member: usize,

@@ -24,7 +24,7 @@ use crate::vote;
 #[non_exhaustive]
 pub enum Error {
     /// It is not a well-formed transfer, or its signature does not verify.
-    #[error("transfer: {0}")]
+    #[error("invalid leadership transfer: {0}")]
     Cose(#[from] cose::Error),
     /// It names another successor, or is of another term.
     #[error(

@@ -39,10 +39,10 @@ pub enum Error {
         found: usize,
     },
     /// It is not the canonical CBOR that the format requires.
-    #[error("entry: {0}")]
+    #[error("invalid log entry: {0}")]
     Cbor(#[from] cbor::Error),
     /// Its head is malformed.
-    #[error("entry head: {0}")]
+    #[error("invalid log entry header: {0}")]
     Head(#[from] cose::Error),
     /// Its batch is not the one that was signed.
     #[error(

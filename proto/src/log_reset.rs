@@ -41,7 +41,7 @@ pub const LANDMARKS: usize = 65;
 #[non_exhaustive]
 pub enum Error {
     /// It is not well-formed, or its signature does not verify.
-    #[error("era: {0}")]
+    #[error("invalid message about a Raft log reset (new era): {0}")]
     Cose(#[from] cose::Error),
     /// It is for another cluster, view or era.
     #[error(
@@ -187,12 +187,12 @@ impl Payload for ResetVote {
         map.key(reader, 4)?;
         let millis = reader.uint()?;
         let clock = Timestamp::from_millis(millis).ok_or_else(|| cbor::Error::Value {
-            what: "the clock",
+            what: "the member's clock time",
             expected: "before the year 10000",
             found: millis.to_string(),
         })?;
         map.key(reader, 5)?;
-        let count = reader.array("the landmarks", LANDMARKS as u64)?;
+        let count = reader.array("the list of log checkpoints (landmarks)", LANDMARKS as u64)?;
         let mut landmarks: Vec<LedgerPoint> = Vec::new();
         for _ in 0..count {
             reader.array_of("a landmark", 2, "2")?;
@@ -201,7 +201,10 @@ impl Payload for ResetVote {
                 let (what, expected) = ("a landmark", "one before the last, and not 0");
                 return Err(cbor::Error::Value { what, expected, found: sequence.to_string() }.into());
             }
-            landmarks.push(LedgerPoint { sequence, history: Digest::new(reader.bytes32("a history")?) });
+            landmarks.push(LedgerPoint {
+                sequence,
+                history: Digest::new(reader.bytes32("a log history digest")?),
+            });
         }
         Ok(Self { era, clock, landmarks })
     }

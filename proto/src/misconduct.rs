@@ -50,13 +50,13 @@ pub enum Error {
         found: usize,
     },
     /// It is not the canonical CBOR that the format requires.
-    #[error("proof of misconduct: {0}")]
+    #[error("invalid proof of misconduct: {0}")]
     Cbor(#[from] cbor::Error),
     /// Its genesis and views don't form a valid chain.
-    #[error("proof of misconduct: {0}")]
+    #[error("invalid proof of misconduct: {0}")]
     Trust(#[from] trust::Error),
     /// One of its statements is malformed, or its signature does not verify.
-    #[error("proof of misconduct: {0}")]
+    #[error("invalid proof of misconduct: {0}")]
     Statement(#[from] cose::Error),
     /// A token is malformed, or not the cluster's.
     #[error("proof of misconduct: the cluster's threshold signature (token) is invalid: {0}")]
@@ -219,7 +219,7 @@ impl VerdictVote {
 
     fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
-        reader.array_of("a leaf and its vote", 2, "2")?;
+        reader.array_of("a mail outcome with its vote", 2, "2")?;
         let leaf = Leaf::parse(reader.bytes()?)?;
         let (vote, proof) = Signed::parse_proved(reader.bytes()?)?;
         reader.finish()?;
@@ -236,7 +236,7 @@ impl VerdictSignature {
 
     fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
-        reader.array_of("a verdict and its token", 3, "3")?;
+        reader.array_of("a mail outcome with its threshold signature", 3, "3")?;
         let exchange = ExchangeId::new(reader.bytes32("the exchange id")?);
         let verdict = verdict_leaf::read_verdict(&mut reader)?;
         let token = Token::parse(reader.bytes()?)?;
@@ -377,7 +377,7 @@ pub fn verify(misconduct: &Misconduct, trusted: &Trust) -> Result<VerifiedMiscon
             let said = |head: &Signed<EntryHeader>| {
                 let EntryHeader { epoch, term, sequence, .. } = head.payload();
                 let subject = format!("entry {sequence} of term {term} in epoch {epoch}");
-                Ok((subject, format!("head {}", head.digest())))
+                Ok((subject, format!("the entry header {}", head.digest())))
             };
             by_a_member(trust, both.each_ref(), both.each_ref().map(said))
         }

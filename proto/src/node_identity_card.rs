@@ -15,7 +15,7 @@ use crate::ids::KeyId;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not a well-formed card, or its signature does not verify.
-    #[error("node card: {0}")]
+    #[error("invalid server public key file (node card): {0}")]
     Cose(#[from] cose::Error),
     /// Its claimed signer differs from the key that it names.
     #[error(

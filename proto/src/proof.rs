@@ -31,10 +31,10 @@ pub enum Error {
     #[error("proof: {0}")]
     Cbor(#[from] cbor::Error),
     /// Its genesis and views don't form a valid chain.
-    #[error("proof: {0}")]
+    #[error("invalid proof: {0}")]
     Trust(#[from] trust::Error),
     /// Its quorum certificate is malformed.
-    #[error("proof: {0}")]
+    #[error("invalid proof: {0}")]
     Certificate(#[from] vote::Error),
     /// Its token is malformed.
     #[error("proof: the token: {0}")]

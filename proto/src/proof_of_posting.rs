@@ -53,13 +53,13 @@ pub enum Error {
         found: usize,
     },
     /// It is not the canonical CBOR that the format requires.
-    #[error("proof of posting: {0}")]
+    #[error("invalid proof of posting: {0}")]
     Cbor(#[from] cbor::Error),
     /// Its genesis and views don't form a valid chain.
-    #[error("proof of posting: {0}")]
+    #[error("invalid proof of posting: {0}")]
     Trust(#[from] trust::Error),
     /// A posting is malformed, or its signature does not verify.
-    #[error("proof of posting: {0}")]
+    #[error("invalid proof of posting: {0}")]
     Cose(#[from] cose::Error),
     /// It is about another cluster than the trusted one.
     #[error("proof of posting: it is from cluster {found}, but the trust file is for {expected}")]
@@ -114,10 +114,10 @@ pub enum Error {
         found: usize,
     },
     /// The NRO is invalid.
-    #[error("proof of posting: {0}")]
+    #[error("invalid proof of posting: {0}")]
     Nro(#[from] evidence::Error),
     /// The mail at hand is another one, or none.
-    #[error("proof of posting: {0}")]
+    #[error("invalid proof of posting: {0}")]
     Mail(verify::Error),
 }
 

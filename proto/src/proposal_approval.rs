@@ -27,13 +27,13 @@ const MOST: u64 = 64;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not the canonical CBOR that the format requires.
-    #[error("approved proposal: {0}")]
+    #[error("invalid approved cluster proposal: {0}")]
     Cbor(#[from] cbor::Error),
     /// The proposal is invalid.
     #[error(transparent)]
     Proposal(#[from] cluster_proposal::Error),
     /// An approval is not well-formed, or its signature does not verify.
-    #[error("approval: {0}")]
+    #[error("invalid approval of a cluster proposal: {0}")]
     Cose(#[from] cose::Error),
     /// An approval is for another proposal.
     #[error("the approval is for another cluster proposal: {found}, not {expected}")]

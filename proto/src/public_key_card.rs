@@ -20,7 +20,7 @@ pub use self::PublicKeyCard as Card;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not a well-formed card, or its signature does not verify.
-    #[error("card: {0}")]
+    #[error("invalid public key file (card): {0}")]
     Cose(#[from] cose::Error),
     /// Its certificate does not convince.
     #[error("the certificate in the public key file (card) of {address} is not valid: {source}")]

@@ -32,7 +32,7 @@ pub const WINDOW: Span = Span::from_seconds(300);
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not a well-formed request, or its signature does not verify.
-    #[error("request: {0}")]
+    #[error("invalid request: {0}")]
     Cose(#[from] cose::Error),
     /// It is for another cluster.
     #[error("the request is for cluster {found}, but this cluster is {expected}")]

@@ -32,10 +32,10 @@ const MOST: u64 = 65;
 #[non_exhaustive]
 pub enum Error {
     /// It is not the canonical CBOR that the format requires.
-    #[error("revocation: {0}")]
+    #[error("invalid certificate revocation: {0}")]
     Cbor(#[from] cbor::Error),
     /// The certificate to revoke is malformed.
-    #[error("revocation: {0}")]
+    #[error("invalid certificate revocation: {0}")]
     Certificate(#[from] cert_chain::Error),
     /// An approval is not well-formed, or its signature does not verify.
     #[error("invalid approval of a certificate revocation: {0}")]

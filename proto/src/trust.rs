@@ -31,7 +31,7 @@ pub enum Error {
     #[error("trust: {0}")]
     Cbor(#[from] cbor::Error),
     /// A view is invalid.
-    #[error("epoch {epoch}: {source}")]
+    #[error("invalid configuration for epoch {epoch}: {source}")]
     View {
         /// Which view; 0 is the genesis.
         epoch: u64,

@@ -31,7 +31,7 @@ const MOST: u64 = 64;
 #[non_exhaustive]
 pub enum Error {
     /// It is not the canonical CBOR that the format requires.
-    #[error("upgrade: {0}")]
+    #[error("invalid cluster upgrade: {0}")]
     Cbor(#[from] cbor::Error),
     /// An approval is not well-formed, or its signature does not verify.
     #[error("invalid approval of a cluster upgrade: {0}")]

@@ -69,7 +69,7 @@ pub enum Error {
     #[error("NRO: {0}")]
     Nro(evidence::Error),
     /// Step 3: the evidence is invalid.
-    #[error("evidence: {0}")]
+    #[error("invalid evidence: {0}")]
     Evidence(evidence::Error),
     /// Step 4: the leaf is about another exchange.
     #[error(

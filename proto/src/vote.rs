@@ -38,7 +38,7 @@ pub enum Error {
     #[error("certificate: {0}")]
     Cbor(#[from] cbor::Error),
     /// A vote is malformed, or its signature does not verify.
-    #[error("vote {place}: {source}")]
+    #[error("invalid vote {place}: {source}")]
     Vote {
         /// Its place in the certificate, from 0.
         place: usize,

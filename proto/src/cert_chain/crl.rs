@@ -51,7 +51,7 @@ pub enum CrlError {
     #[error("the CA's certificate does not allow it to sign revocation lists (cRLSign)")]
     KeyUsage,
     /// It must not be read by who does not know an extension.
-    #[error("the revocation list has the critical extension {oid}, which is not known here")]
+    #[error("the revocation list has the critical extension {oid}, which is not supported")]
     Extension {
         /// Which.
         oid: String,

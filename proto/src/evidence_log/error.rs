@@ -34,7 +34,7 @@ pub enum Problem {
     #[error("{0}")]
     Merkle(#[from] merkle::Error),
     /// The token is malformed.
-    #[error("the token: {0}")]
+    #[error("the token (threshold signature) is malformed: {0}")]
     Token(#[from] threshold_signing::Error),
     /// It is larger than any that is written.
     #[error("a record of the evidence log has {found} bytes, the limit is {most}")]

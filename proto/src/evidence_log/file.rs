@@ -107,7 +107,7 @@ impl Next {
         match self {
             Self::Header => "the header",
             Self::EntryOrEnd => "an entry or the end",
-            Self::Kept { .. } => "what is kept of a leaf",
+            Self::Kept { .. } => "a mail's evidence record",
             Self::Nothing => "nothing",
         }
     }
@@ -137,7 +137,8 @@ impl<R: Read> Reader<R> {
         match self.next()? {
             Some(Record::Header(header)) => Ok(header),
             // Nothing else is let through as the first.
-            _ => Err(self.at(Problem::Order { expected: Next::Header.name(), found: "something else" })),
+            _ => Err(self
+                .at(Problem::Order { expected: Next::Header.name(), found: "a different kind of record" })),
         }
     }
 

@@ -180,7 +180,7 @@ impl Header {
         map.key(&mut reader, 6)?;
         reader.array_of("the log before the first entry", 2, "2")?;
         let size = reader.uint()?;
-        let count = reader.array("the log's right edge", 63)?;
+        let count = reader.array("the log's Merkle subtree roots", 63)?;
         let nodes =
             (0..count).map(|_| reader.bytes32("a node").map(Digest::new)).collect::<Result<Vec<_>, _>>()?;
         let log = MerkleFrontier::from_parts(size, nodes)?;
@@ -240,17 +240,18 @@ impl Entry {
         map.key(reader, 4)?;
         let log_root = Digest::new(reader.bytes32("the log's root")?);
         map.key(reader, 5)?;
-        let count = reader.array("the entry's leaves", MAX_COMMANDS as u64)?;
+        let count = reader.array("the entry's Merkle leaves", MAX_COMMANDS as u64)?;
         let leaves = (0..count).map(|_| Leaf::parse(reader.bytes()?)).collect::<Result<Vec<_>, _>>()?;
         if log_size < count || log_size > merkle::MAX_SIZE {
-            let (what, expected) = ("the log's size", "at least the entry's leaves, and at most 2^63");
+            let (what, expected) =
+                ("the log's size", "at least the entry's number of Merkle leaves, and at most 2^63");
             return Err(cbor::Error::Value { what, expected, found: log_size.to_string() }.into());
         }
         map.key(reader, 6)?;
         let count = reader.array("the votes", Quorum::MAX_SERVERS as u64)?;
         let mut votes: Vec<Ballot> = Vec::new();
         for place in 0..count as usize {
-            reader.array_of("a vote and its leaves", 2, "2")?;
+            reader.array_of("a vote with its bitmap", 2, "2")?;
             let vote = Signed::<Vote>::parse(reader.bytes()?)?;
             if votes.last().is_some_and(|last| last.vote.signer() >= vote.signer()) {
                 return Err(Problem::Votes { place });
@@ -306,14 +307,14 @@ impl LeafRecord<EncodedToken> {
         map.key(reader, 1)?;
         let index = reader.uint()?;
         map.key(reader, 2)?;
-        let nro = read_signed(reader, "the NRO")?;
+        let nro = read_signed(reader, "the NRO (sender's signed statement)")?;
         map.key(reader, 3)?;
         let evidence = read_signed(reader, "the evidence")?;
         map.key(reader, 4)?;
         let dropped = if reader.null() {
             None
         } else {
-            Some(exchange_terms::read_millis(reader, "the time of dropping")?)
+            Some(exchange_terms::read_millis(reader, "the time of the evidence's deletion")?)
         };
         let found = match (&nro, &evidence, dropped) {
             (Some(_), _, None) | (None, None, Some(_)) => None,
@@ -449,7 +450,7 @@ impl<T> Record<T> {
         match self {
             Self::Header(_) => "a header",
             Self::Entry(_) => "an entry",
-            Self::Kept(_) => "what is kept of a leaf",
+            Self::Kept(_) => "a mail's evidence record",
             Self::End(_) => "the end",
         }
     }

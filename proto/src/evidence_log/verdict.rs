@@ -68,7 +68,7 @@ impl VerdictRecord {
         let dropped = if reader.null() {
             None
         } else {
-            Some(exchange_terms::read_millis(&mut reader, "the time of dropping")?)
+            Some(exchange_terms::read_millis(&mut reader, "the time of the evidence's deletion")?)
         };
         map.key(&mut reader, 6)?;
         let certificate = reader.bytes_or_null()?.map(<[u8]>::to_vec);

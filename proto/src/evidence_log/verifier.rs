@@ -179,7 +179,7 @@ impl<'t> Verifier<'t> {
             let mark = Location { index: Some(index), exchange: Some(leaf.exchange), ..mark };
             if leaf.round == VotingRound::FIRST && leaf.time != time {
                 let problem = format!(
-                    "the verdict record should have its log entry's time, {time}, but has {}",
+                    "the record of a mail's outcome should have its log entry's time, {time}, but has {}",
                     leaf.time
                 );
                 self.wrong(CheckKind::Order, mark, problem);
@@ -242,7 +242,8 @@ impl<'t> Verifier<'t> {
             let found = *roots.entry(&ballot.leaves).or_insert_with(chosen);
             if found != vote.ballot {
                 let problem = format!(
-                    "{name}'s vote is signed for the Merkle root {}, but the verdicts that it lists give {found}",
+                    "{name}'s vote is signed for the Merkle root {}, but the mail outcomes that it lists \
+                     hash to {found}",
                     vote.ballot
                 );
                 self.wrong(CheckKind::Votes, mark, problem);
@@ -285,7 +286,10 @@ impl<'t> Verifier<'t> {
                 self.trust.cluster()
             ));
         }
-        let view = self.trust.view_of(epoch).ok_or_else(|| format!("no view has epoch {epoch}"))?;
+        let view = self
+            .trust
+            .view_of(epoch)
+            .ok_or_else(|| format!("the trust file has no cluster configuration for epoch {epoch}"))?;
         let (_, member) = view
             .member_by_key(signer)
             .ok_or_else(|| format!("the signer is not a member in epoch {epoch}"))?;

@@ -106,7 +106,8 @@ fn read_ascending(
     for _ in 0..count {
         let index = read_index(reader, each)?;
         if indices.last().is_some_and(|last| *last >= index) {
-            let (expected, found) = ("ascending, each once", format!("{index} after {indices:?}"));
+            let (expected, found) =
+                ("ascending numbers without duplicates", format!("{index} after {indices:?}"));
             return Err(cbor::Error::Value { what, expected, found });
         }
         indices.push(index);

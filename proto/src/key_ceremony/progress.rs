@@ -74,12 +74,18 @@ impl fmt::Display for AttemptFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Dealings { needed, left } => {
-                write!(f, "only {left} DKG dealings can still qualify, and {needed} are required")
+                write!(
+                    f,
+                    "only {left} DKG contributions (dealings) can still qualify, and {needed} are required"
+                )
             }
             Self::Members { kind, needed, left } => {
-                write!(f, "at most {left} members can send their {kind}, and {needed} are required")
+                write!(
+                    f,
+                    "at most {left} members can send their DKG message ({kind}), and {needed} are required"
+                )
             }
-            Self::Key(why) => write!(f, "the DKG dealings do not yield a key: {why}"),
+            Self::Key(why) => write!(f, "the DKG contributions (dealings) do not yield a key: {why}"),
         }
     }
 }
@@ -165,7 +171,10 @@ impl fmt::Display for MisbehaviorKind {
             Self::WrongConstant { .. } => f.write_str("dealt something else than its share of the key"),
             Self::WrongNewShare { .. } => f.write_str("gave a proof of its new share that is none"),
             Self::OtherLog { kind, expected, found, .. } => {
-                write!(f, "sent a {kind} about {found}, where this log has {expected}")
+                write!(
+                    f,
+                    "sent a DKG message ({kind}) with the digest {found}, where this log has {expected}"
+                )
             }
         }
     }

@@ -131,13 +131,13 @@ impl Resharing {
 #[non_exhaustive]
 pub enum NewSharesError {
     /// It is not the canonical CBOR that the format requires.
-    #[error("new shares: {0}")]
+    #[error("invalid new shares of the key: {0}")]
     Cbor(#[from] cbor::Error),
     /// The commitment or a proof is malformed.
-    #[error("new shares: {0}")]
+    #[error("invalid new shares of the key: {0}")]
     Threshold(#[from] threshold_signing::Error),
     /// The change is not one of this cluster.
-    #[error("new shares: {0}")]
+    #[error("invalid new shares of the key: {0}")]
     Change(#[from] config_change::Error),
     /// They are of another key.
     #[error("the new shares belong to the public key {found}, but the cluster's key is {expected}")]

@@ -94,7 +94,7 @@ pub(super) fn replay(
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not the canonical CBOR that the format requires.
-    #[error("transcript: {0}")]
+    #[error("invalid DKG transcript: {0}")]
     Cbor(#[from] cbor::Error),
     /// It is larger than any that is read.
     #[error("the DKG transcript has {found} bytes, the limit is {expected}", expected = Transcript::MAX_BYTES)]
@@ -103,10 +103,10 @@ pub enum Error {
         found: usize,
     },
     /// The proposal is invalid, or not approved.
-    #[error("transcript: {0}")]
+    #[error("invalid DKG transcript: {0}")]
     Approval(#[from] proposal_approval::Error),
     /// The change is invalid, or not approved.
-    #[error("transcript: {0}")]
+    #[error("invalid DKG transcript: {0}")]
     Change(#[from] config_change::Error),
     /// A message is not well-formed.
     #[error("message {place} of the DKG transcript is invalid: {source}")]

@@ -235,13 +235,13 @@ pub enum Error {
     #[error("the sealed mail does not decrypt to what its sender signed: {0}")]
     Garbage(#[from] MalformedContent),
     /// A mail or a container could not be read.
-    #[error("reading: {0}")]
+    #[error("failed to read the mail: {0}")]
     Read(#[from] io::Error),
     /// The result could not be written.
-    #[error("writing: {0}")]
+    #[error("failed to write the mail: {0}")]
     Write(#[source] io::Error),
     /// Encryption itself failed, which the keys' types should rule out.
-    #[error("sealing: {0}")]
+    #[error("sealing (encrypting) the mail failed: {0}")]
     Encrypt(String),
 }
 

@@ -470,9 +470,9 @@ fn records_stand_in_their_order() {
     };
     assert!(refused(&[1]).contains("found an entry where the header was expected"));
     assert!(refused(&[0, 0]).contains("found a header where an entry or the end was expected"));
-    assert!(refused(&[0, 1, 6]).contains("found an entry where what is kept of a leaf was expected"));
-    assert!(refused(&[0, 6, 2]).contains("found what is kept of a leaf where"));
-    assert!(refused(&[0, 1, 2]).contains("found the end where what is kept of a leaf was expected"));
+    assert!(refused(&[0, 1, 6]).contains("found an entry where a mail's evidence record was expected"));
+    assert!(refused(&[0, 6, 2]).contains("found a mail's evidence record where"));
+    assert!(refused(&[0, 1, 2]).contains("found the end where a mail's evidence record was expected"));
 }
 
 #[test]

@@ -371,7 +371,10 @@ impl TlsStream {
         }
         if cut.as_mut().is_some_and(|cut| cut.poll(&info.connection, context).is_ready()) {
             tracing::debug!(remote_addr = %info.remote_addr, "closing a connection that sent no request");
-            return Err(io::Error::new(io::ErrorKind::TimedOut, "no request arrived"));
+            return Err(io::Error::new(
+                io::ErrorKind::TimedOut,
+                "no request arrived on the connection in time",
+            ));
         }
         Ok(())
     }
