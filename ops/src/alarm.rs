@@ -91,7 +91,7 @@ impl AlarmList {
             let comment = if comment.is_empty() { String::new() } else { format!(": {comment}") };
             let by = by.get(..12).unwrap_or(by);
             text.push_str(&format!(
-                "{alarm}{whose}{over}: acknowledged until {until} (operator {by}…){comment}\n"
+                "{alarm}{whose}{over}: acknowledged until {until} (by operator {by}…){comment}\n"
             ));
         }
         text

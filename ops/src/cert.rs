@@ -39,7 +39,7 @@ pub enum Error {
     #[error(transparent)]
     Key(#[from] operator::Error),
     /// The node's address.
-    #[error("the address of {name}: {source}")]
+    #[error("the address of {name} is invalid: {source}")]
     Address { name: String, source: TargetError },
     /// No certificate can be made.
     #[error(transparent)]

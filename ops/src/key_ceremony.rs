@@ -63,7 +63,8 @@ pub enum Error {
         "key generation attempt {attempt} can't finish: {why}{}; {}",
         if named.is_empty() { String::new() } else { format!(" (see {})", named.join(", ")) },
         match (fixed, named.is_empty()) {
-            (true, _) => "its key is already determined, so a new proposal is required",
+            (true, _) => "this attempt has already determined the cluster's key, so start over with a new cluster \
+                proposal",
             (false, true) => "rerun this command with --again",
             (false, false) => "rerun this command with --again, and exclude the failing member with --without if it \
                 can be spared",
@@ -384,7 +385,8 @@ fn describe(
             }
             Err(status) => problems.push(format!("{name} does not answer: {}", explain(status))),
             Ok(progress) if progress.trust.is_empty() && !about(proposal, progress) => {
-                problems.push(format!("{name} has a different proposal"));
+                problems
+                    .push(format!("{name} has a different proposal for the cluster's initial configuration"));
             }
             Ok(progress) if !progress.lost.is_empty() => {
                 let lost: String = progress.lost.chars().take(WORDS).collect();
@@ -401,7 +403,7 @@ fn describe(
         CeremonyStep::Joining => (0, "publishing one-time keys"),
         CeremonyStep::Dealing => (1, "generating and distributing secret shares"),
         CeremonyStep::Reporting => (2, "verifying the received shares"),
-        CeremonyStep::Signing => (3, "signing the set of qualified dealers"),
+        CeremonyStep::Signing => (3, "signing the list of members whose shares were valid"),
         CeremonyStep::Proving => (4, "testing the key shares"),
         CeremonyStep::Done => (5, "writing the key shares to disk"),
     };
@@ -416,8 +418,10 @@ fn describe(
     }
     for complaint in &progress.complaints {
         let state = if complaint.opened { "answered" } else { "open" };
-        problems
-            .push(format!("{} has filed a complaint against {} ({state})", complaint.by, complaint.dealer));
+        problems.push(format!(
+            "{} has filed a complaint against {} about a key share ({state})",
+            complaint.by, complaint.dealer
+        ));
     }
     for misdeed in &progress.misdeeds {
         problems.push(format!("{} {}", misdeed.member, misdeed.what));

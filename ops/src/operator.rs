@@ -30,10 +30,10 @@ pub enum Error {
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
     /// TLS does not take the credentials.
-    #[error("TLS: {0}")]
+    #[error("cannot set up TLS: {0}")]
     Tls(#[from] rustls::Error),
     /// A member's address is none.
-    #[error("the address of member {member}: {source}")]
+    #[error("the address of member {member} is invalid: {source}")]
     Address {
         member: String,
         /// What is wrong with its address.

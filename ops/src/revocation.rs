@@ -91,7 +91,10 @@ fn parse(path: &Path, file: &[u8], cluster: ClusterId) -> Result<ApprovedRevocat
         return Ok(ApprovedRevocation::parse(&approved)?);
     }
     let certificates = CertificateBundle::read(file).map_err(|error| wrong(error.to_string()))?;
-    let certificate = certificates.certificates().first().ok_or_else(|| wrong("it is empty".into()))?;
+    let certificate = certificates
+        .certificates()
+        .first()
+        .ok_or_else(|| wrong("the file contains no certificate".into()))?;
     Ok(ApprovedRevocation::new(cluster, certificate.clone())?)
 }
 
@@ -175,7 +178,11 @@ pub(crate) async fn carry_over(
             continue;
         }
         if let Err(problem) = revoke(next, operator, &approved).await {
-            tell(&format!("revoke certificate {} again: {problem}", approved.revocation().certificate));
+            tell(&format!(
+                "the new cluster configuration lacks a revocation, so revoke certificate {} again: \
+                {problem}",
+                approved.revocation().certificate
+            ));
         }
     }
 }

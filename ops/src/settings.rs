@@ -51,7 +51,7 @@ pub enum Error {
         folder: PathBuf,
     },
     /// It can't be shown.
-    #[error("the configuration {path}: {problem}")]
+    #[error("can't show the configuration {path}: {problem}")]
     Toml { path: PathBuf, problem: String },
     /// The member has left, and its last epoch is over.
     #[error(

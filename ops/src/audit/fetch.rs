@@ -213,9 +213,9 @@ async fn fetch_past(
         let node = member.name.clone();
         match holders.silent().find(|(silent, _)| *silent == node) {
             _ if has_come(&node) || current.contains(&node.as_str()) => {}
-            Some((_, reason)) => {
-                fetched.missing.push(MissingLog { node, reason: format!("it does not answer: {reason}") })
-            }
+            Some((_, reason)) => fetched
+                .missing
+                .push(MissingLog { node, reason: format!("the server does not answer: {reason}") }),
             None => fetched.not_held_by.push(node),
         }
     }
@@ -362,7 +362,7 @@ fn to_read(sources: Vec<AuditInput>, faults: usize) -> (Vec<AuditInput>, Vec<Mis
         sources.into_iter().partition(|source| length(source) <= longest);
     let made_up = made_up.into_iter().map(|source| {
         let reason = format!(
-            "this server's log has {} bytes, far more than the other servers' logs, and was skipped",
+            "skipped this server's log: at {} bytes it is implausibly larger than the other servers' logs",
             length(&source)
         );
         MissingLog { node: source.name, reason }

@@ -24,7 +24,7 @@ pub fn table(report: &Report) -> String {
     }
     for blame in report.blames.iter().flatten() {
         text.push_str(&format!(
-            "\n{} blames {} (kind: {}), {} times since {}: {}\n",
+            "\n{} blames {} for misbehaviour (kind: {}), {} times since {}: {}\n",
             blame.node, blame.member, blame.kind, blame.count, blame.first, blame.subject
         ));
     }
@@ -108,7 +108,8 @@ fn epoch_text(epoch: &AuditedEpoch) -> String {
         if log.apart {
             let from = verification.log.as_ref().map_or(0, |log| log.from_size);
             text.push_str(&format!(
-                "\nthe log of {} starts at size {from}, and no other log is long enough to compare it with\n",
+                "\nthe log of {} could not be compared: it starts at record {from}, and no log that starts earlier \
+                 reaches that far\n",
                 log.name
             ));
         }

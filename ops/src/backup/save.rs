@@ -210,8 +210,9 @@ impl<'a> BackupWriter<'a> {
         let has_as_much =
             |(_, it): &(&Member, &Holding)| is_archived(it) || Some(it.log_size) >= files.size();
         let is_held = stored.iter().any(has_as_much) || !self.holders.running(epoch).is_empty();
-        let lacks =
-            gap.map(|gap| gap.reason).or_else(|| is_held.then(|| "the epoch may be incomplete".to_owned()));
+        let lacks = gap
+            .map(|gap| gap.reason)
+            .or_else(|| is_held.then(|| "the backup of this epoch may be incomplete".to_owned()));
         let details = if problems.is_empty() { problems } else { format!(" ({problems})") };
         Ok(lacks.map(|lacks| IncompleteEpoch {
             epoch,

@@ -139,7 +139,7 @@ impl Reader {
         }
         self.digest.update(frame(&body));
         self.records += 1;
-        let wrong = |problem| damaged(&self.path, format!("record {}: {problem}", self.records));
+        let wrong = |problem| damaged(&self.path, format!("record {} is invalid: {problem}", self.records));
         VerdictRecord::parse(&body).map(Some).map_err(wrong)
     }
 }
@@ -150,7 +150,7 @@ fn item(input: &mut impl Read, path: &Path) -> Result<Vec<u8>, Error> {
         let mut bytes = Vec::new();
         match input.by_ref().take(count).read_to_end(&mut bytes) {
             Ok(found) if found as u64 == count => Ok(bytes),
-            Ok(_) => Err(damaged(path, "it is truncated")),
+            Ok(_) => Err(damaged(path, "the file is truncated")),
             Err(source) => Err(Error::Io { path: path.to_owned(), source }),
         }
     };

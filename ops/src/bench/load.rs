@@ -38,14 +38,14 @@ const PAUSE: Duration = Duration::from_millis(50);
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A member's address is none.
-    #[error("the address of member {member}: {source}")]
+    #[error("the address of member {member} is invalid: {source}")]
     Address {
         member: String,
         /// What is wrong with its address.
         source: TargetError,
     },
     /// TLS can't be set up.
-    #[error("TLS: {0}")]
+    #[error("cannot set up TLS: {0}")]
     Tls(#[from] rustls::Error),
     /// A request can't be signed.
     #[error(transparent)]
@@ -213,8 +213,7 @@ impl ServerConnections {
                 *turn,
                 Method::Proof,
                 exchange,
-                "the server's proof contains a different threshold signature than its earlier response"
-                    .into(),
+                "the server returned two different threshold signatures for the same mail".into(),
             ));
         }
         let redeemed = std::mem::replace(&mut done.at, Instant::now());
@@ -244,7 +243,7 @@ impl ServerConnections {
                 turn,
                 Method::Redeem,
                 exchange,
-                format!("it returned {}", other.as_str_name()),
+                format!("the server returned the unexpected state {}", other.as_str_name()),
             )),
         }
     }

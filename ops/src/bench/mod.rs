@@ -99,7 +99,7 @@ pub enum Error {
     #[error(transparent)]
     Watch(#[from] sampler::Error),
     /// The operations can't be measured.
-    #[error("measuring the cryptography: {0}")]
+    #[error("can't benchmark the cryptographic operations: {0}")]
     Bound(#[from] crypto_throughput_limit::Error),
     /// The disk can't be measured.
     #[error(transparent)]
@@ -112,7 +112,8 @@ pub enum Error {
     Nothing(Duration),
     /// Every run used up its prepared exchanges before one was answered in the measured time.
     #[error(
-        "the load used up all {0} prepared test mails before any was counted: lower the load or the warm-up"
+        "the benchmark used up all {0} prepared test mails before it measured any: lower the load or shorten the \
+         warm-up"
     )]
     Exhausted(usize),
     /// The runtime does not start, or a task of it ended early.

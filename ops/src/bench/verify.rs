@@ -31,8 +31,8 @@ pub enum Error {
     Certificate { exchange: ExchangeId, source: vote::Error },
     /// A proof convinces, and is of something else.
     #[error(
-        "the proof for test mail {exchange} does not match that mail: it names mail {found}, and checking the mail's \
-         content gave {opening:?}"
+        "the proof for test mail {exchange} does not match that mail: the proof is for mail {found}, and the content \
+         check returned {opening:?}"
     )]
     Other {
         exchange: ExchangeId,

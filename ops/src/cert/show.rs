@@ -32,7 +32,7 @@ pub enum ShowError {
         members: Vec<String>,
     },
     /// The view's address is none.
-    #[error("the address of {name}: {source}")]
+    #[error("the address of {name} is invalid: {source}")]
     Address { name: String, source: TargetError },
     /// Nobody answers there, or in time.
     #[error("{name} does not answer at {address}: {problem}")]
@@ -134,7 +134,7 @@ fn shake_hands(target: &Target, config: Arc<ClientConfig>, patience: Duration) -
 }
 
 fn connect(target: &Target, patience: Duration) -> io::Result<TcpStream> {
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "its host name does not resolve");
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the server's host name does not resolve");
     for address in (target.host(), target.port()).to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, patience) {
             Ok(socket) => return Ok(socket),

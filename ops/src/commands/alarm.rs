@@ -86,7 +86,7 @@ impl RunCommand for Alarm {
                     if let Err(problem) = answer {
                         writeln!(
                             io::stderr(),
-                            "fairpostctl: {node} did not store the change to the alarm's acknowledgement: {problem}"
+                            "fairpostctl: {node} did not store the updated alarm acknowledgement: {problem}"
                         )?;
                     }
                 }
@@ -94,7 +94,8 @@ impl RunCommand for Alarm {
                     return Ok(TEMPORARY_FAILURE.into());
                 }
                 if !alarm::counts(cluster.view(), &said) {
-                    let problem = "too few members stored the update, so it is not in effect";
+                    let problem =
+                        "too few members stored the updated alarm acknowledgement, so it is not in effect";
                     return Err(ExitError::new(DEGRADED, problem).into());
                 }
                 let kinds: Vec<&str> = wanted.kinds.iter().map(|kind| kind.word()).collect();

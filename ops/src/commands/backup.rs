@@ -150,7 +150,12 @@ async fn save(
 pub(super) fn answers_for(restored: &RestoreSummary) -> String {
     let open = match restored.open {
         0 => String::new(),
-        open => format!("; {open} had no threshold signature when they were saved, and remain undecided"),
+        open => {
+            format!("; {open} mails had no signed outcome at the time of the backup, and remain undecided")
+        }
     };
-    format!("once started, the server serves {} exchanges of earlier epochs{open}\n", restored.exchanges)
+    format!(
+        "once started, the server serves {} exchanges (mails) from earlier cluster configurations{open}\n",
+        restored.exchanges
+    )
 }

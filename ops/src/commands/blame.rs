@@ -75,7 +75,7 @@ impl RunCommand for Blame {
                     bail!("no server that answered has a proof of misconduct against {member}");
                 };
                 let VerifiedMisconduct { culprit, subject, .. } = conviction;
-                writeln!(io::stderr(), "convicts {culprit}: {subject}")?;
+                writeln!(io::stderr(), "the exported proof of misconduct convicts {culprit}: {subject}")?;
                 io::stdout().write_all(&proof)?;
                 Ok(ExitCode::SUCCESS)
             }

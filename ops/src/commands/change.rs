@@ -192,7 +192,8 @@ impl RunCommand for Change {
                 let until = operator::now().plus(Span::from_seconds(days * 86_400));
                 if let Some(loss) = loss.filter(|loss| *loss > operator::now()) {
                     return Err(ExitError::usage(format!(
-                        "--loss {loss} is in the future: specify a time after which none of the lost servers has run"
+                        "--loss {loss} is in the future: specify a past time by which all the lost servers had \
+                         stopped"
                     ))
                     .into());
                 }
@@ -265,7 +266,7 @@ fn cancel(files: &ClusterFileArgs, file: &Path) -> anyhow::Result<ExitCode> {
     for (name, said) in &said {
         let line = match said {
             Ok(false) => "cancelled",
-            Ok(true) => "too late: it has already signed the new configuration",
+            Ok(true) => "too late: this server has already signed the new configuration",
             Err(problem) => problem,
         };
         (done, signed) = (done + usize::from(*said == Ok(false)), signed || *said == Ok(true));
@@ -276,7 +277,7 @@ fn cancel(files: &ClusterFileArgs, file: &Path) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let advice = if signed {
-        "finish it with `fairpostctl change apply`"
+        "finish the reconfiguration with `fairpostctl change apply`"
     } else {
         "run this again when more servers answer"
     };

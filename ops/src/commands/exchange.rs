@@ -109,7 +109,8 @@ impl RunCommand for Exchange {
                     let epoch = listed.epoch;
                     let _ = writeln!(
                         io::stderr(),
-                        "this list covers epoch {epoch} only; `exchange show` searches all epochs"
+                        "this list covers only one cluster configuration (epoch {epoch}); `exchange show` searches \
+                         all epochs"
                     );
                 }
                 if let Some(cursor) = listed.cursor.filter(|_| output.is_for_people()) {

@@ -167,7 +167,7 @@ fn words(made: &GeneratedKey, trust: &Path) -> String {
         let state = match (member.participated, member.finished, member.share) {
             (_, _, true) => "has its share",
             (true, true, false) => "participated, but has no key share",
-            (true, false, _) => "has not finished: it will when it is running",
+            (true, false, _) => "has not finished: it will once its server is running",
             (false, ..) => "did not participate, and has no key share",
         };
         text.push_str(&format!("  {:<10}  {state}\n", member.name));
@@ -194,13 +194,16 @@ fn verify(cluster: Option<&Path>, file: &Path) -> anyhow::Result<String> {
     let (ceremony, made) =
         key_ceremony::verify(&bytes, None, &from).map_err(|error| ExitError::new(INVALID, error))?;
     if trust.is_some_and(|trust| trust.cluster() != made.cluster()) {
-        let problem = format!("{from} is the transcript for cluster {}, not for this one", made.cluster());
+        let problem = format!(
+            "{from} is the key generation transcript for cluster {}, not for this one",
+            made.cluster()
+        );
         return Err(ExitError::new(INVALID, problem).into());
     }
     let names = ceremony.participants().iter().filter_map(|index| ceremony.proposal().member(*index));
     let names: Vec<&str> = names.map(|(member, _)| member.name.as_str()).collect();
     Ok(format!(
-        "The transcript is valid: in attempt {}, {} generated the key of cluster {}.\n",
+        "The transcript is valid: in key generation attempt {}, {} generated the key of cluster {}.\n",
         ceremony.progress().attempt,
         names.join(", "),
         made.cluster()

@@ -210,7 +210,7 @@ impl ShareArgs {
             let here = LocalShare::open(config, self.node.patience()).map_err(anyhow::Error::from);
             done = done.and(here.and_then(|here| {
                 if here.is_erased() {
-                    Ok(print("the key share was erased, because its epoch has ended\n")?)
+                    Ok(print("the key share was erased, because its epoch has ended in a reconfiguration\n")?)
                 } else {
                     work(&here)
                 }

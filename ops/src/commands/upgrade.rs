@@ -70,7 +70,7 @@ impl RunCommand for Upgrade {
                 let cluster = cluster.open()?;
                 let level = next(&block_on(Report::ask(&cluster))??, &without)?;
                 io::stdout().write_all(&upgrade::approve(cluster.view(), level, &key).to_bytes())?;
-                writeln!(io::stderr(), "approved: level {level}")?;
+                writeln!(io::stderr(), "approved the upgrade to feature level {level}")?;
                 Ok(ExitCode::SUCCESS)
             }
             Self::Finish { cluster, approval, without } => {

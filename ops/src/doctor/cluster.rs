@@ -61,11 +61,12 @@ fn member(node: &MemberStatus) -> Finding {
             Severity::Failure,
             what,
             name,
-            "its key share does not match the cluster's key",
+            "the server's key share does not match the cluster's key",
             "restore this server's own share file",
         ),
         (_, Some(KeyShareStatus::Closed)) => {
-            let advice = "if the key share is locked, run `fairpostctl share open`; otherwise follow the reported reason";
+            let advice = "if the key share is locked, run `fairpostctl share open`; otherwise fix the cause that the \
+                server reports";
             Finding::new(
                 Severity::Warning,
                 what,
@@ -105,7 +106,7 @@ fn versions(nodes: &[MemberStatus]) -> Finding {
             "version",
             "",
             "no member reported a version",
-            "see the members above",
+            "see the findings for each member above",
         ),
         [one] if *one == own => {
             Finding::ok("version", "", format!("all members run {own}, as does fairpostctl"))

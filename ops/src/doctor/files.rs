@@ -35,7 +35,7 @@ pub(super) fn look(path: &Path, config: &Config, now: Timestamp) -> Vec<Finding>
             let advice = match &error {
                 preflight::Error::Data(_) => "mount the data disk before starting the server",
                 preflight::Error::Passphrase { .. } => {
-                    "until then the server answers requests but does not sign"
+                    "until its key share is unlocked, the server answers requests but does not sign"
                 }
                 preflight::Error::Settings(settings::Error::File(problem)) if problem.is_damage() => {
                     "restore this server's own share file; without it the server answers requests but does not sign"
@@ -106,7 +106,11 @@ fn share(config: &Config) -> Finding {
     };
     use fairpost_node::keys::{KeySource as _, ShareAvailability};
     if share.is_erased() {
-        return Finding::ok(what, name, "the key share was erased, because its epoch has ended");
+        return Finding::ok(
+            what,
+            name,
+            "the key share was erased, because its epoch has ended in a reconfiguration",
+        );
     }
     // The log first: with it the node has lost more.
     let lost = [

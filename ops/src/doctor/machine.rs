@@ -78,13 +78,14 @@ fn rated(name: &str, free: u64, percent: u64, found: String) -> Finding {
     match FreeSpaceLevel::of(free, percent) {
         // It is far from full.
         FreeSpaceLevel::Little | FreeSpaceLevel::Gone if percent >= ROOMY => {
-            let advice = "the disk is too small: a server needs at least 1 GiB for its log and ledger";
+            let advice =
+                "the disk is too small: a server needs at least 1 GiB for its log and state database";
             Finding::new(Severity::Warning, what, name, found, advice)
         }
         FreeSpaceLevel::Enough => Finding::ok(what, name, found),
         FreeSpaceLevel::Tight => {
             let advice = "keep a third of the disk free: installing a snapshot needs space for a second copy of the \
-                ledger";
+                state database";
             Finding::new(Severity::Note, what, name, found, advice)
         }
         FreeSpaceLevel::Little => Finding::new(Severity::Warning, what, name, found, advice),
@@ -105,8 +106,8 @@ fn speed(config: &Config) -> Finding {
         ),
         Ok(median) => {
             let found = format!("median {:.1} ms", median.as_secs_f64() * 1e3);
-            let advice = "every verdict waits for three fsyncs: put the server's data on a dedicated SSD with \
-                power-loss protection";
+            let advice = "deciding a mail's outcome takes three fsyncs: put the server's data on a dedicated SSD \
+                with power-loss protection";
             match median {
                 slow if slow > FAR_TOO_SLOW => Finding::new(Severity::Failure, what, name, found, advice),
                 slow if slow > SLOW => Finding::new(Severity::Warning, what, name, found, advice),
@@ -180,7 +181,13 @@ fn backlog(name: &str) -> Finding {
         Some(found) => {
             Finding::ok(what, name, format!("the kernel limits the listen backlog to {found} connections"))
         }
-        None => Finding::new(Severity::Note, what, name, "can't be determined on this system", "nothing"),
+        None => Finding::new(
+            Severity::Note,
+            what,
+            name,
+            "the value can't be determined on this system",
+            "nothing",
+        ),
     }
 }
 

@@ -122,7 +122,7 @@ pub async fn run(subject: &CheckTargets, now: Timestamp) -> Report {
             "cluster",
             "",
             "the members were not queried, because no trust file and operator key are available",
-            "this is expected before the key ceremony; otherwise see the findings above",
+            "the trust file is expected to be missing before the key ceremony; otherwise see the findings above",
         )),
     }
     Report::new(checks)

@@ -57,7 +57,7 @@ pub enum Error {
     #[error(transparent)]
     Stranger(#[from] OperatorKeyRejected),
     /// The cluster has not come so far.
-    #[error("there is no epoch {epoch} yet: the cluster has not been reconfigured that often")]
+    #[error("there is no epoch {epoch} yet: the epoch number grows by one with each reconfiguration")]
     NoEpoch { epoch: u32 },
     /// All current members answer, and no server has the log.
     #[error("no server has the whole log of epoch {epoch}: {advice}")]
@@ -110,8 +110,8 @@ pub enum Error {
     },
     /// More comes than may.
     #[error(
-        "the log of {node} exceeds {bytes} bytes: either the disk is full, or the other servers' logs are far \
-         smaller. Free up space, or investigate {node}"
+        "the download of the log of {node} was stopped because it exceeds {bytes} bytes: either the disk is full, or \
+         the other servers' logs are far smaller. Free up space, or investigate {node}"
     )]
     Room {
         node: String,
@@ -186,10 +186,10 @@ pub async fn export(
         Err(Error::Unreached { .. } | Error::Lacks { .. }) if is_lost => {
             let advice = match (holders.has_only_records(epoch), stored.is_empty()) {
                 (true, _) => {
-                    "version 0.1.0-2 archived this log only as individual delivery records: save them with \
+                    "version 0.1.0-2 archived only each mail's outcome, not the log itself: save those records with \
                      `fairpostctl backup save`"
                 }
-                (_, false) => "use --node to export the part that one member has",
+                (_, false) => "use --node to export the part of the log that one member has",
                 (_, true) => "look for it in a backup",
             };
             Err(Error::NoLog { epoch, advice })

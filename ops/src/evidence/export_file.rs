@@ -174,7 +174,7 @@ impl ExportFile {
             ));
         }
         if size > header.size {
-            return wrong(format!("received {size} leaves, expected {}", header.size));
+            return wrong(format!("received {size} log records, expected {}", header.size));
         }
         Ok(())
     }
@@ -384,7 +384,7 @@ mod tests {
             (vec![entry(1, vec![]), entry(1, vec![])], "received entry 1, expected entry 2"),
             (vec![entry(2, vec![])], "received entry 2, expected entry 1"),
             ((1..=4).map(|sequence| entry(sequence, vec![])).collect(), "should have ended with entry 3"),
-            (vec![entry(1, vec![leaf])], "received 1 leaves, expected 0"),
+            (vec![entry(1, vec![leaf])], "received 1 log records, expected 0"),
         ];
         for (sent, problem) in cases {
             let folder = tempfile::tempdir().unwrap();

@@ -131,14 +131,14 @@ impl StoredEpochSize {
         let next = epoch.checked_add(1).and_then(|next| trust.view_of(next)?.previous());
         let reason = match (self.size, self.final_size, next.map(|previous| previous.log_size)) {
             (_, None, _) if self.replaces_log => return None,
-            (None, ..) => "its log is missing".to_owned(),
+            (None, ..) => "the epoch's log is missing".to_owned(),
             (Some(size), Some(all), _) if size < all => {
                 format!("the server's log ends early, after {size} of {all} records")
             }
             (Some(size), None, Some(least)) if size < least => {
                 format!(
-                    "the server's log ends early, after {size} records; the next epoch's configuration says that it \
-                     has at least {least}"
+                    "the server's log ends early, after {size} records; according to the next cluster configuration, \
+                     the complete log has at least {least}"
                 )
             }
             _ => return None,

@@ -33,8 +33,10 @@ pub fn table(report: &Report) -> String {
     text.push_str(&match (report.valid, unproven) {
         (true, 0) => "\nthe log is valid\n".to_owned(),
         (true, count) => {
-            format!("\nno errors were found, but no signature covers {count} log records: they rest on this server's \
-                claim alone\n")
+            format!(
+                "\nno errors were found, but no signature covers {count} log records: the server could have \
+                forged them\n"
+            )
         }
         (false, _) => "\nthe log is NOT valid\n".to_owned(),
     });

@@ -75,5 +75,8 @@ impl Spill {
 
 fn in_temporary_file(error: io::Error) -> io::Error {
     let directory = std::env::temp_dir();
-    io::Error::new(error.kind(), format!("a temporary file in {} (TMPDIR): {error}", directory.display()))
+    io::Error::new(
+        error.kind(),
+        format!("can't use a temporary file in {} (TMPDIR): {error}", directory.display()),
+    )
 }

@@ -34,7 +34,7 @@ fn found(show: &ExchangeReport) -> String {
         match (show.verdict, show.decided) {
             (Some(verdict), true) => verdict.to_owned(),
             (Some(verdict), false) => format!("{verdict}, provisional: there is no threshold signature yet"),
-            (None, _) => "the servers do not agree on one".to_owned(),
+            (None, _) => "the servers do not agree on a verdict".to_owned(),
         }
     );
     if let Some(epoch) = show.epoch {

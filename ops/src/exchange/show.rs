@@ -239,7 +239,10 @@ fn differences(answers: &[(&str, &ExchangeDetails)]) -> Vec<String> {
     let Some((first, reference)) = with.first() else { return found };
     for (node, round) in with.iter().skip(1) {
         if round.round != reference.round {
-            found.push(format!("{first} has round {}, and {node} round {}", reference.round, round.round));
+            found.push(format!(
+                "the servers are in different voting rounds: {first} has round {}, and {node} round {}",
+                reference.round, round.round
+            ));
         } else if round.leaf != reference.leaf
             || round.index != reference.index && is_logged(round, reference)
         {
@@ -257,7 +260,7 @@ fn differences(answers: &[(&str, &ExchangeDetails)]) -> Vec<String> {
     if !without.is_empty() {
         let with: Vec<&str> = with.iter().map(|(node, _)| *node).collect();
         found.push(format!(
-            "{} have a verdict, but there is none on {}",
+            "{} have a verdict for this mail, but there is none on {}",
             with.join(", "),
             without.join(", ")
         ));
@@ -266,7 +269,10 @@ fn differences(answers: &[(&str, &ExchangeDetails)]) -> Vec<String> {
         answers.iter().map(|(_, it)| it.token_verdict).filter(|verdict| *verdict > 0).collect();
     if tokens.len() > 1 {
         let tokens: Vec<&str> = tokens.into_iter().map(shown).collect();
-        found.push(format!("there are tokens for {}", tokens.join(" and ")));
+        found.push(format!(
+            "the cluster has signed conflicting outcomes: there are tokens for {}",
+            tokens.join(" and ")
+        ));
     }
     found
 }
@@ -292,7 +298,10 @@ fn why(view: &View, answers: &[(&str, &ExchangeDetails)]) -> Option<String> {
         if seen.is_empty() {
             return None;
         }
-        return Some(format!("{} saw the recipient's receipt, but no log entry records it", seen.join(", ")));
+        return Some(format!(
+            "{} saw the recipient's signed receipt, but no entry of the replicated log records it",
+            seen.join(", ")
+        ));
     };
     let rounds: Vec<&ExchangeRound> = answers
         .iter()
@@ -325,7 +334,10 @@ fn why(view: &View, answers: &[(&str, &ExchangeDetails)]) -> Option<String> {
         .iter()
         .filter(|(_, details)| details.promised_round > newest)
         .map(|(node, details)| {
-            format!("{node} has promised not to vote in rounds before {}", details.promised_round)
+            format!(
+                "{node} has promised not to vote on this mail in rounds before {}",
+                details.promised_round
+            )
         })
         .collect();
     let list =

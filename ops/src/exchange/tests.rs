@@ -86,7 +86,7 @@ fn a_silent_node_and_one_that_differs_are_pointed_out() {
     );
 
     let show = shown([Some(answer()), Some(unknown()), Some(answer()), Some(answer())]);
-    assert_eq!(show.differences, ["n1, n3, n4 have a verdict, but there is none on n2"]);
+    assert_eq!(show.differences, ["n1, n3, n4 have a verdict for this mail, but there is none on n2"]);
     assert!(show_table(&show).contains("DIFFERS"));
 }
 
@@ -112,13 +112,14 @@ fn why_there_is_no_token_names_who_voted_and_who_did_not() {
     let why = shown([Some(split), Some(second), None, None]).why_undecided.unwrap();
     assert_eq!(
         why,
-        "round 1 has 2 of 3 votes: n1, n2 voted for it, n3 for something else, the votes of n4 are missing; n2 has promised not to vote in rounds before 2"
+        "round 1 has 2 of 3 votes: n1, n2 voted for it, n3 for something else, the votes of n4 are missing; \
+         n2 has promised not to vote on this mail in rounds before 2"
     );
     let why = shown([Some(answer()), None, None, None]).why_undecided.unwrap();
     assert!(why.starts_with("a quorum has voted for the verdict"), "{why}");
     let seen = ExchangeDetails { stage: ExchangeStage::Seen.into(), ..unknown() };
     let why = shown([Some(seen), Some(unknown()), None, None]).why_undecided.unwrap();
-    assert_eq!(why, "n1 saw the recipient's receipt, but no log entry records it");
+    assert_eq!(why, "n1 saw the recipient's signed receipt, but no entry of the replicated log records it");
 }
 
 #[test]

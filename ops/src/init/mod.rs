@@ -122,10 +122,10 @@ pub enum Error {
     #[error("{path}: {source}")]
     CardFile { path: PathBuf, source: node_identity_card::Error },
     /// The development CA can't be made.
-    #[error("the development CA: {0}")]
+    #[error("can't create the development CA: {0}")]
     Ca(#[from] ca::Error),
     /// The development CA is no trust anchor.
-    #[error("the development CA: {0}")]
+    #[error("can't use the development CA as a trust anchor: {0}")]
     Anchor(#[from] cert_chain::Error),
     /// A node's TLS key can't be made.
     #[error(transparent)]
@@ -146,7 +146,7 @@ pub enum Error {
     #[error(transparent)]
     Trust(#[from] fairpost::trust::Error),
     /// A configuration can't be written down.
-    #[error("the configuration of {name}: {problem}")]
+    #[error("can't write the configuration of {name}: {problem}")]
     Config { name: String, problem: String },
 }
 

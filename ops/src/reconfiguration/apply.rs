@@ -49,7 +49,7 @@ pub enum Error {
     #[error(transparent)]
     Operator(#[from] operator::Error),
     /// The log of the resharing does not hold.
-    #[error("{path}: {source}; move the file away to start over")]
+    #[error("{path}: {source}; move the file away to restart the key resharing")]
     Log { path: PathBuf, source: Box<TranscriptError> },
     /// A file can't be read or written.
     #[error("{path}: {source}")]
@@ -254,7 +254,7 @@ async fn begin(
         }
         if begun.elapsed() > plan.timeout {
             return Err(Error::Waiting(format!(
-                "{ready} servers of the new cluster configuration are ready, but {needed} are required"
+                "only {ready} servers of the new cluster configuration are ready, but {needed} are required"
             )));
         }
         tokio::time::sleep(RETRY_INTERVAL).await;

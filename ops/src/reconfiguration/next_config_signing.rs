@@ -169,7 +169,10 @@ pub(super) async fn found(plan: &Plan<'_>, servers: &[Server], shares: &NewShare
     }
     let needed = change.next().quorum().q();
     if given.len() < needed {
-        problems.insert(0, format!("{needed} servers of the next epoch are required"));
+        problems.insert(
+            0,
+            format!("{needed} servers of the next epoch are required to sign the new configuration"),
+        );
         return Err(Error::Waiting(problems.join("; ")));
     }
     let mut trust = plan.trust.clone();

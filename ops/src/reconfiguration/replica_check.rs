@@ -21,9 +21,11 @@ pub(super) async fn objection(plan: &Plan<'_>, operator: &Operator) -> Option<St
     let cluster =
         Cluster { trust: plan.trust.clone(), operator: operator.clone(), patience: CONNECT_TIMEOUT };
     match status::survey(&cluster).await {
-        Ok(report) if report.history.is_empty() => {
-            Some("no member reports which members store the past epochs".into())
-        }
+        Ok(report) if report.history.is_empty() => Some(
+            "can't check that the history is replicated: no member reports which members store the past \
+                epochs"
+                .into(),
+        ),
         Ok(report) => judge(plan.trust.view(), change.next(), &report),
         Err(stranger) => Some(stranger.to_string()),
     }
@@ -66,7 +68,11 @@ fn judge(view: &View, next: &Proposal, report: &Report) -> Option<String> {
     let needed = view.quorum().q().min(next.quorum().q());
     let unfinished = report.earlier_epochs.iter().find(|earlier| !earlier.is_handed_over);
     let unfinished = unfinished.map(|earlier| {
-        format!("epoch {} has not yet transferred its pending mails to the next epoch", earlier.epoch)
+        format!(
+            "the old cluster configuration (epoch {}) has not yet transferred its pending mails to the new \
+            one",
+            earlier.epoch
+        )
     });
     let scarce = report.history.iter().filter(|past| !(past.is_lost && is_loss_certain)).find_map(|past| {
         let held = past.holders.iter().filter(|name| stays(name)).count();

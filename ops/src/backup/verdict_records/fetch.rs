@@ -51,7 +51,9 @@ pub(crate) async fn fetch(
             return file.sync_all().map_err(failed);
         }
         if page.records.is_empty() {
-            return Err(wrong("the server returned an empty page of mail delivery records".into()));
+            return Err(wrong(
+                "the server returned an empty page of results before the end of the listing".into(),
+            ));
         }
         cursor = page.cursor;
     }

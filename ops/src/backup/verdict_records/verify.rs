@@ -67,7 +67,8 @@ pub(crate) fn verify(
                     if last.replace(key) >= Some(key) {
                         return Err(damaged(
                             path,
-                            format!("the record of mail {} is out of order", record.leaf.exchange),
+                            format!("the records in the backup file are not sorted: the one for mail {} is out of \
+                                order", record.leaf.exchange),
                         ));
                     }
                     each(record);
@@ -89,12 +90,13 @@ fn check(view: &View, batch: Vec<VerdictRecord>) -> Result<Vec<VerdictRecord>, S
     for record in &batch {
         let exchange = record.leaf.exchange;
         let checked = record.verify_except_token(view, now);
-        let (_, token) = checked.map_err(|problem| format!("exchange {exchange}: {problem}"))?;
+        let (_, token) =
+            checked.map_err(|problem| format!("the record of mail {exchange} is invalid: {problem}"))?;
         tokens.add(0, 0, exchange, record.leaf.verdict, token);
     }
     match tokens.verify(&mut OsRng).first() {
         Some(refused) => Err(format!(
-            "exchange {}: the threshold signature (token) is not the cluster's",
+            "exchange {}: the threshold signature (token) on this mail's outcome is not the cluster's",
             refused.exchange
         )),
         None => Ok(batch),
