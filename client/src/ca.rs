@@ -74,19 +74,19 @@ pub enum Error {
         path: PathBuf,
     },
     /// The key can't be encoded.
-    #[error("the CA's key: {0}")]
+    #[error("cannot encode the CA's key: {0}")]
     Key(#[from] pkcs8::Error),
     /// The CA's certificate is malformed, or a certificate can't be created.
-    #[error("the certificate: {0}")]
+    #[error("cannot parse or create a certificate: {0}")]
     Certificate(rcgen::Error),
     /// The request is malformed, or its signature does not verify.
-    #[error("the certificate request: {0}")]
+    #[error("the certificate request is invalid: {0}")]
     Request(rcgen::Error),
     /// The request is for a key that Fairpost does not use.
     #[error("the certificate request is not for an Ed25519 key")]
     Algorithm,
     /// The key is weak: anybody could forge its signatures.
-    #[error("the certificate request: {0}")]
+    #[error("the certificate request has a weak key: {0}")]
     WeakKey(cert_chain::Error),
     /// The request is for another address.
     #[error("the certificate request is for {}, not for {expected}", found.join(" and "))]
@@ -105,7 +105,7 @@ pub enum Error {
         not_after: Timestamp,
     },
     /// The CA's certificate can't be used as a trust anchor.
-    #[error("the CA's certificate: {0}")]
+    #[error("the CA's certificate can't be used as a trust anchor: {0}")]
     Anchor(cert_chain::Error),
 }
 

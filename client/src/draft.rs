@@ -166,7 +166,8 @@ impl<M: Read + Seek> Seek for Draft<M> {
                 self.in_draft(end.saturating_sub(self.begin)).checked_add_signed(by)
             }
         };
-        let outside = || io::Error::new(io::ErrorKind::InvalidInput, "a place outside of the mail");
+        let outside =
+            || io::Error::new(io::ErrorKind::InvalidInput, "cannot seek to a position outside of the mail");
         let place = place.ok_or_else(outside)?;
         let position = self.in_mail(place).ok_or_else(outside)?;
         self.mail.seek(SeekFrom::Start(self.begin.checked_add(position).ok_or_else(outside)?))?;

@@ -88,7 +88,7 @@ pub enum Error {
         found: usize,
     },
     /// The certificates don't form a chain.
-    #[error("the certificate: {0}")]
+    #[error("the certificate chain is invalid: {0}")]
     Certificates(#[from] x509::Error),
     /// The certificate is for another key.
     #[error("the certificate is for key {found}, and this identity's key is {expected}")]
@@ -113,10 +113,10 @@ pub enum Error {
     )]
     NoCertificate(Address),
     /// A certificate request can't be created.
-    #[error("the certificate request: {0}")]
+    #[error("cannot create the certificate request: {0}")]
     Request(rcgen::Error),
     /// Signing failed.
-    #[error("signing: {0}")]
+    #[error("signing failed: {0}")]
     Sign(#[from] cose::Error),
 }
 

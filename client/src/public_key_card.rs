@@ -14,7 +14,7 @@ use crate::pem;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The text contains no card.
-    #[error("the card: {0}")]
+    #[error("cannot read the card: {0}")]
     Armor(#[from] armor::Error),
     /// The text contains several cards.
     #[error("expected one public key (card) in the file, found {found}: leave only the one that you mean")]
@@ -23,7 +23,7 @@ pub enum Error {
         found: usize,
     },
     /// The card is malformed.
-    #[error("the card: {0}")]
+    #[error("cannot parse the card: {0}")]
     Cose(#[from] cose::Error),
     /// The card does not verify against the cluster's CAs.
     #[error(transparent)]

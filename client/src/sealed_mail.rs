@@ -43,13 +43,13 @@ use crate::spool::Spool;
 use age_header::AgeHeader;
 
 /// Why a mail without its sealed part does not open.
-const GIVEN_UP: &str = "this mail was loaded without its sealed part: read it again";
+const GIVEN_UP: &str = "this mail was loaded without its sealed part (the encrypted content): read it again";
 /// Why one does not of which only the header was read.
-const HEADER_ALONE: &str =
-    "only the header of this mail was read, or the rest is missing: this requires the whole sealed mail";
+const HEADER_ALONE: &str = "only the header of this mail was read, or the rest is missing: this operation \
+    requires the whole sealed mail";
 /// Why there is no lock to disclose.
-const CUT: &str = "the sealed mail is truncated inside its lock (the encrypted file key): use the whole mail, or \
-                   a proof that does not show the content";
+const CUT: &str = "the sealed mail is truncated in the middle of its encrypted key: use the whole mail, or a proof \
+                   that does not show the content";
 
 /// What is there of a sealed part without content.
 const EMPTY: &str = "an empty attachment in its place: the file is truncated there, or your mail program left the \
@@ -68,7 +68,7 @@ pub enum Error {
     #[error(transparent)]
     Header(#[from] sealed_mail_header::Error),
     /// The NRO is not signed by the key that it names.
-    #[error("the sender's signature: {0}")]
+    #[error("the sender's signature is invalid: {0}")]
     Signature(#[from] cose::Error),
     /// The body is not the one that the sender signed.
     #[error(

@@ -79,7 +79,7 @@ fn in_directory(error: io::Error) -> io::Error {
         return error;
     }
     let directory = std::env::temp_dir();
-    io::Error::new(error.kind(), format!("temporary file in {}: {error}", directory.display()))
+    io::Error::new(error.kind(), format!("cannot use a temporary file in {}: {error}", directory.display()))
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The text is not a trust file.
-    #[error("the trust file: {0}")]
+    #[error("cannot parse the trust file: {0}")]
     Armor(#[from] armor::Error),
     /// The text contains several trust files.
     #[error("expected one cluster in the trust file, found {found}: leave only the one that you mean")]
@@ -35,7 +35,7 @@ pub enum Error {
         found: usize,
     },
     /// The trust file does not verify.
-    #[error("the trust file: {0}")]
+    #[error("cannot verify the trust file: {0}")]
     Trust(#[from] proto::Error),
 }
 

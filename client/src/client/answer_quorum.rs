@@ -96,7 +96,9 @@ impl ResponseTally {
             .map(|(place, said)| {
                 let node = names.get(place).map_or_else(|| place.to_string(), |name| (*name).to_owned());
                 let (fault, message) = match said {
-                    UnprovenResponse::Undecided => (FailureKind::Undecided, "reports undecided".to_owned()),
+                    UnprovenResponse::Undecided => {
+                        (FailureKind::Undecided, "reports the mail as undecided".to_owned())
+                    }
                     UnprovenResponse::Rejected(rejection) => (
                         FailureKind::Rejected,
                         format!("rejects the request, but too few other servers agree: {rejection}"),
@@ -104,7 +106,10 @@ impl ResponseTally {
                     UnprovenResponse::Failed(FailureKind::Unreachable, message)
                         if self.sent.contains(&place) =>
                     {
-                        (FailureKind::Silent, format!("{message}; an earlier request to it got no answer"))
+                        (
+                            FailureKind::Silent,
+                            format!("{message}; an earlier request to this server got no answer"),
+                        )
                     }
                     UnprovenResponse::Failed(fault, message) => (fault, message),
                 };

@@ -166,7 +166,9 @@ impl<'c> ShareCollector<'c> {
             }
         };
         let refusal = match said {
-            UnprovenResponse::Undecided => (FailureKind::Undecided, "knows no verdict".to_owned()),
+            UnprovenResponse::Undecided => {
+                (FailureKind::Undecided, "knows no verdict for this mail".to_owned())
+            }
             UnprovenResponse::Rejected(rejection) => (FailureKind::Rejected, rejection.to_string()),
             UnprovenResponse::Failed(fault, message) => (fault, message),
         };
@@ -217,7 +219,10 @@ fn all_but_liars(
         schedule.failed(place, now, LONGEST_PAUSE, call::share());
         refusals.insert(
             place,
-            (FailureKind::Lied, "gave an invalid answer before, and is asked later".to_owned()),
+            (
+                FailureKind::Lied,
+                "this server gave an invalid answer before, so the others are asked first".to_owned(),
+            ),
         );
     }
     schedule

@@ -71,8 +71,8 @@ pub enum Error {
     Undecided,
     /// The verdict on this exchange is based on a different sender's statement (NRO) than the one in this mail.
     #[error(
-        "the verdict is about another mail with the same exchange ID: that mail's signed statement from its sender \
-         has digest {found}, but this mail's has {expected}"
+        "the cluster's verdict is about another mail with the same exchange ID: that mail's signed header has digest \
+         {found}, but this mail's has {expected}"
     )]
     OtherNro {
         /// Digest of the mail's NRO.
@@ -274,7 +274,7 @@ fn stranger(party: Party, identity: &Address, key: &KeyId, sender: &Address, rec
     if is_named {
         return format!(
             "the mail is for another key of yours: you are {identity}, and this identity has key {key}. Use the \
-             identity that you had when it was sealed"
+             identity file that you had when the mail was sealed"
         );
     }
     format!(

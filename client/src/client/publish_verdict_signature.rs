@@ -34,7 +34,7 @@ impl Client {
         let handed = join_all(handed.collect::<Vec<_>>());
         Box::pin(async move {
             let nodes = handed.await.into_iter().filter(|taken| *taken).count();
-            tracing::debug!(%exchange, nodes, "submitted a locally combined token to the servers");
+            tracing::debug!(%exchange, nodes, "sent the locally combined threshold signature to the servers");
         })
     }
 }

@@ -93,10 +93,10 @@ impl Reason {
                  the mail is Expired"
             ),
             Self::TooEarly => format!(
-                "the mail can expire only a grace period after its deadline, {expires}, and that time has not \
-                 come yet (this clock says {now}). Try again later"
+                "the mail cannot expire yet: the grace period after its deadline, {expires}, has not ended (this \
+                 clock says {now}). Try again later"
             ),
-            Self::Undecided => "there is no verdict yet. Try again later".to_owned(),
+            Self::Undecided => "there is no verdict yet on this mail. Try again later".to_owned(),
             Self::Clock => format!(
                 "this machine's clock is more than five minutes off: it says {now}. Correct it, and try again"
             ),
@@ -126,18 +126,19 @@ impl Reason {
             Self::Malformed => "the request is malformed, or a signature does not verify. The mail was damaged in \
                                 transit, or client and server versions differ: get the mail again, or update"
                 .to_owned(),
-            Self::Foreign => "the submitted evidence belongs to another mail or another call: this is a bug in \
-                              this program. Update it"
+            Self::Foreign => "the submitted evidence belongs to another mail or another type of request: this is a \
+                              bug in this program. Update it"
                 .to_owned(),
-            Self::Presence => "evidence is missing, or present where none is allowed: this is a bug in this \
-                               program. Update it"
+            Self::Presence => "the request lacks a required signed statement, or has one that is not allowed: this \
+                               is a bug in this program. Update it"
                 .to_owned(),
-            Self::Invalid => "the signed statements were no longer valid when they were to be recorded. Check \
-                              whether the certificates of sender and recipient have expired"
+            Self::Invalid => "the sender's or recipient's signature was no longer valid when the cluster tried to \
+                              record it. Check whether the certificates of sender and recipient have expired"
                 .to_owned(),
             Self::Overloaded => "the servers are overloaded. Try again later".to_owned(),
             Self::EvidenceDropped => "the verdict is final, but the cluster has dropped its evidence after the \
-                                      retention period. Only a proof that was fetched earlier can show it"
+                                      retention period. Only a proof that was fetched earlier can still prove the \
+                                      mail's outcome"
                 .to_owned(),
             Self::Other(name) => match name.as_str() {
                 "EPOCH_OVER" => "the cluster has no verdict on this mail and can't reach one any more: the \

@@ -80,8 +80,8 @@ pub(super) fn outcome(
         Some(found) if found != expected => {
             if asker == terms.sender.key {
                 return Err(format!(
-                    "the server's evidence is about another mail: it refers to a sender's statement with digest \
-                     {found}, but this mail's has {expected}"
+                    "the server's evidence is about another mail: it refers to a signed header with digest {found}, \
+                     but this mail's has {expected}"
                 ));
             }
             None
@@ -132,7 +132,7 @@ pub(super) fn verdict(state: State) -> Result<Verdict, String> {
         State::Withdrawn => Ok(Verdict::Withdrawn),
         State::Refused => Ok(Verdict::Refused),
         State::Expired => Ok(Verdict::Expired),
-        other => Err(format!("unexpected state {}", other.as_str_name())),
+        other => Err(format!("the server reports the mail in the unexpected state {}", other.as_str_name())),
     }
 }
 

@@ -162,7 +162,8 @@ impl Shares {
         }
         let epoch = certificate.epoch().unwrap_or_default();
         let view = self.trust.view_of(epoch).ok_or_else(|| {
-            format!("the server's votes are from epoch {epoch}, which is not in the trust file")
+            format!("the votes that the server sent are from a cluster configuration (epoch {epoch}) that is not in \
+                the trust file")
         })?;
         certificate.check(view).map_err(|error| error.to_string())?;
         let share = SignatureShare::parse(&given.share).map_err(|error| error.to_string())?;
@@ -195,7 +196,7 @@ impl Shares {
 
     fn verify(&self, ground: Ground, index: u16, share: &SignatureShare) -> Result<(), String> {
         let key = self.trust.view_of(ground.epoch).and_then(|view| view.share_keys().get(usize::from(index)));
-        let key = key.ok_or("there is no such member")?;
+        let key = key.ok_or("the signature share is from an unknown member")?;
         key.verify(&self.message(ground.verdict), share).map_err(|error| error.to_string())
     }
 }

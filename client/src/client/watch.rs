@@ -440,7 +440,7 @@ impl Watch<'_> {
                     tracing::debug!(
                         place,
                         message,
-                        "a server refused the watch; polling the others for the status"
+                        "a server refused the watch request; polling the other servers for the mail's status"
                     );
                     self.next_check = now;
                 }
@@ -493,7 +493,9 @@ impl Watch<'_> {
                 let tells = self.line.tells(place, self.alone);
                 if self.line.is_flood() {
                     self.hang_up(place, self.alone, Duration::ZERO);
-                    let message = "floods the stream with undecided messages".to_owned();
+                    let message =
+                        "the server floods the watch stream with reports that the mail is undecided"
+                            .to_owned();
                     return self
                         .take(place, UnprovenResponse::Failed(FailureKind::Broken, message))
                         .map(|()| None);

@@ -49,7 +49,8 @@ pub(super) fn document(options: &Certificate<'_>, facts: Facts) -> Result<Vec<u8
     let band = [options.customer, options.provider].into_iter().flatten().find_map(|brand| brand.color);
     let mut identifiers = Vec::new();
     for number in 0..=layout.last_page {
-        let size = PageSettings::from_wh(PAGE.0, PAGE.1).ok_or_else(|| fault("the page has no size"))?;
+        let size = PageSettings::from_wh(PAGE.0, PAGE.1)
+            .ok_or_else(|| fault("internal error: the PDF's page size is invalid"))?;
         let mut page = document.start_page_with(size);
         let mut canvas = Canvas {
             surface: page.surface(),

@@ -73,8 +73,8 @@ impl fmt::Display for Warning {
             ),
             Self::NoMail(kind) => write!(
                 f,
-                "this is {kind}, but the recipient gets it as a mail, which no mail program can display. {}, and \
-                 seal that",
+                "this is {kind}: sent as a mail, it can't be displayed by the recipient's mail program. {}, and seal \
+                 that",
                 match kind {
                     FileKind::Outlook => "Save the mail as .eml, or attach this file to a new one",
                     _ => "Attach it to a mail, save the mail as .eml",
@@ -91,7 +91,8 @@ impl fmt::Display for Warning {
             ),
             Self::ToOthers { from, to, recipient } => write!(
                 f,
-                "the mail is from {} to {}, and {recipient} is not among them: is it the right mail, and the right card?",
+                "the mail is from {} to {}, and {recipient} is not among them: is it the right mail, and the right \
+                 recipient's card?",
                 listed(from),
                 listed(to)
             ),

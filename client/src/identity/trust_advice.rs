@@ -18,7 +18,7 @@ pub(super) fn for_problem(problem: &Error) -> &'static str {
             "Send your CA the request from `fairpost identity request`, and install the renewed certificate"
         }
         Error::NotYetValid { .. } | Error::AnchorNotYetValid { .. } => {
-            "Wait until then, or set this machine's clock if it is wrong"
+            "Wait until the certificate is valid, or set this machine's clock if it is wrong"
         }
         Error::Expired { .. } => "Ask your CA for its current certificate, and install that as well",
         Error::AnchorExpired { .. } => {
@@ -32,7 +32,8 @@ pub(super) fn for_problem(problem: &Error) -> &'static str {
              the same name"
         }
         Error::Address { .. } => {
-            "Ask your CA for a certificate with exactly this address, or make an identity for the other one"
+            "Ask your CA for a certificate with exactly this address, or make an identity for the address in the \
+             certificate"
         }
         Error::KeyUsage { .. } | Error::Purpose { .. } => {
             "Ask your CA for a certificate for signed mail (S/MIME), with the key usages in the request from \

@@ -49,7 +49,7 @@ impl Identity {
     pub fn standing(&self, cluster: Option<&Trust>, now: Timestamp) -> Validity {
         let Some(chain) = &self.chain else {
             let problem = Problem {
-                found: "it has no certificate yet".to_owned(),
+                found: "the identity has no certificate yet".to_owned(),
                 advice: "Send a CA the request from `fairpost identity request`, and install the certificate with \
                          `fairpost identity install`"
                     .to_owned(),

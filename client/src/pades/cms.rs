@@ -110,7 +110,7 @@ fn retagged(tag: u8, value: &[u8]) -> Vec<u8> {
 /// Why a signature is not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum VerifyError {
-    #[error("it is malformed")]
+    #[error("the signature is malformed")]
     Malformed,
     #[error("the signature uses an algorithm or format that is not supported")]
     Unsupported,

@@ -68,11 +68,11 @@ impl Key {
         let unusable = |cause: &str| Error::Configuration(format!("cannot sign PDFs: {cause}"));
         if text.contains("ENCRYPTED PRIVATE KEY") || text.contains("4,ENCRYPTED") {
             return Err(unusable(
-                "the seal key is encrypted: decrypt it with `openssl pkey`, or keep it in an HSM",
+                "the seal key (for signing PDFs) is encrypted: decrypt it with `openssl pkey`, or keep it in an HSM",
             ));
         }
-        let (_, blocks) =
-            pem::parse(text).map_err(|error| unusable(&format!("the seal key is damaged: {error}")))?;
+        let (_, blocks) = pem::parse(text)
+            .map_err(|error| unusable(&format!("the seal key (for signing PDFs) is damaged: {error}")))?;
         let block = blocks.iter().find(|block| block.label.ends_with(pem::PRIVATE_KEY));
         let block = block.ok_or_else(|| {
             unusable("the seal key file has no PRIVATE KEY in PEM; convert DER or PKCS #12 with openssl")
@@ -91,7 +91,9 @@ impl Key {
             }
             _ => RsaKeyPair::from_pkcs8(&block.bytes).map(rsa).or_else(|_| p256(&block.bytes)),
         };
-        place.map(Self).map_err(|_| unusable("the seal key is neither RSA of 2048 to 4096 bits nor P-256"))
+        place.map(Self).map_err(|_| {
+            unusable("the seal key (for signing PDFs) is neither RSA of 2048 to 4096 bits nor P-256")
+        })
     }
 
     /// The private key with the label `key_label` on the token `token_label` of a PKCS#11 module.
@@ -113,7 +115,7 @@ impl Key {
 
     /// Signs the SHA-256 of `message`.
     pub(super) async fn sign(&self, algorithm: Algorithm, message: Vec<u8>) -> Result<Vec<u8>, Error> {
-        let failed = |_| Error::Unavailable("signing with the seal key failed".to_owned());
+        let failed = |_| Error::Unavailable("signing the PDF with the seal key failed".to_owned());
         match &self.0 {
             Place::Rsa(key) => {
                 let mut signature = vec![0; key.public().modulus_len()];
@@ -132,7 +134,9 @@ impl Key {
                 };
                 match tokio::time::timeout(TIMEOUT, signing).await {
                     Ok(Ok(signed)) => signed,
-                    Ok(Err(error)) => Err(Error::Unavailable(format!("the HSM: {error}"))),
+                    Ok(Err(error)) => {
+                        Err(Error::Unavailable(format!("signing with the HSM failed: {error}")))
+                    }
                     Err(_) => Err(Error::Unavailable(format!(
                         "the HSM did not answer within {} s",
                         TIMEOUT.as_secs()

@@ -103,8 +103,9 @@ impl Sealer {
     ///
     /// [`Error::Configuration`] if the certificate is unusable, or is not that of a key from a file.
     pub fn new(key: Key, chain_pem: &str) -> Result<Self, Error> {
-        let mut chain = x509::read_pem(chain_pem)
-            .map_err(|cause| Error::Configuration(format!("the seal certificate: {cause}")))?;
+        let mut chain = x509::read_pem(chain_pem).map_err(|cause| {
+            Error::Configuration(format!("cannot read the certificate for signing PDFs: {cause}"))
+        })?;
         chain.sort_by_key(|der| x509::parse(der).is_some_and(|certificate| certificate.is_ca()));
         let unusable = |cause: &str| Error::Configuration(format!("cannot sign PDFs: {cause}"));
         let own = chain

@@ -49,7 +49,7 @@ pub(super) fn prepare(
         let place = windows.position(|window| window == pattern.as_bytes()).map(|place| start + place);
         place
             .map(|place| place..place + pattern.len())
-            .ok_or_else(|| Error::Document("a placeholder is missing".to_owned()))
+            .ok_or_else(|| Error::Document("the PDF lacks the placeholder for its signature".to_owned()))
     };
     let (gap, offsets) = (
         find(format!("<{}>", "00".repeat(room)))?,
@@ -129,7 +129,7 @@ impl UnsignedPdf {
         let (digits, start) = (hex::encode(signature), self.gap.start + 1);
         if digits.len() > self.gap.len() - 2 {
             return Err(Error::Configuration(format!(
-                "the signature with its time stamp is too long: {} bytes",
+                "the signature with its time stamp is too long for the space reserved in the PDF: {} bytes",
                 signature.len()
             )));
         }

@@ -73,13 +73,13 @@ pub(super) fn check<'c>(token: &'c [u8], message: &[u8]) -> Result<VerifiedTimes
     let hash =
         imprint.next().and_then(cms::digest_algorithm).ok_or_else(|| VerifyError::Unsupported.to_string())?;
     if imprint.next().is_none_or(|found| found.content != digest(hash, message).as_ref()) {
-        return Err("the time stamp is for other data".to_owned());
+        return Err("the time stamp is for other data: its digest does not match".to_owned());
     }
     let time = fields.nth(1).and_then(der::time).ok_or_else(malformed)?;
     let authority = x509::parse(signed.signer).ok_or_else(malformed)?;
     if !authority.extended_key_usage().is_ok_and(|usage| usage.is_some_and(|usage| usage.value.time_stamping))
     {
-        return Err("the signer's certificate is not for time stamping".to_owned());
+        return Err("the time-stamp service's certificate is not for time stamping".to_owned());
     }
     if !x509::is_valid_at(&authority, time) {
         return Err(format!("the time-stamp service's certificate is not valid at {time}"));

@@ -245,7 +245,7 @@ impl Field {
         let time = report.timestamp.filter(|_| report.is_timestamp_trusted).unwrap_or_else(crate::now);
         let problem = match trusted.check(&signed, time) {
             Ok(()) if x509::may_sign(&own) => return Ok(Status::Trusted),
-            Ok(()) => "its certificate is not for signing".to_owned(),
+            Ok(()) => "the PDF signer's certificate is not for signing".to_owned(),
             Err(_) if time > x509::validity(&own).1 => {
                 "the PDF signer's certificate has expired, and there is no trusted time stamp".to_owned()
             }

@@ -111,7 +111,11 @@ impl Subcommands {
                 print(&held.card(now).with_context(|| identity.display().to_string())?)?;
                 // Else its reader would be the first to learn it.
                 if let Some(problem) = held.standing(None, now).problem {
-                    say!("Others will not trust this card: {}. {}.", problem.found, problem.advice);
+                    say!(
+                        "Others will not trust this card (public key file): {}. {}.",
+                        problem.found,
+                        problem.advice
+                    );
                 } else if let Some(Err(why)) =
                     exported_cluster().map(|cluster| check::believed(&held, &cluster, now))
                 {
@@ -137,15 +141,16 @@ impl Subcommands {
                 }
                 if let Some(before) = certified.address_before {
                     say!(
-                        "The certificate spells the address this way, and no longer as {before}: make a new card \
+                        "The new certificate spells your address differently, no longer as {before}: make a new card \
                          (`fairpost identity card`)."
                     );
                 }
                 if let Some(issuer) = certified.unproven_issuer {
                     say!(
-                        "Its signature was not verified, because the certificate of its issuer, {issuer:?}, is \
-                         missing. Unless your cluster trusts that CA directly, ask for its certificate, and \
-                         install that as well. To find out, run `fairpost identity check --cluster FILE {}`.",
+                        "The certificate's signature was not verified, because the certificate of its issuer, \
+                         {issuer:?}, is missing. Unless your cluster trusts that CA directly, ask for its \
+                         certificate, and install that as well. To find out, run `fairpost identity check --cluster \
+                         FILE {}`.",
                         identity.display()
                     );
                 }

@@ -123,8 +123,8 @@ impl Pdf {
         let Some(path) = &self.opening else { return Ok(None) };
         let mut found = content_proof::find(open(path)?, exchange).with_context(|| shown(path))?;
         if found.size()? > MAX_SEALED as u64 {
-            let message = "the opening is too large to embed in a certificate: leave out --opening, and give it \
-                           to `fairpost verify`";
+            let message = "the --opening file is too large to embed in a PDF certificate: leave out --opening here, \
+                           and give the file to `fairpost verify`";
             return Err(UsageError(message.to_owned()).into());
         }
         let mut bytes = Vec::new();
@@ -155,7 +155,7 @@ impl Pdf {
             Some(path) => read_secret(path)?,
             None => std::env::var(PIN_VARIABLE).map(Zeroizing::new).map_err(|_| {
                 UsageError(format!(
-                    "the token's PIN is missing: give --pkcs11-pin-file, or set {PIN_VARIABLE}"
+                    "the PKCS #11 token's PIN is missing: give --pkcs11-pin-file, or set {PIN_VARIABLE}"
                 ))
             })?,
         };

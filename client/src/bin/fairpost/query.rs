@@ -167,8 +167,8 @@ impl MakeProof {
                 load_header(&self.exchange)?
             };
             if self.without_content && mail.terms().protocol == Protocol::Cmp1 {
-                let message =
-                    "with protocol CMP1 the proof itself decrypts the mail: leave out --without-content";
+                let message = "this mail was sealed with protocol CMP1, whose proofs always reveal the content: \
+                    leave out --without-content";
                 return Err(UsageError(message.to_owned()).into());
             }
             let (proof, report) = client.proof(&identity, &mail, disclosure).await?;

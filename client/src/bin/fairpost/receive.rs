@@ -100,7 +100,7 @@ impl Open {
             let fraud_file = self.fraud_file(at.mail.exchange());
             not_in_place(&fraud_file, &inputs)?;
             let terms = at.mail.terms();
-            say!("Accepting the mail of {} to {}.", terms.sender.address, terms.recipient.address);
+            say!("Accepting the mail from {} to {}.", terms.sender.address, terms.recipient.address);
             let opened = at.client.open(&at.identity, &mut at.mail).await;
             Ok((opened, fraud_file))
         })?;
@@ -148,9 +148,9 @@ fn keep(fraud: &Fraud, path: &Path) {
     };
     match written {
         Ok(()) => say!(
-            "The mail is released, but does not decrypt to what its sender signed. {path} proves that. Keep the \
-             sealed mail with it: anybody can check both with\n  fairpost verify --cluster cluster.trust {path} \
-             --mail SEALED",
+            "The cluster released the mail's key, but the mail does not decrypt to what its sender signed. {path} \
+             proves that. Keep the sealed mail with it: anybody can check both with\n  fairpost verify --cluster \
+             cluster.trust {path} --mail SEALED",
             path = path.display()
         ),
         Err(error) => say!(

@@ -151,7 +151,7 @@ impl Seal {
                 files.openings.into_iter().chain([files.mails]).for_each(OutputDestination::take_back);
                 let address = recipient.address();
                 return Err(error.context(format!(
-                    "no mail was sealed (encrypted), because the one to {address} failed"
+                    "encrypting the mail to {address} failed, so no mail was sealed for any recipient"
                 )));
             }
         }

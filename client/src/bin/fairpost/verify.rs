@@ -84,8 +84,8 @@ impl Verify {
         let lacks_mail = self.output.is_some() && self.mail.is_none() && self.opening.is_none();
         let given = lacks_mail.then(|| read_evidence(&self.proof));
         if let Some(Ok(Evidence { sealed: None, opening: None, .. })) = given {
-            let message = "--output requires the sealed mail: give it with --mail, or a certificate that embeds \
-                           it, or --opening";
+            let message = "--output requires the sealed mail or its plaintext: give --mail, --opening, or a PDF \
+                           certificate that embeds the mail";
             return Err(UsageError(message.to_owned()).into());
         }
         let (trust, mut annex) = (self.cluster.load()?, ExtraChecks::default());
@@ -482,7 +482,7 @@ fn passed(place: usize, report: &Report) -> (&'static str, String) {
         (_, ContentCheck::NotShown) if report.verdict == Verdict::Released => {
             return (
                 "not done",
-                "content not shown: give --mail, and a proof that discloses the lock".to_owned(),
+                "content not shown: give --mail, and a proof that discloses the mail's key".to_owned(),
             );
         }
         (_, ContentCheck::NotShown) => return ("not done", "nothing to open".to_owned()),

@@ -64,7 +64,7 @@ impl<'s> Exchange<'s> {
         let opened = self.open(1).await?;
         ensure!(
             opened.is_empty(),
-            "expected the failed attempt to open the mail to output nothing, but got {} bytes",
+            "the mail must not open here, but `fairpost open` wrote {} bytes",
             opened.len()
         );
         Ok(())

@@ -112,9 +112,10 @@ impl Report {
         if let Some(revoked) = revocation {
             self.believed = Some(false);
             self.revoked_since = revoked.recorded.map(|time| time.to_string());
-            self.problem = Some(format!("its certificate {revoked}"));
+            self.problem = Some(format!("the identity's certificate {revoked}"));
             self.advice = Some(
-                "Ask your CA for a new one; if the key was stolen, make a new identity first".to_owned(),
+                "Ask your CA for a new certificate; if the key was stolen, make a new identity first"
+                    .to_owned(),
             );
         }
         Ok(())

@@ -100,11 +100,12 @@ pub(super) fn find_sealed(path: &Path) -> anyhow::Result<Spool> {
 /// file.
 pub(super) fn no_proof(bytes: &[u8], error: proof::Error) -> anyhow::Error {
     let why = if bytes.is_empty() {
-        "the file is empty: `fairpost proof` wrote nothing. Was there a verdict?"
+        "the file is empty: `fairpost proof` wrote nothing. Was there a verdict on the mail yet?"
     } else if let Some(kind @ (Kind::OutlookMail | Kind::Zip | Kind::Encrypted)) = Kind::of(bytes) {
         kind.described()
     } else if Kind::of(bytes) == Some(Kind::Opening) {
-        "this is the opening of a mail: give it with --opening, together with a proof or a certificate"
+        "this is the opening of a mail (its plaintext and salt): give it with --opening, together with a proof or a \
+         certificate"
     } else if bytes.starts_with(b"\xFF\xFE") {
         "this looks like a proof that was damaged by being redirected as text. Write it again, with --output"
     } else if Reader::new(bytes).map().is_err() {

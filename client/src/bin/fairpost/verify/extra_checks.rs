@@ -92,9 +92,10 @@ impl ExtraChecks {
                 witnesses: posted.witnesses,
                 problem: None,
             },
-            Ok(posted) => {
-                invalid(format!("the proof of posting is for another exchange, {}", posted.exchange))
-            }
+            Ok(posted) => invalid(format!(
+                "the proof of posting is for another exchange (a different mail), {}",
+                posted.exchange
+            )),
             Err(error) => invalid(error.to_string()),
         });
     }
@@ -125,8 +126,8 @@ impl ExtraChecks {
     /// Fails if anything here is not valid, although the proof is.
     pub(super) fn check(&self) -> Result<(), Rejected> {
         let seal = self.seal.as_ref().filter(|seal| seal.is_rejected).map(|seal| match &seal.problem {
-            Some(problem) => format!("the seal is {}: {problem}", seal.status),
-            None => "the PDF has no seal, which --seal-ca requires".to_owned(),
+            Some(problem) => format!("the PDF's digital seal is {}: {problem}", seal.status),
+            None => "the PDF has no seal (digital signature), which --seal-ca requires".to_owned(),
         });
         let posting = self.posting.as_ref().and_then(|posting| posting.problem.clone());
         let problem = posting.or_else(|| self.commitment.as_ref()?.problem.clone()).or(seal);
@@ -170,7 +171,7 @@ impl ExtraChecks {
 impl Seal {
     fn rows(&self) -> Vec<(&'static str, String)> {
         let meaning = match self.status {
-            "none" => "the page is only a summary, which anybody could have written",
+            "none" => "the PDF's printed page is only a summary, which anybody could have written",
             "intact" => "unchanged since it was sealed; the signer was not verified: give --seal-ca",
             "trusted" => {
                 "unchanged since it was sealed, by a signer whom your CA certified; revocation was not checked"
