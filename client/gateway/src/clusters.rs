@@ -83,7 +83,8 @@ impl Clusters {
         let mut names = HashSet::new();
         let clusters = settings.iter().map(|Settings { name, trust, weight }| {
             ensure!(names.insert(name), "two clusters are called {name:?}: give each a unique name");
-            let trust = trust::load(trust).with_context(|| format!("the cluster {name:?}"))?;
+            let trust = trust::load(trust)
+                .with_context(|| format!("cannot load the trust file of the cluster {name:?}"))?;
             let trust = trust::newest(data, trust);
             let client = Client::new(trust, client::Options::default())?;
             Ok((
@@ -128,7 +129,7 @@ impl Clusters {
         let all: u64 = self.0.iter().map(|(_, weight)| u64::from(*weight)).sum();
         ensure!(all > 0, "no cluster accepts new mails: give one in [[clusters]] a weight above 0");
         self.at(rand::thread_rng().gen_range(0..all))
-            .context("internal error: the weighted random choice of a cluster for the mail selected none")
+            .context("internal error: no cluster was selected for the mail")
     }
 
     /// The most days to accept that every cluster allows.

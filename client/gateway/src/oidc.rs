@@ -210,7 +210,7 @@ impl OpenIdProvider {
         for key in keys.filter(|key| header.kid.is_none() || key.common.key_id == header.kid) {
             let decoded = DecodingKey::from_jwk(&key)
                 .and_then(|key| jsonwebtoken::decode::<Claims>(token, &key, &validation));
-            result = result.or(decoded.context("the ID token"));
+            result = result.or(decoded.context("the ID token is invalid"));
         }
         let claims = result?.claims;
         ensure!(

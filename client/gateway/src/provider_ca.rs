@@ -74,5 +74,8 @@ pub fn is_believed(domain: &str, folder: &Path, cluster: &Trust, now: Timestamp)
 /// Somebody at this domain who is nobody.
 fn somebody(domain: &str) -> anyhow::Result<Identity> {
     let address = format!("nobody@{domain}");
-    Ok(Identity::generate(Address::parse(&address).with_context(|| format!("customers: {domain}"))?))
+    Ok(Identity::generate(
+        Address::parse(&address)
+            .with_context(|| format!("customers: {domain} is not a valid mail domain"))?,
+    ))
 }

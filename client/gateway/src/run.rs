@@ -104,7 +104,7 @@ pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output 
     }
     // Who writes to whom is nobody else's business.
     let data = fs::DirBuilder::new().recursive(true).mode(0o700).create(&config.data);
-    data.with_context(|| format!("data = {}", config.data.display()))?;
+    data.with_context(|| format!("cannot create the data directory, data = {}", config.data.display()))?;
     let gateway = Gateway::open(config).await?;
     let mut running = JoinSet::new();
     let (working, maintained) = (Arc::clone(&gateway), Arc::clone(&gateway));

@@ -283,7 +283,7 @@ fn expect_line(field: &str, text: &str) -> Result<(), Problem> {
         ));
     }
     if text.chars().any(char::is_control) {
-        let detail = "It must be a single line: remove the line break or other control character.";
+        let detail = "The value must be a single line: remove the line break or other control character.";
         return Err(Problem::field(field, detail));
     }
     Ok(())

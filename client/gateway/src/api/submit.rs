@@ -105,7 +105,8 @@ fn read(
             Ok(original)
         };
     }
-    let missing = "Specify the recipient: `POST /v1/mails?to=ben@example.net`. The mail's own header may name others, too.";
+    let missing = "Specify the recipient: `POST /v1/mails?to=ben@example.net`. The mail's To header is not used for \
+        delivery.";
     let recipient = to.ok_or_else(|| Problem::field("to", missing))?;
     let (sender, mail) = raw_message::read(spool, attempt)?;
     let language = language(texts, wishes.language)?;

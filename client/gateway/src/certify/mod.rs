@@ -82,7 +82,9 @@ pub async fn certify(
 ) -> Result<Mail, Refusal> {
     let mut examined = examine(gateway, original).await?;
     let (store, fingerprint) = (&gateway.store, examined.fingerprint.clone());
-    if let Some(known) = store.mail_by_fingerprint(&fingerprint).await.context("the store")? {
+    if let Some(known) =
+        store.mail_by_fingerprint(&fingerprint).await.context("cannot look up the mail in the database")?
+    {
         return Ok(known);
     }
     let plan = Box::pin(plan(gateway, &mut examined)).await?;
@@ -92,13 +94,14 @@ pub async fn certify(
     // Under CMP2 the recipient's own provider has his keys, or he himself.
     let opens_here = mail.protocol == Protocol::Cmp1 || gateway.config.is_customer(&mail.recipient);
     let delivery = opens_here.then(|| delivery(&mail, identity));
-    if store.add_mail_for(&mail, delivery.as_ref(), &tasks).await.context("the store")? {
+    if store.add_mail_for(&mail, delivery.as_ref(), &tasks).await.context("cannot store the mail")? {
         return Ok(mail);
     }
     // The same mail came by another connection meanwhile.
     store.files().remove(&mail.sealed_file()).await?;
     store.files().remove(&mail.opening_file()).await?;
-    let known = store.mail_by_fingerprint(&fingerprint).await.context("the store")?;
+    let known =
+        store.mail_by_fingerprint(&fingerprint).await.context("cannot look up the mail in the database")?;
     Ok(known.context("the mail was removed from the database in the meantime")?)
 }
 
@@ -140,15 +143,17 @@ async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, R
     let needs_factor = options.factor.is_some() || resolved.missing_factor.is_some();
     let card = match resolved.waive {
         Some(WaivedAuthFactor::Card) if needs_factor => None,
-        _ => find_card(gateway, recipient).await.context("the recipient's card")?,
+        _ => {
+            find_card(gateway, recipient).await.context("cannot look up the recipient's card (public key)")?
+        }
     };
     match (&card, resolved.waive, resolved.missing_factor) {
         (Some(_), Some(WaivedAuthFactor::Factor), _) => options.factor = None,
         (Some(_), ..) if needs_factor => {
             return Err(options::WAIVE.refuse(format!(
-                "{recipient} has their own key, with which they could accept the mail without the second factor. Set \
-                 this option to `card` to ignore that key and require the second factor on our web page, or to \
-                 `factor` to drop the second factor and encrypt the mail to that key"
+                "this mail requires a second factor, but {recipient} has their own key and could accept the mail \
+                 without the factor. Set this option to `card` to ignore that key and require the second factor on \
+                 our web page, or to `factor` to drop the second factor and encrypt the mail to that key"
             )));
         }
         (None, _, Some(refusal)) => return Err(refusal),
@@ -214,12 +219,13 @@ async fn seal(
 ) -> Result<(Mail, Option<Vec<u8>>), Refusal> {
     let ValidatedMail { sender, recipient, draft, language, subject, message_id, fingerprint, .. } = examined;
     let cluster = gateway.clusters.choose()?;
-    let identity = gateway.customers.identity(&sender).await.context("the sender's identity")?;
+    let identity =
+        gateway.customers.identity(&sender).await.context("cannot get the sender's key and certificate")?;
     // As it stands in the identity, which may have other capital letters.
     let sender = identity.address().clone();
     let trust = cluster.trust();
     let (signer, own_identity) =
-        signer(gateway, &recipient, &plan, &trust).await.context("the recipient's keys")?;
+        signer(gateway, &recipient, &plan, &trust).await.context("cannot get the recipient's keys")?;
     let lock = Lock { identity, signer, recipient, trust, lifetime: plan.lifetime };
     let sealing = spawn_blocking(move || lock.seal(draft)).await.context("sealing")?;
     let (sealed, part, opening) = sealing.context("sealing")?;

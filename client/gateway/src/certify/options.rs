@@ -110,9 +110,9 @@ impl RequestedOptions {
         let word = value.to_ascii_lowercase();
         match (name, word.as_str()) {
             (DAYS, _) => {
-                _ = self
-                    .days
-                    .get_or_insert(value.parse().map_err(|_| "it must be a number of days, such as 14")?)
+                _ = self.days.get_or_insert(
+                    value.parse().map_err(|_| "the value must be a number of days, such as 14")?,
+                )
             }
             (REMINDERS, "none") => _ = self.reminders.get_or_insert_default(),
             (REMINDERS, _) => {
@@ -133,7 +133,7 @@ impl RequestedOptions {
                 let claims = parts
                     .map(claim)
                     .collect::<Option<_>>()
-                    .ok_or("write it as NAME; claim=value; claim=value")?;
+                    .ok_or("write the value as NAME; claim=value; claim=value")?;
                 self.factor.get_or_insert(Factor::Oidc { provider, claims });
             }
             (WAIVE, "card") => _ = self.waive.get_or_insert(WaivedAuthFactor::Card),
@@ -237,14 +237,14 @@ fn check_factor(
     let expect = |condition: bool, problem: &str| if condition { Ok(()) } else { Err(name.refuse(problem)) };
     expect(
         config.pickup_url().is_some(),
-        "a second factor requires pickup pages, and this provider has none",
+        "a second factor requires pickup pages (web pages for recipients), and this provider has none",
     )?;
     match factor {
         Factor::Passphrase { passphrase, .. } if passphrase.is_empty() => {
             expect(
                 !is_silent,
-                "a generated passphrase is sent by notification, and notifications are off: give a passphrase of \
-                 your own",
+                "a generated passphrase would be mailed to the sender in a notification, but notifications are off: \
+                 give a passphrase of your own",
             )?;
             Ok(Factor::generated_passphrase())
         }
@@ -260,7 +260,7 @@ fn check_factor(
             Ok(factor)
         }
         Factor::Sms { number } => {
-            expect(config.sms.is_some(), "this provider sends no SMS")?;
+            expect(config.sms.is_some(), "this provider sends no SMS, so choose another second factor")?;
             let number = phone_number(&number);
             let problem = "this mail needs the recipient's mobile number with its country code, such as +41 79 123 \
                            45 67";

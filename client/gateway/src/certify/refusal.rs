@@ -29,10 +29,10 @@ pub enum Refusal {
     )]
     NoSender,
     /// No certificate can name the sender.
-    #[error("the sender: {0}")]
+    #[error("the sender's address is not supported: {0}")]
     Sender(address::Error),
     /// No certificate can name the recipient.
-    #[error("the recipient: {0}")]
+    #[error("the recipient's address is not supported: {0}")]
     Recipient(address::Error),
     /// The sender's domain is none of this provider's.
     #[error(

@@ -49,7 +49,7 @@ fn shared_environment(path: &Path) -> Option<Finding> {
         Err(error) => {
             let advice = "make sure that this file does not set AWS_SECRET_ACCESS_KEY: the cluster's \
                           servers read the file too";
-            return Some(check.is(Severity::Note, format!("it cannot be read: {error}"), advice));
+            return Some(check.is(Severity::Note, format!("the file cannot be read: {error}"), advice));
         }
     };
     let sets_secret = String::from_utf8_lossy(&text).lines().filter_map(|line| line.split_once('=')).any(
@@ -64,7 +64,7 @@ fn shared_environment(path: &Path) -> Option<Finding> {
         format!("{USE_PRIVATE_FILE}; remove the AWS_ variables here, restart, and revoke the old key");
     Some(check.is(
         Severity::Warning,
-        "it sets AWS_SECRET_ACCESS_KEY, and the cluster's servers read it too",
+        "the file sets AWS_SECRET_ACCESS_KEY, and the cluster's servers read it too",
         &advice,
     ))
 }
@@ -74,8 +74,8 @@ fn credentials_file(path: &Path) -> Finding {
     let check = Check { name: "S3 credentials", subject: &name };
     let advice = format!("chown fairpost-gateway: {name}; chmod 600 {name}");
     match Files::are_credentials_exposed(path) {
-        Ok(false) => check.ok("its mode denies access to other users"),
-        Ok(true) => check.is(Severity::Warning, "other users can access it", &advice),
+        Ok(false) => check.ok("the file's mode denies access to other users"),
+        Ok(true) => check.is(Severity::Warning, "other users can access the file", &advice),
         Err(error) => check.fails(error, &advice),
     }
 }

@@ -73,8 +73,8 @@ fn believes(config: &Config, name: &str, trust: &Trust, certified: CaRole, folde
     match (certified, refused, at(ELSEWHERE).is_ok()) {
         (_, Some(error), _) => check.fails(
             format!("{key}: {error:#}"),
-            "the cluster trusts only its own list of CAs, each for its domains: its operators add one with \
-             `fairpostctl authority add`",
+            "the cluster trusts only its own list of CAs, each for its domains: ask its operators to add this CA \
+             with `fairpostctl authority add`",
         ),
         (CaRole::Customers, None, true) => check.is(
             Severity::Note,

@@ -34,7 +34,7 @@ async fn inspect(config: &Config, check: Check<'_>) -> anyhow::Result<Vec<Findin
         return Ok(vec![check.is(
             Severity::Note,
             "the database does not exist yet",
-            "the gateway creates it at its first start",
+            "the gateway creates the database at its first start",
         )]);
     };
     let backlog = database.backlog(fairpost::now()).await?;
@@ -52,13 +52,13 @@ async fn inspect(config: &Config, check: Check<'_>) -> anyhow::Result<Vec<Findin
         findings.push(check.is(
             Severity::Note,
             found,
-            "the gateway migrates it at its next start: make a backup first",
+            "the gateway migrates the database at its next start: make a backup first",
         ));
     }
     let unencrypted = database.unencrypted_mails().await?;
     if unencrypted > 0 {
-        let advice =
-            "a running gateway encrypts them in the background; if the number does not fall, see its log";
+        let advice = "a running gateway encrypts these mails in the background; if the number does not fall, \
+            see its log";
         findings.push(check.is(
             Severity::Note,
             format!("{unencrypted} stored mails are not encrypted yet"),
@@ -74,9 +74,13 @@ fn key_fits(config: &Config, secrets: &[Vec<u8>]) -> Option<Finding> {
     let vault = Vault::open(&config.keys, &config.recovery).ok().filter(|_| !secrets.is_empty())?;
     let check = Check { name: "database", subject: "keys" };
     Some(if secrets.iter().all(|secret| vault.decrypt(secret).is_ok()) {
-        check.ok("the keys decrypt the oldest and the newest customer identity")
+        check.ok("the gateway's keys decrypt the oldest and the newest customer identity in the database")
     } else {
         let advice = "add the earlier key, or the recovery key, to the file that `keys` names";
-        check.fails("no key decrypts the oldest or the newest customer identity", advice)
+        check.fails(
+            "none of the gateway's keys decrypts the oldest or the newest customer identity in the \
+            database",
+            advice,
+        )
     })
 }

@@ -60,12 +60,16 @@ fn ends(config: &Config, certified: provider_ca::CaRole, folder: &Path) -> Findi
         }
     };
     let days = end.seconds().saturating_sub(now.seconds()) / 86_400;
-    let advice = "the certificates that it issued stop working when it expires: create the next CA, and have the \
-                  cluster's operators add it (`fairpostctl authority add`)";
+    let advice = "when this CA expires, the certificates that it issued stop working: create the next CA, and have \
+                  the cluster's operators add it (`fairpostctl authority add`)";
     match days {
         0 => check.fails(format!("the CA certificate expires at {end}"), advice),
-        1..SOON => check.is(Severity::Warning, format!("{days} days are left"), advice),
-        _ => check.ok(format!("{days} days are left")),
+        1..SOON => check.is(
+            Severity::Warning,
+            format!("{days} days are left until the CA certificate expires"),
+            advice,
+        ),
+        _ => check.ok(format!("{days} days are left until the CA certificate expires")),
     }
 }
 
@@ -75,7 +79,8 @@ fn data(config: &Config) -> Finding {
     let check = Check { name: "data", subject: &name };
     let folder = there(&config.data);
     let Ok(found) = std::fs::metadata(folder) else {
-        return check.fails("the path cannot be inspected", "run this command as the gateway's user");
+        return check
+            .fails("the data directory cannot be inspected", "run this command as the gateway's user");
     };
     if Some(found.uid()) != local_access::user() {
         let advice = "run the check as the gateway's user, who owns the database: `runuser -u fairpost -- \
@@ -86,7 +91,7 @@ fn data(config: &Config) -> Finding {
         return check.is(
             Severity::Note,
             "the directory does not exist yet",
-            "the gateway creates it at its first start",
+            "the gateway creates the directory at its first start",
         );
     }
     if !fairpost_api::platform::is_private(&found) {

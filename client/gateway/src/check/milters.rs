@@ -44,7 +44,10 @@ async fn reached(milter: &str, patience: Duration) -> Option<Finding> {
         Ok(Ok(_)) => check.ok(format!("{milter} answers")),
         _ => {
             let found = format!("{milter} does not answer, so the gateway's mail is not signed");
-            check.fails(found, "start OpenDKIM there: docs/gateway.md shows its configuration")
+            check.fails(
+                found,
+                "start OpenDKIM at the milter's address: docs/gateway.md shows its configuration",
+            )
         }
     })
 }
@@ -85,7 +88,8 @@ fn incoming(postfix: &Postfix, config: &Config) -> Finding {
     if !postfix.milters(back).is_empty() {
         let found =
             format!("{back} has milters: OpenDKIM would sign incoming mail that forges a customer's address");
-        return check.fails(found, "`-o receive_override_options=no_milters` for it");
+        return check
+            .fails(found, "set `-o receive_override_options=no_milters` for this service in master.cf");
     }
     check.ok(format!("{back} re-injects incoming mail, and does not DKIM-sign it"))
 }

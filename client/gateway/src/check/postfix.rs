@@ -125,8 +125,9 @@ impl Postfix {
         let check = Check { name: "Postfix", subject: port };
         let keywords = self.value(port, "smtpd_discard_ehlo_keywords").to_lowercase();
         if !keywords.split([',', ' ']).any(|keyword| keyword == "dsn") {
-            let advice = "`-o smtpd_discard_ehlo_keywords=dsn,silent-discard`";
-            let found = "the port offers DSN: senders would get a \"delivered\" notice for a mail that was only sealed";
+            let advice = "set `-o smtpd_discard_ehlo_keywords=dsn,silent-discard` for this port in master.cf";
+            let found = "the port offers DSN: senders would get a \"delivered\" notice for a mail that has only \
+                reached the gateway";
             return check.is(Severity::Warning, found, advice);
         }
         let rules = ["smtpd_sender_restrictions", "smtpd_recipient_restrictions", "smtpd_relay_restrictions"];
@@ -149,7 +150,7 @@ impl Postfix {
         let needed = in_.saturating_mul(GROWTH_PERCENT) / 100;
         // 0 stands for no limit.
         if out == 0 || (in_ > 0 && needed <= out) {
-            return check.ok(format!("{port} accepts {in_} bytes, and {back} {out}"));
+            return check.ok(format!("{port} accepts {in_} bytes, and {back} {out} (message_size_limit)"));
         }
         let advice = format!(
             "set `-o message_size_limit={}` for {port}, or a larger one for {back}",
@@ -174,7 +175,7 @@ impl Postfix {
         if leads_to(self.value(back, "content_filter"), gateway) {
             return check.fails(
                 format!("mail loop: {back} routes mail back to the gateway"),
-                "`-o content_filter=` for it",
+                "set an empty `-o content_filter=` for this service in master.cf",
             );
         }
         check.ok(format!("{back} re-injects the gateway's mail without a loop"))

@@ -42,7 +42,7 @@ async fn page(key: &str, address: &str, patience: Duration) -> Finding {
     let bare = host.trim_start_matches('[').trim_end_matches(']');
     let found = timeout(patience, tokio::net::lookup_host((bare, port))).await;
     if !found.is_ok_and(|found| found.is_ok_and(|found| found.count() > 0)) {
-        let advice = "add a DNS record for it that points to the gateway's reverse proxy";
+        let advice = "add a DNS record for this name that points to the gateway's reverse proxy";
         return check.fails(format!("the name {host} does not resolve"), advice);
     }
     if url.scheme() != "https" {

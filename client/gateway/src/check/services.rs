@@ -29,8 +29,8 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
         checks.push(match SmsService::open(settings) {
             Ok(_) => check.is(
                 Severity::Note,
-                "the service was not called",
-                "send yourself a mail with Fairpost-SMS to test it",
+                "the SMS service was not called",
+                "send yourself a mail with the header Fairpost-SMS to test the SMS service",
             ),
             Err(error) => check.fails(format!("{error:#}"), "fix the table [sms]"),
         });
@@ -46,8 +46,11 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
         };
         checks.push(match ask.await {
             Ok(()) => check.ok("the OpenID issuer answers; the client secret can only be tested by a login"),
-            Err(error) => check
-                .fails(format!("{error:#}"), "recipients who need this login can't accept until it works"),
+            Err(error) => check.fails(
+                format!("{error:#}"),
+                "recipients who need this login can't accept their mail until the \
+                    OpenID provider works",
+            ),
         });
     }
     checks
@@ -95,8 +98,10 @@ async fn seal(settings: &crate::config::Seal, patience: Duration) -> Finding {
     let seal = match PdfSealer::open(settings) {
         Ok(seal) => seal,
         Err(error) => {
-            return check
-                .fails(format!("{error:#}"), "fix the table [seal]: the gateway does not start with this");
+            return check.fails(
+                format!("{error:#}"),
+                "fix the table [seal]: the gateway does not start with these settings",
+            );
         }
     };
     if let Err(error) =
@@ -104,7 +109,7 @@ async fn seal(settings: &crate::config::Seal, patience: Duration) -> Finding {
     {
         return check.fails(
             format!("{error:#}"),
-            "delivery certificates are delayed until sealing works again; nothing is lost",
+            "delivery certificates are delayed until PDF signing works again; nothing is lost",
         );
     }
     let days = seal.expires().seconds().saturating_sub(fairpost::now().seconds()) / 86_400;
@@ -116,12 +121,12 @@ async fn seal(settings: &crate::config::Seal, patience: Duration) -> Finding {
         _ if days < SEAL_RENEWAL_DAYS => check.is(
             Severity::Warning,
             found,
-            "renew the seal's certificate: once it has expired, no delivery certificate is issued",
+            "renew the seal's certificate, which signs PDFs: once it has expired, no delivery certificate is issued",
         ),
         None => check.is(
             Severity::Note,
             found,
-            "without `timestamp_url`, readers can't validate a seal after its certificate has expired",
+            "without `timestamp_url`, readers can't validate a PDF's signature after its certificate has expired",
         ),
         Some(_) => check.ok(found),
     }

@@ -54,7 +54,7 @@ impl Run {
             })
         });
         if let Err(error) = &ran {
-            let said = format!("failed: {}", text(error)).replace(char::is_control, " ");
+            let said = format!("the gateway failed: {}", text(error)).replace(char::is_control, " ");
             tell(&[NotifyState::Status(&said)]);
         }
         ran.map(|()| Exit::Done)

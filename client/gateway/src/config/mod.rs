@@ -167,7 +167,7 @@ impl Config {
         let io = |source| Error::Io { path: path.to_owned(), source };
         let size = std::fs::metadata(path).map_err(io)?.len();
         if size > MAX_FILE_BYTES {
-            let problem = format!("it has {size} bytes, the limit is {MAX_FILE_BYTES}");
+            let problem = format!("the file has {size} bytes, the limit is {MAX_FILE_BYTES}");
             return Err(Error::Conflict { path: path.to_owned(), problem });
         }
         let text = armor::text(&std::fs::read(path).map_err(io)?);
@@ -283,7 +283,11 @@ impl Config {
             return Some(format!("[domains.{name:?}] is for a domain that is not in `customers`"));
         }
         if self.provider.keep_content {
-            return Some("keep_content is each customer's choice: set it in [domains.\"DOMAIN\"]".to_owned());
+            return Some(
+                "keep_content is each customer's choice, and can't be set in [provider]: set it in \
+                [domains.\"DOMAIN\"]"
+                    .to_owned(),
+            );
         }
         if self.evidence.keep_days.is_some_and(|days| days < self.keep_days) {
             return Some(format!("evidence.keep_days is less than keep_days ({})", self.keep_days));
@@ -304,16 +308,20 @@ impl Config {
 
     fn profile_conflict(&self, profile: &Profile) -> Option<String> {
         if profile.reminders.as_ref().is_some_and(|reminders| reminders.len() > MAX_REMINDERS) {
-            return Some(format!("reminders has more than {MAX_REMINDERS} entries"));
+            return Some(format!("the setting `reminders` has more than {MAX_REMINDERS} entries"));
         }
         let factor = profile.factor.as_deref()?;
         match (factor, factor.strip_prefix("oidc:")) {
-            ("sms", _) if self.sms.is_none() => Some("factor needs the table [sms]".to_owned()),
+            ("sms", _) if self.sms.is_none() => {
+                Some("the value sms for the setting factor needs the table [sms]".to_owned())
+            }
             (_, Some(name)) if !self.oidc.contains_key(name) => {
                 Some(format!("the setting `factor` needs the table [oidc.{name}]"))
             }
             ("none" | "passphrase" | "sms", _) | (_, Some(_)) => None,
-            _ => Some(format!("factor is {factor:?}, and must be passphrase, sms, oidc:NAME or none")),
+            _ => Some(format!(
+                "the setting factor is {factor:?}, and must be passphrase, sms, oidc:NAME or none"
+            )),
         }
     }
 }

@@ -115,7 +115,9 @@ impl Customers {
             let Some(stored) = self.store.customers_at(address).await?.into_iter().next() else {
                 return Ok(None);
             };
-            let cached = self.open(&stored.identity).with_context(|| format!("the identity of {address}"))?;
+            let cached = self
+                .open(&stored.identity)
+                .with_context(|| format!("cannot load the identity of {address}"))?;
             if self.is_revoked(&cached).await {
                 if self.replace_stored(&stored, now).await? {
                     tracing::warn!(
@@ -130,7 +132,8 @@ impl Customers {
             }
             let (registrar, encrypted) = (Arc::clone(&self.registrar), stored.identity.clone());
             let renewed = spawn_blocking(move || registrar.renewed(&encrypted, now)).await?;
-            let Some(renewed) = renewed.with_context(|| format!("the identity of {address}"))? else {
+            let Some(renewed) = renewed.with_context(|| format!("cannot renew the identity of {address}"))?
+            else {
                 return Ok(Some(Arc::clone(&cached.identity)));
             };
             if self
@@ -173,7 +176,7 @@ impl Customers {
     pub(crate) async fn generate(&self, address: &Address, now: Timestamp) -> anyhow::Result<Identity> {
         let (registrar, owner) = (Arc::clone(&self.registrar), address.clone());
         let generated = spawn_blocking(move || registrar.generate(owner, now)).await?;
-        generated.with_context(|| format!("the identity of {address}"))
+        generated.with_context(|| format!("cannot create the identity of {address}"))
     }
 
     /// Makes this the identity of its address, unless that has one.

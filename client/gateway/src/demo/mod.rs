@@ -80,7 +80,7 @@ pub async fn run(folder: Option<PathBuf>, form: DemoMode, tell: impl Fn(&str)) -
 
 async fn play(folder: &Path, form: DemoMode, tell: &impl Fn(&str)) -> anyhow::Result<()> {
     tell("Starting a cluster of four servers, a mail server and the gateway, on this machine alone.");
-    let _servers = servers::start(folder).await.context("the cluster")?;
+    let _servers = servers::start(folder).await.context("cannot start the cluster")?;
     let (incoming, web) = (here().await?, here().await?);
     let ports = free_ports(incoming.local_addr()?).await?;
     let (postfix, door) = match postfix::is_there() {
@@ -99,7 +99,7 @@ async fn play(folder: &Path, form: DemoMode, tell: &impl Fn(&str)) -> anyhow::Re
         }
     };
     let relay = if postfix.is_some() { ports.postfix.back } else { incoming.local_addr()? };
-    let timestamps = TimestampServer::try_start().await.context("the time-stamp authority")?;
+    let timestamps = TimestampServer::try_start().await.context("cannot start the time-stamp authority")?;
     let config = configure(folder, &ports, relay, &timestamps).await?;
     let mailboxes = Arc::new(Mailboxes::new());
     tokio::spawn(Arc::clone(&mailboxes).serve(incoming));

@@ -74,7 +74,7 @@ pub(super) fn is_there() -> Result<(), PostfixUnavailable> {
 impl Postfix {
     /// Starts one in `folder`, which is made.
     pub(super) async fn start(folder: &Path, ports: Ports) -> anyhow::Result<Self> {
-        prepare(folder, ports).context("Postfix's folder")?;
+        prepare(folder, ports).context("cannot prepare Postfix's directory")?;
         run(Command::new("/usr/sbin/postfix").arg("-c").arg(folder).arg("check")).await?;
         let programs =
             run(Command::new("/usr/sbin/postconf").arg("-c").arg(folder).args(["-h", "daemon_directory"]))

@@ -50,7 +50,8 @@ pub(super) struct Bucket {
 impl Bucket {
     /// Sends no request.
     fn new(place: &str, keys: Keys) -> anyhow::Result<Self> {
-        let (bucket, prefix) = read(place).with_context(|| format!("files: {place}"))?;
+        let (bucket, prefix) =
+            read(place).with_context(|| format!("files: {place} is not a valid S3 location"))?;
         // A redirect would be signed for another place.
         let client = Client::builder().redirect(redirect::Policy::none());
         let client = client.connect_timeout(CONNECT_TIMEOUT).timeout(TIMEOUT).build()?;
@@ -159,7 +160,11 @@ fn read(place: &str) -> anyhow::Result<(rusty_s3::Bucket, String)> {
     let (mut endpoint, mut region) = (None, "us-east-1".to_owned());
     for (key, value) in place.query_pairs() {
         match &*key {
-            "endpoint" => endpoint = Some(Url::parse(&value).with_context(|| format!("endpoint {value:?}"))?),
+            "endpoint" => {
+                endpoint = Some(
+                    Url::parse(&value).with_context(|| format!("the S3 endpoint {value:?} is not a URL"))?,
+                )
+            }
             "region" => region = value.into_owned(),
             _ => bail!("{key:?} is unknown: the known parameters are endpoint and region"),
         }

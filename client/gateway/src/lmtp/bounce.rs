@@ -50,7 +50,7 @@ pub(super) async fn take(gateway: &Gateway, to: &str, report: Content) -> Reply 
         Ok(false) => Reply::new(250, "2.0.0", "accepted, no action needed"),
         Err(error) => {
             tracing::error!("cannot store a bounce or DSN now: {error:#}");
-            Reply::new(451, "4.3.0", "cannot store the report now: try again later")
+            Reply::new(451, "4.3.0", "cannot store the delivery report now: try again later")
         }
     }
 }

@@ -68,8 +68,8 @@ async fn linked(gateway: &Gateway, recipient: &Address, mail: Content) -> anyhow
         return Ok(mail);
     };
     if let Err(error) = sealed.check(&cluster.trust(), fairpost::now()) {
-        tracing::warn!(%error, "an incoming certified mail is invalid for its cluster: forwarding it to the \
-                                customer without a link for accepting it");
+        tracing::warn!(%error, "an incoming certified mail failed verification: forwarding it to the customer \
+                                without a link for accepting it");
         return Ok(mail);
     }
     let exchange = terms.exchange().to_string();

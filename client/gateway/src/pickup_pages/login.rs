@@ -152,7 +152,12 @@ fn provider(visit: &Visit) -> anyhow::Result<(&OpenIdProvider, &std::collections
     };
     let known = visit.pickup.gateway.oidc.get(provider);
     Ok((
-        known.with_context(|| format!("a mail needs [oidc.{provider}], which is not configured any more"))?,
+        known.with_context(|| {
+            format!(
+                "a mail requires a login with the OpenID provider [oidc.{provider}], which is \
+            not configured any more"
+            )
+        })?,
         claims,
     ))
 }

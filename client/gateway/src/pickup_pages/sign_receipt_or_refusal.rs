@@ -158,8 +158,10 @@ async fn identity(
 ) -> anyhow::Result<Option<Arc<Identity>>> {
     let (gateway, now) = (&pickup.gateway, fairpost::now());
     let decrypt = |encrypted: &[u8]| {
-        let text = gateway.vault.decrypt(encrypted).context("a recipient's identity")?;
-        anyhow::Ok(Identity::from_secret_text(std::str::from_utf8(&text).context("a recipient's identity")?)?)
+        let text = gateway.vault.decrypt(encrypted).context("cannot decrypt a recipient's stored keys")?;
+        anyhow::Ok(Identity::from_secret_text(
+            std::str::from_utf8(&text).context("a recipient's stored keys are not valid UTF-8")?,
+        )?)
     };
     let mut identity = match (&delivery.identity, mail.terms().recipient.key) {
         (Some(kept), _) => decrypt(kept)?,
@@ -227,19 +229,18 @@ pub(super) async fn open(pickup: &Pickup, delivery: &Delivery) -> Result<Spool, 
         Token::parse(token).context("cannot parse the mail's decryption token stored in the database")?;
     let (mail, identity) = accepted(pickup, delivery).await?;
     let opened = spawn_blocking(move || unlock(mail, &identity, &token));
-    opened.await.context("opening a mail")?
+    opened.await.context("the task that decrypts a mail failed")?
 }
 
 fn unlock(mut mail: SealedMail, identity: &Identity, token: &Token) -> Result<Spool, OpenError> {
-    let lock = mail
-        .lock_for(identity.sealing_key())
-        .context("cannot read the encrypted key (lock) of a stored mail")?;
+    let lock =
+        mail.lock_for(identity.sealing_key()).context("cannot read the encrypted key of a stored mail")?;
     let mut content = Spool::new().context("no temporary disk space for the mail")?;
     match mail.unlock(&lock, token, BufWriter::new(&mut content)) {
         Ok(_) => {}
         Err(mail_sealing::Error::Garbage(_)) => return Err(OpenError::Fraud),
         Err(error) => return Err(anyhow::Error::new(error).context("cannot decrypt a stored mail").into()),
     }
-    content.rewind().context("the opened mail")?;
+    content.rewind().context("cannot rewind the decrypted mail")?;
     Ok(content)
 }

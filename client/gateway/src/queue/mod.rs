@@ -148,7 +148,8 @@ async fn attempt(gateway: Arc<Gateway>, taken: LeasedTask, mail: Option<Mail>) {
         Ok(progress) => gateway.store.complete(task, progress).await,
         Err(error) => {
             let again = after(fairpost::now(), taken.tries);
-            tracing::warn!(mail = task.mail(), task = task.kind(), tries = taken.tries, %again, "failed: {error:#}");
+            tracing::warn!(mail = task.mail(), task = task.kind(), tries = taken.tries, %again,
+                "a queued task failed: {error:#}");
             gateway.store.put_back(&taken, again, true).await
         }
     };

@@ -135,6 +135,6 @@ fn protocol(row: &AnyRow, column: &'static str) -> Result<Protocol> {
 fn unreadable(column: &'static str) -> Error {
     Error::ColumnDecode {
         index: column.to_owned(),
-        source: "it was written by another version of the gateway".into(),
+        source: "the value was written by another version of the gateway".into(),
     }
 }

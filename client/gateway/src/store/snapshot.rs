@@ -40,7 +40,7 @@ impl Database {
             .pop()
             .ok_or(sqlx::Error::RowNotFound)?;
         let finding: String = row.try_get(0)?;
-        ensure!(finding == "ok", "it is damaged: {finding}");
+        ensure!(finding == "ok", "the backup's database is damaged: {finding}");
         Ok(snapshot)
     }
 
@@ -143,7 +143,7 @@ pub(super) async fn copy(from: &Database, to: &Database, sqlite: &Database) -> a
         if schema::has_table(&mut reading, from.is_sqlite(), &table.name).await? {
             copy_table(table, &mut reading, &mut writing)
                 .await
-                .with_context(|| format!("table {}", table.name))?;
+                .with_context(|| format!("cannot copy table {}", table.name))?;
         }
     }
     reading.rollback().await?;

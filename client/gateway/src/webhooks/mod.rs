@@ -168,7 +168,7 @@ impl Webhooks {
         let seconds = now.seconds();
         let old = endpoint.old_secret.iter().filter(|(_, until)| now < *until).map(|(secret, _)| secret);
         for secret in [&endpoint.secret].into_iter().chain(old) {
-            let secret = self.vault.decrypt(secret).context("the webhook's secret")?;
+            let secret = self.vault.decrypt(secret).context("cannot decrypt the webhook's secret")?;
             let signature = signature::sign(std::str::from_utf8(&secret)?, event, seconds, body);
             signatures.push(signature.context("the webhook's secret can't be read")?);
         }

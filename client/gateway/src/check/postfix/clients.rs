@@ -19,7 +19,8 @@ pub(in crate::check) fn look(postfix: &Postfix, config: &Config, opendkim: &Path
         let (Some(filter), Some(service)) = (filter, postfix.way_back(relay)) else { continue };
         for host in clients(postfix, filter, relay) {
             let Ok(client) = host.parse() else {
-                let advice = "make sure that its address is in mynetworks and in OpenDKIM's InternalHosts";
+                let advice =
+                    "make sure that the gateway's address is in mynetworks and in OpenDKIM's InternalHosts";
                 let found = format!(
                     "the gateway {host} is given by host name, so its address was not checked for {service}"
                 );
@@ -66,8 +67,8 @@ fn may_relay(postfix: &Postfix, service: &str, client: IpAddr) -> Finding {
     let check = Check { name: "Postfix", subject: "mynetworks" };
     let host = service.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']));
     if host == "localhost" || host.parse::<IpAddr>().is_ok_and(|host| host.is_loopback()) {
-        let advice =
-            "make it listen on an address that only the gateways can reach, and set that in their `[relay]`";
+        let advice = "make this service listen on an address that only the gateways can reach, and set that \
+            address in their `[relay]`";
         let found = format!("{service} listens on loopback, so the gateway at {client} cannot reach it");
         return check.is(Severity::Warning, found, advice);
     }

@@ -25,8 +25,9 @@ pub(super) async fn look(
         (roles, tables.roles(roles).await),
     ];
     let advice = "run this command as a user who can read Postfix's lookup tables";
-    let unchecked =
-        |check: Check<'_>, error| check.is(Severity::Note, format!("it was not checked: {error}"), advice);
+    let unchecked = |check: Check<'_>, error| {
+        check.is(Severity::Note, format!("this setting was not checked: {error}"), advice)
+    };
     results
         .into_iter()
         .map(|(check, result)| result.unwrap_or_else(|error| unchecked(check, error)))

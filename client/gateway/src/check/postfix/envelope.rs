@@ -23,7 +23,9 @@ pub(in crate::check) async fn look(config: &Config, limit: Duration) -> Vec<Find
     for (subject, relay) in [("relay.address", config.relay.address)].into_iter().chain(inbound) {
         let check = Check { name: "Postfix", subject };
         checks.push(match timeout(limit, offer(relay, &config.domain)).await {
-            Ok(Ok((client, None))) => check.ok(format!("{relay} accepts an envelope from {client}")),
+            Ok(Ok((client, None))) => {
+                check.ok(format!("{relay} accepts MAIL FROM and RCPT TO from {client}"))
+            }
             Ok(Ok((_, Some(reply)))) if reply.starts_with('4') => {
                 let advice = "see Postfix's log; usually a milter such as OpenDKIM is down";
                 check.is(Severity::Warning, format!("{relay} defers mail: {reply}"), advice)
