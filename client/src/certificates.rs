@@ -5,7 +5,7 @@
 //! [`Identity::certify`](crate::Identity::certify).
 
 pub(crate) mod asn1;
-mod content;
+mod file_type_detection;
 pub(crate) mod path;
 
 use base64::Engine as _;
@@ -13,8 +13,8 @@ use base64::engine::general_purpose::STANDARD;
 use fairpost_proto::armor;
 
 pub(crate) use asn1::{addresses, is_signed_with_rsa};
-use content::FileContents;
-pub use content::UnexpectedContent;
+use file_type_detection::FileContents;
+pub use file_type_detection::UnexpectedContent;
 
 use crate::{pem, saved_files};
 

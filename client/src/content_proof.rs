@@ -26,7 +26,7 @@ use fairpost_proto::ids::{Digest, ExchangeId};
 use fairpost_proto::mail_sealing::Salt;
 use ring::digest::{Context, SHA256};
 
-use crate::mail::walk::{self, ConsumedContent, MimeLeafPart, Visitor};
+use crate::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
 use crate::spool::Spool;
 use crate::{delivery_certificate, mail};
 
@@ -127,7 +127,7 @@ pub fn find(input: impl Read, exchange: ExchangeId) -> Result<Spool, Error> {
         return Ok(file);
     }
     let mut search = Search { wanted: [MAGIC, exchange.as_bytes()].concat(), found: None };
-    if let Err(mail::Error::Io(error)) = walk::walk(&mut file, &mut search) {
+    if let Err(mail::Error::Io(error)) = mime_walk::walk(&mut file, &mut search) {
         return Err(error.into());
     }
     if let Some(found) = search.found {
@@ -145,14 +145,14 @@ struct Search {
 }
 
 impl Visitor for Search {
-    fn visit(&mut self, leaf: &MimeLeafPart, content: &mut dyn Read) -> Result<ConsumedContent, mail::Error> {
+    fn visit(&mut self, leaf: &MimeLeafPart, content: &mut dyn Read) -> Result<PartVisitResult, mail::Error> {
         if !leaf.head.starts_with(MAGIC) {
-            return Ok(ConsumedContent::Nothing);
+            return Ok(PartVisitResult::Nothing);
         }
         if self.found.is_none() || leaf.head.starts_with(&self.wanted) {
             self.found = Some(Spool::of(content)?);
         }
-        Ok(ConsumedContent::All)
+        Ok(PartVisitResult::All)
     }
 }
 

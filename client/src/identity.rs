@@ -19,9 +19,9 @@
 //! - A certificate whose signature does not verify under its issuer's never replaces another one
 //!   ([`Identity::certify`]; tests in `tests/promises/identity.rs`).
 
-mod certify;
+mod install_certificate;
 mod parse;
-mod trust_advice;
+mod untrusted_cert_advice;
 mod validity;
 
 use std::path::Path;
@@ -39,7 +39,7 @@ use rcgen::{
 };
 use zeroize::Zeroizing;
 
-pub use certify::{CertifyError, CertifyOutcome};
+pub use install_certificate::{CertifyError, CertifyOutcome};
 pub use validity::{Problem, Summary, Validity};
 
 use crate::certificates::{self, CertificateBundle};

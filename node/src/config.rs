@@ -126,13 +126,13 @@ pub struct Config {
     pub telemetry: Telemetry,
     /// How it joins a cluster that has a key already; none: it is in the first epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub joins: Option<JoinFiles>,
+    pub joins: Option<ClusterJoinFiles>,
 }
 
 /// The files by which a server joins in a change of the cluster ([`crate::reconfiguration`]).
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub struct JoinFiles {
+pub struct ClusterJoinFiles {
     /// The approved change.
     pub change: PathBuf,
     /// The cluster's trust file from before the change.

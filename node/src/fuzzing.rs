@@ -16,15 +16,15 @@ use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use prost::Message;
 
 use crate::config::Config;
-use crate::keys::ShareFile;
+use crate::keys::KeyShareFile;
 use crate::ledger::tests::Memory as LedgerMemory;
-use crate::ledger::{DecidedMailRecord, LedgerState, VerdictBlock, VotedMails};
+use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState, VotedMailIdFile};
 use crate::signing;
 use crate::signing::misbehavior::{ClearedMisbehavior, Kind, Record};
 use crate::signing::store::{
-    Error as StoreError, ObservedReceipt, Store as WitnessStore, StoredRoundChange, stored_number,
+    Error as StoreError, PersistedRoundReport, SeenRecipientReceipt, Store as WitnessStore, stored_number,
 };
-use crate::signing::vote_tally::{CountedVote, Tally, VerdictBitmap};
+use crate::signing::vote_tally::{CountedVote, EntryOutcomeBitmap, Tally};
 use crate::state_machine::{IntakeError, SnapshotReader};
 use crate::store::{
     self, ColumnFamilySpec, DataDir, DataDirOwner, Database, DatabaseKind, Durability, Handle, MemoryBudget,
@@ -64,7 +64,7 @@ fn records_of_the_ledger() {
             .seed(LedgerState::empty().to_bytes())
             .places(RECORDS),
         Target::one_encoding("ledger-block", |bytes| {
-            VerdictBlock::parse(bytes).map(|block| block.to_bytes())
+            AppliedEntryRecord::parse(bytes).map(|block| block.to_bytes())
         })
         .seed(ledger.blocks[0].to_bytes())
         .places(RECORDS),
@@ -188,7 +188,7 @@ fn values_in_the_ledgers_database() {
 }
 
 /// All that a witness has of a block, and of what it has signed about this leaf.
-fn read_witness(store: &WitnessStore, block: &VerdictBlock, leaf: &Leaf) -> Result<(), StoreError> {
+fn read_witness(store: &WitnessStore, block: &AppliedEntryRecord, leaf: &Leaf) -> Result<(), StoreError> {
     store.signed(&leaf.exchange, VotingRound::FIRST)?;
     store.receipt(&leaf.exchange)?;
     store.stated(&leaf.exchange, leaf.round)?;
@@ -209,28 +209,29 @@ fn values_in_the_witnesss_database() {
     let disk = Arc::new(Disk::new(DatabaseKind::Witness, WitnessStore::COLUMNS));
     let path = disk.folder.path().join("share.toml");
     let name = world.view.members()[0].name.clone();
-    ShareFile::create(&path, &world.view, &name, &world.shares[0]).unwrap();
-    let mut share = ShareFile::open(&path, &world.view, &name).unwrap();
+    KeyShareFile::create(&path, &world.view, &name, &world.shares[0]).unwrap();
+    let mut share = KeyShareFile::open(&path, &world.view, &name).unwrap();
     let opening = WitnessStore::open(disk.database.clone(), disk.writer.clone(), &mut share);
     let (store, _) = disk.runtime.block_on(opening).unwrap();
 
     let certificate = world.certificate(block.leaves[0], &[0, 1, 2]);
     let leaf = Leaf { round: VotingRound::new(2).unwrap(), ..block.leaves[0] };
-    let leaves = VerdictBitmap::of(block.leaves.len(), [0]);
+    let leaves = EntryOutcomeBitmap::of(block.leaves.len(), [0]);
     let vote = world.ballot(0, &block, &leaves, 1).vote;
     let acknowledgement = world.acknowledgement(0, &leaf, |_| {});
     let statement = world.statement(0, (1, 2), after(4), |statement| {
         (statement.exchange, statement.certificate) = (leaf.exchange, Some(certificate.clone()));
     });
     let written = disk.runtime.block_on(async {
-        let receipt = ObservedReceipt { seen: after(3), signed: Some((b"nro".to_vec(), b"nrr".to_vec())) };
+        let receipt =
+            SeenRecipientReceipt { seen: after(3), signed: Some((b"nro".to_vec(), b"nrr".to_vec())) };
         store.put_receipt(&leaf.exchange, &receipt).await?;
         store.choose(&[(block.clone(), leaves.clone())], &[]).await?;
         let mut tally = Tally::new(block.clone());
         tally.add(&world.view, CountedVote { vote: vote.clone(), leaves: leaves.clone() }).unwrap();
         store.put_certificates(&[(tally, leaves)]).await?;
         let (certificate, clock) = (Some(certificate.clone()), after(4));
-        let stated = StoredRoundChange { number: 0, certificate, receipt: None, clock };
+        let stated = PersistedRoundReport { number: 0, certificate, receipt: None, clock };
         store.state(&leaf.exchange, leaf.round, stated, &[]).await?;
         store.acknowledge(&[leaf]).await?;
         store.put_acknowledgements(&[(leaf.exchange, leaf.round, vec![acknowledgement.clone()])]).await?;
@@ -302,7 +303,7 @@ fn values_in_the_witnesss_database() {
             .places(places)
             .longest(300_000),
         stored("witness-db-counter", &disk, "meta", b"number", move || {
-            runtime.block_on(store.choose(&[(block.clone(), VerdictBitmap::none(3))], &[]))
+            runtime.block_on(store.choose(&[(block.clone(), EntryOutcomeBitmap::none(3))], &[]))
         })
         .seed(7_u64.to_be_bytes())
         .places(places),
@@ -333,7 +334,7 @@ fn files_of_a_node() {
     let name = view.members()[0].name.clone();
     let made = tempfile::tempdir().unwrap();
     let path = made.path().join("share.toml");
-    ShareFile::create(&path, &view, &name, &world.shares[0]).unwrap();
+    KeyShareFile::create(&path, &view, &name, &world.shares[0]).unwrap();
     let identity = DataDirOwner { node: "alpha".into(), cluster: ClusterId::new([1; 32]) };
     drop(DataDir::open(&made.path().join("data"), &identity).unwrap());
     let config = "name = 'n1'\nlisten = '127.0.0.1:7401'\nmetrics_listen = '127.0.0.1:7402'\ndata = 'data'\n\
@@ -341,11 +342,11 @@ fn files_of_a_node() {
     run(vec![
         // figment makes a tree of the file, and a second one of it.
         file("node-config", "fairpostd.toml", Config::load).seed(config).memory(160, 1 << 20),
-        file("share-file", "share.toml", move |path| ShareFile::open(path, &view, &name))
+        file("share-file", "share.toml", move |path| KeyShareFile::open(path, &view, &name))
             .seed(fs::read(&path).unwrap())
             .memory(160, 512 << 10),
-        file("claims", "claims", VotedMails::open)
-            .seed(VotedMails::encode(after(0), vec![world.nro(1).payload().terms.exchange()]))
+        file("claims", "claims", VotedMailIdFile::open)
+            .seed(VotedMailIdFile::encode(after(0), vec![world.nro(1).payload().terms.exchange()]))
             .places(&["claimed exchanges"]),
         file("node-json", "node.json", move |path| {
             DataDir::open(path.parent().unwrap(), &identity).map(drop)

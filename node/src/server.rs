@@ -3,21 +3,21 @@
 //! | file | wires |
 //! |---|---|
 //! | `key_ceremony` | the key ceremony, before there is a cluster |
-//! | `host` | what all epochs share: listeners, TLS, admission, history, and the services at the port |
-//! | `engine` | one epoch: its databases, Raft, witness and services |
+//! | `shared_resources` | what all epochs share: listeners, TLS, admission, history, and the services at the port |
+//! | `epoch_runtime` | one epoch: its databases, Raft, witness and services |
 //! | `supervisor` | which engines run, and in which order everything stops |
 //! | `epoch_retirement` | when an engine stops permanently, and what is deleted then |
 
 mod databases;
-mod engine;
 mod epoch_retirement;
+mod epoch_runtime;
 mod error;
 mod files;
-mod host;
 mod key_ceremony;
 mod listeners;
 mod options;
 mod raft_log_access;
+mod shared_resources;
 mod supervisor;
 
 use std::future::Future;
@@ -30,12 +30,12 @@ use crate::config::Config;
 use crate::host::systemd_notify::SystemdNotifier;
 use crate::key_ceremony::Paths;
 use crate::key_ceremony::install_key_files::complete;
-use crate::recovery::{evidence_retention, fork, log_reset};
+use crate::recovery::{evidence_retention, log_fork, log_reset};
 use crate::signing::{self, verdict_signature_replication};
 use crate::telemetry::{self, Lifecycle};
 use crate::{consensus, disk_space, history_replication, state_machine, store};
 pub use error::Error;
-use host::Host;
+use shared_resources::SharedServerResources;
 use supervisor::Supervisor;
 
 /// How long requests under way may take after the node was told to stop.
@@ -108,7 +108,7 @@ async fn serve(
         shown.is(Lifecycle::Starting);
     }
     complete(&config, &made)?;
-    let host = Host::open(config, manager, shown, started).await?;
+    let host = SharedServerResources::open(config, manager, shown, started).await?;
     Box::pin(Supervisor::new(host).run(stop)).await
 }
 
@@ -118,7 +118,7 @@ fn describe_metrics() {
     consensus::metrics::describe();
     state_machine::describe();
     evidence_retention::describe();
-    fork::describe();
+    log_fork::describe();
     log_reset::describe();
     history_replication::metrics::describe();
     crate::ledger::metrics::describe();

@@ -22,7 +22,7 @@ use futures::future::BoxFuture;
 use prost::Message as _;
 
 use self::partial_snapshot::PartialSnapshot;
-pub use self::snapshot_boundary::SnapshotBoundary;
+pub use self::snapshot_boundary::SnapshotEndSelector;
 #[cfg(test)]
 pub(crate) use self::snapshot_import::SnapshotReader;
 use self::snapshot_import::{BLOCK, EXCHANGE, HELD, STATE};
@@ -33,25 +33,25 @@ use crate::consensus::state_machine_trait::{
 };
 use crate::host::clock;
 use crate::host::log_throttle::{LogThrottle, throttled};
-use crate::ledger::{self, InvalidEntry, LedgerPosition, Outcome, UnverifiedSnapshotPosition};
+use crate::ledger::{self, CommandOutcome, InvalidEntry, LedgerPosition, UnverifiedSnapshotPosition};
 use crate::members::Members;
 use crate::store::{self, Ledger, Record};
 
 /// The ledger as the machine that Raft's log drives.
 #[derive(Clone)]
-pub struct LedgerMachine {
+pub struct LedgerStateMachine {
     view: Arc<View>,
     ledger: Ledger,
     vouchers: Arc<dyn Members>,
     strange: Arc<AtomicU64>,
     reported: Arc<LogThrottle<&'static str>>,
-    ends: Option<SnapshotBoundary>,
+    ends: Option<SnapshotEndSelector>,
     agreed: Option<UnverifiedSnapshotPosition>,
     unfinished: PartialSnapshot,
     clock: fn() -> Timestamp,
 }
 
-impl LedgerMachine {
+impl LedgerStateMachine {
     /// The machine over this ledger; snapshots that come are vouched for by these. Its own go as far as the ledger.
     pub fn new(view: Arc<View>, ledger: Ledger, vouchers: Arc<dyn Members>) -> Self {
         let (strange, reported, unfinished) = (Arc::default(), Arc::default(), PartialSnapshot::default());
@@ -75,7 +75,7 @@ impl LedgerMachine {
     }
 
     /// The same, whose own snapshots go up to where these tell.
-    pub fn ending(self, ends: SnapshotBoundary) -> Self {
+    pub fn ending(self, ends: SnapshotEndSelector) -> Self {
         Self { ends: Some(ends), ..self }
     }
 
@@ -140,7 +140,7 @@ impl LedgerMachine {
         // What the others judge from now on, this server can't: it would come to other verdicts.
         let outcomes = applied.iter().flat_map(|applied| &applied.outcomes);
         for outcome in outcomes {
-            if let Outcome::NotUpgraded(unknown @ upgrade::Error::Unknown { .. }) = outcome {
+            if let CommandOutcome::NotUpgraded(unknown @ upgrade::Error::Unknown { .. }) = outcome {
                 return Err(Error::new(
                     "raising the cluster's feature level (cluster version)",
                     unknown.to_string(),
@@ -171,7 +171,7 @@ impl LedgerMachine {
     }
 }
 
-impl ReplicatedStateMachine for LedgerMachine {
+impl ReplicatedStateMachine for LedgerStateMachine {
     async fn apply(&self, entries: Vec<CommittedEntry>) -> Result<Vec<Bytes>, Error> {
         let mut outcomes = Vec::with_capacity(entries.len());
         for entry in entries {
@@ -222,7 +222,7 @@ impl SnapshotSource for Kept {
     }
 }
 
-impl SnapshotStager for LedgerMachine {
+impl SnapshotStager for LedgerStateMachine {
     fn held(&self) -> Bytes {
         let own = self.ledger.held().ok().flatten();
         let held = own.into_iter().chain(self.unfinished.held()).max_by_key(|held| held.sequence);
@@ -286,31 +286,31 @@ fn of_kind(kind: Kind) -> CommandResult {
     CommandResult { kind: kind.into(), ..CommandResult::default() }
 }
 
-fn result(outcome: &Outcome, carried: u64) -> CommandResult {
+fn result(outcome: &CommandOutcome, carried: u64) -> CommandResult {
     let answer = |kind, time_millis| CommandResult { sequence: carried, time_millis, ..of_kind(kind) };
     match outcome {
-        Outcome::Decided { verdict, sequence } => CommandResult {
+        CommandOutcome::Decided { verdict, sequence } => CommandResult {
             verdict: u32::from(Verdict::code(*verdict)),
             sequence: *sequence,
             ..of_kind(Kind::Decided)
         },
-        Outcome::TooLate { time } => answer(Kind::TooLate, time.millis()),
-        Outcome::TooEarly { time } => answer(Kind::TooEarly, time.millis()),
-        Outcome::Invalid(error) => {
+        CommandOutcome::TooLate { time } => answer(Kind::TooLate, time.millis()),
+        CommandOutcome::TooEarly { time } => answer(Kind::TooEarly, time.millis()),
+        CommandOutcome::Invalid(error) => {
             CommandResult { sequence: carried, reason: error.to_string(), ..of_kind(Kind::Invalid) }
         }
-        Outcome::NotOpened(error) => {
+        CommandOutcome::NotOpened(error) => {
             CommandResult { sequence: carried, reason: error.to_string(), ..of_kind(Kind::Invalid) }
         }
-        Outcome::Upgraded(_) => CommandResult { sequence: carried, ..of_kind(Kind::Decided) },
-        Outcome::NotUpgraded(error) => {
+        CommandOutcome::Upgraded(_) => CommandResult { sequence: carried, ..of_kind(Kind::Decided) },
+        CommandOutcome::NotUpgraded(error) => {
             CommandResult { sequence: carried, reason: error.to_string(), ..of_kind(Kind::Invalid) }
         }
-        Outcome::Revoked(_) => CommandResult { sequence: carried, ..of_kind(Kind::Decided) },
-        Outcome::NotRevoked(error) => {
+        CommandOutcome::Revoked(_) => CommandResult { sequence: carried, ..of_kind(Kind::Decided) },
+        CommandOutcome::NotRevoked(error) => {
             CommandResult { sequence: carried, reason: error.to_string(), ..of_kind(Kind::Invalid) }
         }
-        Outcome::UnderRevoked(certificate) => {
+        CommandOutcome::UnderRevoked(certificate) => {
             let reason = format!("certificate {certificate} was revoked");
             CommandResult { sequence: carried, reason, ..of_kind(Kind::Invalid) }
         }

@@ -28,9 +28,9 @@ use rand_chacha::ChaCha20Rng;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType};
 use tonic::codegen::Bytes;
 
-use crate::ledger::{LedgerState, VerdictBlock};
+use crate::ledger::{AppliedEntryRecord, LedgerState};
 use crate::messages::ReceivedVote;
-use crate::signing::vote_tally::{self, VerdictBitmap};
+use crate::signing::vote_tally::{self, EntryOutcomeBitmap};
 use crate::store::{DataDir, DataDirOwner, Ledger, LedgerOpenOptions, MemoryBudget};
 
 /// How long a test waits for what must come.
@@ -208,8 +208,8 @@ impl World {
     pub(crate) fn ballot(
         &self,
         member: usize,
-        block: &VerdictBlock,
-        leaves: &VerdictBitmap,
+        block: &AppliedEntryRecord,
+        leaves: &EntryOutcomeBitmap,
         number: u64,
     ) -> ReceivedVote {
         let vote = self.vote(member, block.sequence, |vote| {

@@ -16,7 +16,8 @@ use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::{CloseShareRequest, OpenOldShareRequest, OpenShareRequest};
 use fairpost_node::config::Config;
 use fairpost_node::keys::{
-    self, BackupKey, KeySource as _, Passphrase, ShareBackup, ShareFile, share_backup,
+    self, BackupKey, EncryptedKeyShareBackup, KeyShareFile, KeyShareProvider as _, Passphrase,
+    key_share_backup,
 };
 use fairpost_node::reconfiguration::joining::{self, JoinStage};
 use fairpost_proto::armor;
@@ -61,7 +62,7 @@ pub enum Error {
     NoCopy { path: PathBuf, source: armor::Error },
     /// A copy can't be made or opened.
     #[error("{path}: {source}")]
-    Copy { path: PathBuf, source: share_backup::Error },
+    Copy { path: PathBuf, source: key_share_backup::Error },
     /// The node says no.
     #[error("{name}: {problem}")]
     Refused { name: String, problem: String },
@@ -84,7 +85,7 @@ pub struct AdminConnection {
 }
 
 /// A server on this machine, with its share file.
-pub struct LocalShare {
+pub struct LocalServerKeyShare {
     config: Config,
     trust: Trust,
     /// Whether it waits for its epoch.
@@ -144,7 +145,7 @@ impl AdminConnection {
     }
 }
 
-impl LocalShare {
+impl LocalServerKeyShare {
     /// The node of this configuration, told by its own identity key.
     ///
     /// # Errors
@@ -194,12 +195,12 @@ impl LocalShare {
     ///
     /// If the file can't be used.
     pub fn is_encrypted(&self) -> Result<bool, Error> {
-        Ok(ShareFile::is_encrypted(&self.config.share, self.trust.view(), &self.config.name)?)
+        Ok(KeyShareFile::is_encrypted(&self.config.share, self.trust.view(), &self.config.name)?)
     }
 
     /// Whether the share is erased, because its epoch is over.
     pub fn is_erased(&self) -> bool {
-        ShareFile::open(&self.config.share, self.trust.view(), &self.config.name)
+        KeyShareFile::open(&self.config.share, self.trust.view(), &self.config.name)
             .is_ok_and(|share| share.is_erased())
     }
 
@@ -214,7 +215,7 @@ impl LocalShare {
     ///
     /// If it is encrypted already, or the file can't be used or written.
     pub fn encrypt(&self, passphrase: &Passphrase) -> Result<(), Error> {
-        Ok(ShareFile::encrypt(&self.config.share, self.trust.view(), &self.config.name, passphrase)?)
+        Ok(KeyShareFile::encrypt(&self.config.share, self.trust.view(), &self.config.name, passphrase)?)
     }
 
     /// Destroys what crashes have left beside the file while it was written: it may be the share in clear.
@@ -223,7 +224,7 @@ impl LocalShare {
     ///
     /// If something is left, or it can't be told.
     pub fn sweep(&self) -> Result<(), Error> {
-        Ok(ShareFile::sweep(&self.config.share)?)
+        Ok(KeyShareFile::sweep(&self.config.share)?)
     }
 
     /// That the share is encrypted with this passphrase.
@@ -232,7 +233,7 @@ impl LocalShare {
     ///
     /// [`Error::Encrypted`] if it is with another, or the file can't be used.
     pub fn check(&self, passphrase: &Passphrase) -> Result<(), Error> {
-        let share = ShareFile::open(&self.config.share, self.trust.view(), &self.config.name)?;
+        let share = KeyShareFile::open(&self.config.share, self.trust.view(), &self.config.name)?;
         match share.unlock(Some(passphrase)) {
             Err(keys::Error::Passphrase { path, source }) => {
                 Err(Error::Encrypted { path, problem: source.to_string() })
@@ -247,7 +248,7 @@ impl LocalShare {
     ///
     /// If it is not encrypted, the passphrase is wrong, or the file can't be used or written.
     pub fn decrypt(&self, passphrase: &Passphrase) -> Result<(), Error> {
-        Ok(ShareFile::decrypt(&self.config.share, self.trust.view(), &self.config.name, passphrase)?)
+        Ok(KeyShareFile::decrypt(&self.config.share, self.trust.view(), &self.config.name, passphrase)?)
     }
 
     /// A copy of the identity and the share: under this passphrase, or for the operators. The passphrase also opens the share where that is encrypted.
@@ -256,14 +257,18 @@ impl LocalShare {
     ///
     /// If the files can't be used, or the passphrase is another one.
     pub fn copy(&self, passphrase: Option<&Passphrase>, for_operators: bool) -> Result<String, Error> {
-        let share = ShareFile::open(&self.config.share, self.trust.view(), &self.config.name)?;
+        let share = KeyShareFile::open(&self.config.share, self.trust.view(), &self.config.name)?;
         share.unlock(passphrase)?;
         let share = share.share().ok_or_else(|| keys::Error::Erased { path: self.config.share.clone() })?;
         let identity = operator::read_key(&self.config.identity)?;
-        let copy =
-            ShareBackup::new(self.trust.view(), &identity, &share, passphrase.filter(|_| !for_operators))
-                .map_err(|source| Error::Copy { path: self.config.share.clone(), source })?;
-        Ok(armor::encode(share_backup::LABEL, &copy.to_bytes()))
+        let copy = EncryptedKeyShareBackup::new(
+            self.trust.view(),
+            &identity,
+            &share,
+            passphrase.filter(|_| !for_operators),
+        )
+        .map_err(|source| Error::Copy { path: self.config.share.clone(), source })?;
+        Ok(armor::encode(key_share_backup::LABEL, &copy.to_bytes()))
     }
 }
 
@@ -288,7 +293,7 @@ pub fn write_key_part<'v>(
     out: &Path,
 ) -> Result<&'v Member, Error> {
     let (part, member) = with_copy(copy, |copy| copy.key_part(view, operator))?;
-    keys::write_private(out, &Zeroizing::new(armor::encode(share_backup::PART_LABEL, &part.to_bytes())))?;
+    keys::write_private(out, &Zeroizing::new(armor::encode(key_share_backup::PART_LABEL, &part.to_bytes())))?;
     Ok(member)
 }
 
@@ -298,15 +303,15 @@ pub fn write_key_part<'v>(
 ///
 /// If there is none.
 pub fn read_key_part(path: &Path) -> Result<OperatorKeyShare, Error> {
-    let part = OperatorKeyShare::parse(&unarmored(path, share_backup::PART_LABEL)?);
+    let part = OperatorKeyShare::parse(&unarmored(path, key_share_backup::PART_LABEL)?);
     part.map_err(|source| Error::Copy { path: path.to_owned(), source: source.into() })
 }
 
 fn with_copy<T>(
     path: &Path,
-    work: impl FnOnce(ShareBackup) -> Result<T, share_backup::Error>,
+    work: impl FnOnce(EncryptedKeyShareBackup) -> Result<T, key_share_backup::Error>,
 ) -> Result<T, Error> {
-    let done = ShareBackup::parse(&unarmored(path, share_backup::LABEL)?).and_then(work);
+    let done = EncryptedKeyShareBackup::parse(&unarmored(path, key_share_backup::LABEL)?).and_then(work);
     done.map_err(|source| Error::Copy { path: path.to_owned(), source })
 }
 

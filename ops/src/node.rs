@@ -29,7 +29,7 @@ use ed25519_dalek::SigningKey;
 use fairpost::saved_files;
 use fairpost_api::tls::{Credentials, Target};
 use fairpost_node::config::{self, Config};
-use fairpost_node::keys::{BackupKey, ShareFile, read_passphrase, write_private};
+use fairpost_node::keys::{BackupKey, KeyShareFile, read_passphrase, write_private};
 use fairpost_proto::armor;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_view::Member;
@@ -140,7 +140,7 @@ fn make(options: &Options, joins: Option<&JoinMode>, now: Timestamp) -> Result<M
             }
         }
     };
-    let joins = joins.map(PreviousEpoch::read).transpose()?;
+    let joins = joins.map(PreviousClusterState::read).transpose()?;
     let mut files = CreatedFiles::in_empty(folder)?;
     let new = NewServer { name, address, listen, metrics, names: &[host], own: Some(own), joins };
     let member = write(&mut files, folder, &new, now)?;
@@ -159,11 +159,11 @@ pub(crate) struct NewServer<'a> {
     /// Where its files are, if not where a configuration looks by default: proposal and trust beside its folder.
     pub(crate) own: Option<ServerPaths>,
     /// What it has of a cluster that it joins.
-    pub(crate) joins: Option<PreviousEpoch>,
+    pub(crate) joins: Option<PreviousClusterState>,
 }
 
 /// What a joining server has from the epoch before the change.
-pub(crate) struct PreviousEpoch {
+pub(crate) struct PreviousClusterState {
     trust: Trust,
     /// Of a member that stays: its identity key, and its share.
     member: Option<(SigningKey, Share)>,
@@ -176,7 +176,7 @@ enum Share {
     Copied(KeyShare),
 }
 
-impl PreviousEpoch {
+impl PreviousClusterState {
     fn read(joins: &JoinMode) -> Result<Self, Error> {
         match joins {
             JoinMode::New(trust) => Ok(Self { trust: fairpost::trust::load(trust)?, member: None }),
@@ -202,7 +202,7 @@ impl PreviousEpoch {
     }
 
     /// Writes what is new of it into the folder of the server that joins; gives what its configuration says.
-    fn write(&self, files: &mut CreatedFiles, folder: &Path) -> Result<config::JoinFiles, Error> {
+    fn write(&self, files: &mut CreatedFiles, folder: &Path) -> Result<config::ClusterJoinFiles, Error> {
         let text = armor::encode(armor::TRUST, &self.trust.to_bytes());
         CreatedFiles::public(&files.file(folder, BEFORE), &text)?;
         let share = match &self.member {
@@ -212,11 +212,11 @@ impl PreviousEpoch {
                 let view = self.trust.view();
                 let member = view.member_by_key(key_id(&identity.verifying_key()));
                 let name = member.map_or("", |(_, member)| member.name.as_str());
-                ShareFile::create_to_deal(&files.file(folder, BEFORE_SHARE), view, name, share)?;
+                KeyShareFile::create_to_deal(&files.file(folder, BEFORE_SHARE), view, name, share)?;
                 Some(BEFORE_SHARE.into())
             }
         };
-        Ok(config::JoinFiles { change: CHANGE.into(), trust: BEFORE.into(), share })
+        Ok(config::ClusterJoinFiles { change: CHANGE.into(), trust: BEFORE.into(), share })
     }
 }
 
@@ -270,10 +270,10 @@ struct Configuration<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     data: Option<&'a Path>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    joins: Option<config::JoinFiles>,
+    joins: Option<config::ClusterJoinFiles>,
 }
 
-fn configuration(new: &NewServer<'_>, joins: Option<config::JoinFiles>) -> Result<String, Error> {
+fn configuration(new: &NewServer<'_>, joins: Option<config::ClusterJoinFiles>) -> Result<String, Error> {
     let own = new.own.as_ref();
     let values = Configuration {
         name: new.name,

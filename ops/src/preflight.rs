@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use fairpost_node::config::{Config, credential};
 use fairpost_node::key_ceremony::Paths;
-use fairpost_node::keys::{self, KeySource as _, ShareAvailability, ShareFile, read_passphrase};
+use fairpost_node::keys::{self, KeyShareAvailability, KeyShareFile, KeyShareProvider as _, read_passphrase};
 use fairpost_node::reconfiguration::joining;
 
 use crate::settings;
@@ -46,9 +46,10 @@ pub fn validate(path: &Path) -> Result<Config, Error> {
         return Ok(config);
     }
     let trust = settings::own_trust(&config)?;
-    let share = ShareFile::open(&config.share, trust.view(), &config.name).map_err(settings::Error::from)?;
+    let share =
+        KeyShareFile::open(&config.share, trust.view(), &config.name).map_err(settings::Error::from)?;
     keys::expect_data(&config, &share).map_err(Error::Data)?;
-    if let (ShareAvailability::Locked, Some(file)) = (share.held(), &config.passphrase)
+    if let (KeyShareAvailability::Locked, Some(file)) = (share.held(), &config.passphrase)
         // A credential is there while the node runs, and for root.
         && (file.exists() || !credential::is(file))
     {

@@ -45,7 +45,7 @@ pub enum Error {
 }
 
 /// What is to retire.
-pub struct Plan<'a> {
+pub struct RetirementOptions<'a> {
     /// The member's configuration.
     pub config: &'a Path,
     pub epoch: u32,
@@ -63,7 +63,7 @@ pub struct Plan<'a> {
 ///
 /// Why it can't retire. Nothing is changed then.
 pub fn retire(
-    plan: &Plan<'_>,
+    plan: &RetirementOptions<'_>,
     now: Timestamp,
     progress: Progress<'_>,
 ) -> Result<Option<RestoreSummary>, Error> {

@@ -9,7 +9,7 @@ use fairpost::trust::{self, Trust};
 use fairpost_api::tls::{Credentials, CredentialsError};
 use fairpost_node::config::{self, Config};
 use fairpost_node::key_ceremony::Paths;
-use fairpost_node::keys::{self, ShareFile, read_private};
+use fairpost_node::keys::{self, KeyShareFile, read_private};
 use fairpost_node::reconfiguration::epoch_files;
 use fairpost_node::reconfiguration::joining::{self, JoinStage};
 use fairpost_proto::cluster_view::Member;
@@ -251,7 +251,7 @@ pub fn validate(path: &Path) -> Result<Config, Error> {
         .speaks_for(&identity)
         .map_err(|source| Error::Binding { path: config.tls.clone(), source })?;
     if !due && !ceremony.is_without_share(&config) {
-        ShareFile::open(&config.share, own_trust(&config)?.view(), &config.name)?;
+        KeyShareFile::open(&config.share, own_trust(&config)?.view(), &config.name)?;
     }
     Ok(config)
 }

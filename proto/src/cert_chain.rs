@@ -53,7 +53,6 @@
 //!   test `an_anchors_namesakes_cost_little`).
 //! - Every rule above has a certificate that breaks it, and no other (vectors `chain/`).
 
-mod anchor;
 mod certificate;
 mod constraints;
 mod crl;
@@ -67,15 +66,16 @@ mod path;
 mod signature;
 #[cfg(test)]
 mod tests;
+mod trust_anchor;
 
 use core::fmt;
 use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 
-pub use anchor::Anchor;
 pub use crl::CrlError;
 pub use error::Error;
 use hashlink::LruCache;
 pub use key::{Ed25519PublicKey, key_id};
+pub use trust_anchor::Anchor;
 
 use crate::feature_level::FeatureLevel;
 use crate::ids::{Digest, Timestamp};

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::Context as _;
 use fairpost_node::config::Config;
 use fairpost_node::key_ceremony;
-use fairpost_node::keys::ShareFile;
+use fairpost_node::keys::KeyShareFile;
 use fairpost_ops::init;
 use fairpost_proto::armor;
 use fairpost_proto::threshold_signing::{self, KeyShare};
@@ -22,7 +22,7 @@ pub fn deal(folder: &Path) -> anyhow::Result<Trust> {
     let (trust, shares) = key(folder)?;
     for (member, share) in trust.view().members().iter().zip(&shares) {
         let config = Config::load(&folder.join(&member.name).join("fairpostd.toml"))?;
-        ShareFile::create(&config.share, trust.view(), &member.name, share)
+        KeyShareFile::create(&config.share, trust.view(), &member.name, share)
             .with_context(|| member.name.clone())?;
     }
     std::fs::write(folder.join("cluster.trust"), armor::encode(armor::TRUST, &trust.to_bytes()))?;

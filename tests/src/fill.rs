@@ -18,12 +18,13 @@ use fairpost::{ca, identity::Identity};
 use fairpost_node::config::Config;
 use fairpost_node::consensus::LogStore;
 use fairpost_node::host::clock;
-use fairpost_node::keys::ShareFile;
+use fairpost_node::keys::KeyShareFile;
 use fairpost_node::ledger::{
-    self, AppliedEntry, DecidedMailRecord, DecidedMailStatus, DecidedMails, LedgerState, VerdictBlock,
+    self, AppliedEntry, AppliedEntryRecord, DecidedMailRecord, LedgerState, MailOutcomeLookup,
+    RecordedMailOutcome,
 };
 use fairpost_node::signing::store::Store as WitnessStore;
-use fairpost_node::signing::vote_tally::{self, CountedVote, Tally, VerdictBitmap};
+use fairpost_node::signing::vote_tally::{self, CountedVote, EntryOutcomeBitmap, Tally};
 use fairpost_node::store::{
     self, DataDir, Database, DatabaseKind, Ledger, LedgerOpenOptions, MemoryBudget, Writer,
 };
@@ -282,10 +283,10 @@ fn apply(
 /// No exchange was decided before.
 struct Nothing;
 
-impl DecidedMails for Nothing {
+impl MailOutcomeLookup for Nothing {
     type Error = Infallible;
 
-    fn standing(&self, _: &ExchangeId) -> Result<Option<DecidedMailStatus>, Infallible> {
+    fn standing(&self, _: &ExchangeId) -> Result<Option<RecordedMailOutcome>, Infallible> {
         Ok(None)
     }
 }
@@ -341,19 +342,24 @@ impl Witness {
             folder.database(DatabaseKind::Witness, WitnessStore::COLUMNS, &MemoryBudget::default())?;
         let (writer, thread) =
             Writer::start(database.clone(), DatabaseKind::Witness, |error| eprintln!("{error}"))?;
-        let mut share = ShareFile::open(&member.config.share, trust.view(), &member.config.name)?;
+        let mut share = KeyShareFile::open(&member.config.share, trust.view(), &member.config.name)?;
         let (store, _) = WitnessStore::open(database, writer.clone(), &mut share).await?;
         Ok(Self { store, writer, thread, _folder: folder })
     }
 
     /// Votes for all leaves of these blocks, and keeps the votes of a quorum.
-    async fn vote(&self, view: &View, members: &[Member], blocks: &[VerdictBlock]) -> anyhow::Result<()> {
-        let all = |block: &VerdictBlock| {
-            let mut leaves = VerdictBitmap::none(block.leaves.len());
+    async fn vote(
+        &self,
+        view: &View,
+        members: &[Member],
+        blocks: &[AppliedEntryRecord],
+    ) -> anyhow::Result<()> {
+        let all = |block: &AppliedEntryRecord| {
+            let mut leaves = EntryOutcomeBitmap::none(block.leaves.len());
             (0..block.leaves.len()).for_each(|place| leaves.insert(place));
             leaves
         };
-        let choices: Vec<(VerdictBlock, VerdictBitmap)> =
+        let choices: Vec<(AppliedEntryRecord, EntryOutcomeBitmap)> =
             blocks.iter().map(|block| (block.clone(), all(block))).collect();
         self.store.choose(&choices, &[]).await?;
         let voters = members.get(..view.quorum().q()).context("fewer members than a quorum")?;

@@ -11,7 +11,7 @@ use fairpost::delivery_certificate::{self, Logo};
 use jiff::tz::TimeZone;
 use url::Url;
 
-use crate::config::{Config, Profile};
+use crate::config::{BrandingAndMailDefaults, Config};
 use crate::i18n::LocalizedTexts;
 use crate::model::{display_line, domain};
 
@@ -96,7 +96,7 @@ impl Brands {
 
 impl Brand {
     /// This brand with what a profile sets besides name and logo.
-    fn with(&self, profile: &Profile) -> anyhow::Result<Self> {
+    fn with(&self, profile: &BrandingAndMailDefaults) -> anyhow::Result<Self> {
         let link = |key: &str, own: &Option<String>, inherited: &Option<String>| {
             let own = own
                 .as_deref()
@@ -170,7 +170,7 @@ impl Brand {
 
 impl Organization {
     /// None if the profile has neither a name nor a logo.
-    fn read(profile: &Profile, default_name: &str) -> anyhow::Result<Option<Self>> {
+    fn read(profile: &BrandingAndMailDefaults, default_name: &str) -> anyhow::Result<Option<Self>> {
         if profile.name.is_none() && profile.logo.is_none() {
             return Ok(None);
         }

@@ -11,8 +11,8 @@ use anyhow::{Context as _, ensure};
 use fairpost::{Timestamp, trust};
 use serde::Serialize;
 
-use crate::files::Content;
-use crate::model::{Mail, Owner, display_line};
+use crate::files::SpooledBuffer;
+use crate::model::{Mail, SenderScope, display_line};
 use crate::store::listing::MailFilter;
 use crate::store::millis;
 use crate::{Gateway, evidence};
@@ -51,7 +51,7 @@ pub struct ExportSummary {
 /// When the database can't be read, or the directory can't be written.
 pub async fn export(
     gateway: &Gateway,
-    owner: &Owner,
+    owner: &SenderScope,
     filter: &MailFilter,
     has_content: bool,
     directory: &Path,
@@ -104,14 +104,14 @@ async fn files(
     gateway: &Gateway,
     mail: &Mail,
     has_content: bool,
-) -> Vec<(&'static str, anyhow::Result<Option<Content>>)> {
+) -> Vec<(&'static str, anyhow::Result<Option<SpooledBuffer>>)> {
     let store = &gateway.store;
-    let required = |file: anyhow::Result<Option<Content>>| {
+    let required = |file: anyhow::Result<Option<SpooledBuffer>>| {
         file?.context("a file of the mail is missing from the gateway's storage").map(Some)
     };
     let mut files = vec![(
         "posting.cbor",
-        store.posting(&mail.exchange).await.map(|proof| proof.map(Content::from)).map_err(Into::into),
+        store.posting(&mail.exchange).await.map(|proof| proof.map(SpooledBuffer::from)).map_err(Into::into),
     )];
     if mail.stage.is_end() {
         let certificate = match has_content {

@@ -7,9 +7,9 @@
 //! - Memory does not grow with a file: it is streamed.
 
 mod bucket;
-mod content;
 mod directory;
 mod encrypted;
+mod spooled_buffer;
 #[cfg(test)]
 mod tests;
 
@@ -20,9 +20,9 @@ use fairpost::spool::Spool;
 use tokio::task::spawn_blocking;
 
 use bucket::{Bucket, Keys};
-pub use content::Content;
 use directory::LocalDirectory;
 pub use encrypted::EncryptedFiles;
+pub use spooled_buffer::SpooledBuffer;
 
 /// The longest part of a name between slashes, in bytes: file systems take 255.
 const MAX_PART: usize = 200;
@@ -69,7 +69,7 @@ impl Files {
     /// # Errors
     ///
     /// When it can't be written.
-    pub async fn put(&self, name: &str, content: impl Into<Content>) -> anyhow::Result<()> {
+    pub async fn put(&self, name: &str, content: impl Into<SpooledBuffer>) -> anyhow::Result<()> {
         check(name)?;
         let content = content.into();
         let written = match &*self.0 {
@@ -100,14 +100,14 @@ impl Files {
     /// # Errors
     ///
     /// When it can't be read.
-    pub async fn read(&self, name: &str) -> anyhow::Result<Option<Content>> {
+    pub async fn read(&self, name: &str) -> anyhow::Result<Option<SpooledBuffer>> {
         check(name)?;
         let read = match &*self.0 {
             Place::Folder(folder) => {
                 let (folder, name) = (folder.clone(), name.to_owned());
                 spawn_blocking(move || folder.get(&name)).await?
             }
-            Place::Bucket(bucket) => bucket.get(name).await.map(|spool| spool.map(Content::from)),
+            Place::Bucket(bucket) => bucket.get(name).await.map(|spool| spool.map(SpooledBuffer::from)),
         };
         read.with_context(|| format!("the file {name} can't be read"))
     }

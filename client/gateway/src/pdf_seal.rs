@@ -19,7 +19,7 @@ impl PdfSealer {
     /// # Errors
     ///
     /// Names the key that is wrong.
-    pub fn open(settings: &config::Seal) -> anyhow::Result<Self> {
+    pub fn open(settings: &config::PdfSigningConfig) -> anyhow::Result<Self> {
         let key = match (&settings.key, &settings.pkcs11) {
             (Some(path), None) => {
                 let text = secret_file::read(path).context("key")?;

@@ -1,5 +1,5 @@
 //! Sends one call to servers, following the schedule, until a response verifies or their signature shares combine into
-//! one ([`ShareCollector`]).
+//! one ([`SignatureShareCollector`]).
 
 use std::error::Error as _;
 use std::mem;
@@ -20,15 +20,15 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 use tonic_types::StatusExt as _;
 
-use super::answer_quorum::{AgreedResponse, ResponseTally, UnprovenResponse};
-use super::collect_shares::ShareCollector;
+use super::collect_signature_shares::SignatureShareCollector;
 use super::error::{Error, FailureKind, Rejection};
+use super::hedging_schedule::HedgingSchedule;
 use super::nodes::Node;
 use super::rejection_reason::Reason;
 use super::response::CheckedResponse;
-use super::schedule::Schedule;
-use super::signature_shares::FromShares;
-use super::{Client, FRESH, collect_shares};
+use super::response_quorum::{AgreedResponse, ResponseTally, UnsignedResponse};
+use super::signature_shares::FromCombinedSignature;
+use super::{Client, FRESH, collect_signature_shares};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 
@@ -66,7 +66,7 @@ enum Happened<R> {
     /// The server at this place, asked then, answered or was silent for so long.
     Answer(usize, Instant, Result<Result<Response<R>, Status>, Duration>),
     /// The server at this place, asked for its share, gave this.
-    Share(usize, collect_shares::ShareResponse),
+    Share(usize, collect_signature_shares::SignatureShareResponse),
     /// It is time for something.
     Time,
 }
@@ -74,7 +74,7 @@ enum Happened<R> {
 impl Client {
     /// Asks the newest members until one gives an answer that `judge` finds proven, their shares make one, or enough
     /// say undecided (none). All that is in progress lives in the future: when it is dropped, nothing continues.
-    pub(super) async fn ask<R: FromShares, T>(
+    pub(super) async fn ask<R: FromCombinedSignature, T>(
         &self,
         method: Method,
         identity: &Identity,
@@ -97,7 +97,7 @@ impl Client {
         self.following(FRESH, end, ask, |result| matches!(result, Ok(Some(_)))).await
     }
 
-    async fn ask_members<R: FromShares, T>(
+    async fn ask_members<R: FromCombinedSignature, T>(
         &self,
         question: &Question<'_, R>,
         mut tally: ResponseTally,
@@ -106,14 +106,14 @@ impl Client {
         let Question { method, identity, mail, evidence, call, end } = *question;
         let started = Instant::now();
         let hedge = self.hedge(method);
-        let mut schedule = Schedule::new(self.roster.nodes.len(), self.faults() + 1, hedge, started);
+        let mut schedule = HedgingSchedule::new(self.roster.nodes.len(), self.faults() + 1, hedge, started);
         let mut urgent = match method {
             Method::Redeem => Some(started + self.calm(mail)),
             // One node that is left has the answer, and it may be the last to be asked.
             Method::Status | Method::Proof => Some(started + 2 * hedge),
             Method::Withdraw | Method::Refuse => None,
         };
-        let mut collecting = ShareCollector::new(self, identity, mail, started + 2 * hedge);
+        let mut collecting = SignatureShareCollector::new(self, identity, mail, started + 2 * hedge);
         let mut under_way = FuturesUnordered::new();
         // Whether all nodes are asked at once; and whether one has lied or was silent, which overload does not explain.
         let (mut is_hasty, mut has_lost_node) = (false, false);
@@ -195,11 +195,11 @@ impl Client {
                     }
                     Ok(CheckedResponse::Undecided) => {
                         self.roster.took(method, asked.elapsed());
-                        UnprovenResponse::Undecided
+                        UnsignedResponse::Undecided
                     }
                     Err(lie) => {
                         self.lied(place, &lie);
-                        UnprovenResponse::Failed(
+                        UnsignedResponse::Failed(
                             FailureKind::Lied,
                             format!("the server's answer does not verify: {lie}"),
                         )
@@ -212,10 +212,10 @@ impl Client {
                 Err(limit) => silent(limit),
             };
             // The call's time is over, and not the node's: it is still under way.
-            if matches!(said, UnprovenResponse::Failed(FailureKind::Silent, _)) && Instant::now() >= end {
+            if matches!(said, UnsignedResponse::Failed(FailureKind::Silent, _)) && Instant::now() >= end {
                 continue;
             }
-            if let UnprovenResponse::Failed(fault, message) = &said {
+            if let UnsignedResponse::Failed(fault, message) = &said {
                 if *fault != FailureKind::Lied {
                     tracing::debug!(place, message, "a server failed; trying the next");
                     self.roster.failed(place);
@@ -227,7 +227,7 @@ impl Client {
             }
             let now = Instant::now();
             schedule.failed(place, now, told, share());
-            if matches!(said, UnprovenResponse::Failed(FailureKind::Overloaded, _)) {
+            if matches!(said, UnsignedResponse::Failed(FailureKind::Overloaded, _)) {
                 let mut throttle = self.roster.throttle();
                 throttle.shed(place, told, now);
                 if !is_hasty {
@@ -246,7 +246,7 @@ impl Client {
 
     /// The server to ask now, if any. Unless the call `is_hasty`, no hedged request goes where it would add to an
     /// overload.
-    fn pick(&self, schedule: &mut Schedule, is_hasty: bool, now: Instant) -> Option<usize> {
+    fn pick(&self, schedule: &mut HedgingSchedule, is_hasty: bool, now: Instant) -> Option<usize> {
         let mut order = self.roster.order();
         if is_hasty || schedule.under_way().next().is_none() {
             return schedule.pick(&order, now);
@@ -315,7 +315,7 @@ impl Client {
         for (place, alive) in silent.iter().zip(join_all(alive).await) {
             if alive {
                 let message = "is reachable, but did not answer in time".to_owned();
-                tally.hear(*place, UnprovenResponse::Failed(FailureKind::Unavailable, message));
+                tally.hear(*place, UnsignedResponse::Failed(FailureKind::Unavailable, message));
             }
         }
         let names: Vec<&str> = self.roster.nodes.iter().map(|node| node.name.as_str()).collect();
@@ -328,14 +328,14 @@ async fn is_alive(node: &Node) -> bool {
     matches!(timeout(SIGN_OF_LIFE, cluster.get_node(GetNodeRequest {})).await, Ok(Ok(_)))
 }
 
-pub(super) fn silent(limit: Duration) -> UnprovenResponse {
-    UnprovenResponse::Failed(FailureKind::Silent, format!("no answer within {} ms", limit.as_millis()))
+pub(super) fn silent(limit: Duration) -> UnsignedResponse {
+    UnsignedResponse::Failed(FailureKind::Silent, format!("no answer within {} ms", limit.as_millis()))
 }
 
 /// What an error status means for the one who asked.
-pub(super) fn interpret(status: &Status) -> UnprovenResponse {
+pub(super) fn interpret(status: &Status) -> UnsignedResponse {
     if let Some(error) = connect_error(status) {
-        return UnprovenResponse::Failed(FailureKind::Unreachable, error.to_string());
+        return UnsignedResponse::Failed(FailureKind::Unreachable, error.to_string());
     }
     let message = plain(status.message());
     // What has a source was made on this side.
@@ -344,7 +344,7 @@ pub(super) fn interpret(status: &Status) -> UnprovenResponse {
             Code::DeadlineExceeded | Code::Cancelled => FailureKind::Silent,
             _ => FailureKind::Unreachable,
         };
-        return UnprovenResponse::Failed(fault, message);
+        return UnsignedResponse::Failed(fault, message);
     }
     match status.code() {
         Code::InvalidArgument | Code::PermissionDenied | Code::FailedPrecondition => {
@@ -352,16 +352,16 @@ pub(super) fn interpret(status: &Status) -> UnprovenResponse {
             let reason = Reason::parse(info.map(|info| plain(&info.reason)).unwrap_or_default());
             // The same word as in an answer, and believed by the same number.
             if reason == Reason::Undecided {
-                return UnprovenResponse::Undecided;
+                return UnsignedResponse::Undecided;
             }
             tracing::debug!(%reason, said = message.as_str(), "a server rejected the request");
-            UnprovenResponse::Rejected(Rejection { code: status.code(), reason, message })
+            UnsignedResponse::Rejected(Rejection { code: status.code(), reason, message })
         }
         Code::Unavailable | Code::DeadlineExceeded => {
-            UnprovenResponse::Failed(FailureKind::Unavailable, message)
+            UnsignedResponse::Failed(FailureKind::Unavailable, message)
         }
-        Code::ResourceExhausted => UnprovenResponse::Failed(FailureKind::Overloaded, message),
-        code => UnprovenResponse::Failed(FailureKind::Broken, format!("{code:?}: {message}")),
+        Code::ResourceExhausted => UnsignedResponse::Failed(FailureKind::Overloaded, message),
+        code => UnsignedResponse::Failed(FailureKind::Broken, format!("{code:?}: {message}")),
     }
 }
 
@@ -422,9 +422,9 @@ mod tests {
         let said = format!("\x1b[2J\u{9b}no\r\n{}", "ä".repeat(1000));
         for status in [Status::internal(&said), Status::unavailable(&said), Status::invalid_argument(&said)] {
             let shown = match interpret(&status) {
-                UnprovenResponse::Failed(_, message) => message,
-                UnprovenResponse::Rejected(rejection) => rejection.message,
-                UnprovenResponse::Undecided => panic!("{status:?}"),
+                UnsignedResponse::Failed(_, message) => message,
+                UnsignedResponse::Rejected(rejection) => rejection.message,
+                UnsignedResponse::Undecided => panic!("{status:?}"),
             };
             assert!(shown.contains("[2Jnoä") && !shown.contains(char::is_control), "{shown:?}");
             assert!(shown.chars().count() <= WORDS + "Internal: ".len(), "{shown:?}");

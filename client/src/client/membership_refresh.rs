@@ -39,7 +39,7 @@ const HEAD_START: Duration = Duration::from_millis(250);
 const MAX_FORMER: usize = 128;
 
 /// The newest view that a client and its clones know.
-pub(super) struct LatestView {
+pub(super) struct LatestClusterConfig {
     view: watch::Sender<(Arc<Trust>, Arc<NodeList>)>,
     refreshed: Mutex<Refreshed>,
 }
@@ -58,7 +58,7 @@ enum Reply {
     Failed,
 }
 
-impl LatestView {
+impl LatestClusterConfig {
     pub(super) fn new(trust: Arc<Trust>, roster: Arc<NodeList>) -> Self {
         Self { view: watch::Sender::new((trust, roster)), refreshed: Mutex::default() }
     }

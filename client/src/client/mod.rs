@@ -5,20 +5,21 @@
 //! Servers are tried one after the other, starting with the one that answered last, until an answer verifies: a verdict
 //! with the cluster's token, or a proof that passes [`fairpost_proto::verify`]. When a server has not answered within
 //! [`Options::hedge`], a hedged request goes to the next, and the first verified answer wins. At most `f + 1` requests
-//! are in flight at once, where `f` is the number of servers that may be compromised (`schedule`). A server that is
-//! down, unresponsive, without a quorum or Byzantine costs only that delay; one that gave an invalid answer is tried
-//! last from then on. Servers that failed are retried with exponential backoff, or after the delay that they ask for,
-//! until [`Options::deadline`]. [`Client::watch`] waits for a verdict (`watch`).
+//! are in flight at once, where `f` is the number of servers that may be compromised (`hedging_schedule`). A server
+//! that is down, unresponsive, without a quorum or Byzantine costs only that delay; one that gave an invalid answer is
+//! tried last from then on. Servers that failed are retried with exponential backoff, or after the delay that they ask
+//! for, until [`Options::deadline`]. [`Client::watch`] waits for a verdict (`watch`).
 //!
 //! When no verified answer arrives within twice the hedge delay, or a server times out, makes no progress or gives an
 //! invalid answer, all servers are also asked for their signature shares, and the client combines the token itself
-//! (`collect_shares`, `signature_shares`). It then submits the token to the servers (`publish_verdict_signature`). From
-//! then on, queries for an existing verdict go to all servers at once, since any surviving one may have the answer.
+//! (`collect_signature_shares`, `signature_shares`). It then submits the token to the servers
+//! (`publish_verdict_signature`). From then on, queries for an existing verdict go to all servers at once, since any
+//! surviving one may have the answer.
 //!
 //! A client that servers reject as overloaded neither hedges nor asks for shares, and has a retry budget (`throttle`).
 //! Receipts near their deadline are exempt.
 //!
-//! Answers that can't be verified are trusted by count (`answer_quorum`). A rejection is trusted when more than `f`
+//! Answers that can't be verified are trusted by count (`response_quorum`). A rejection is trusted when more than `f`
 //! servers give it, and is explained in the SDK's own words (`reason`). "Undecided" is trusted when so many servers say
 //! it that at least one of them would be honest and know of a token if there were one
 //! ([`Quorum::denials`](fairpost_proto::quorum::Quorum::denials), `q` of `3f + 1`). With fewer, the state is unknown,
@@ -47,18 +48,18 @@
 //!   `calls_and_clones_share_one_connection_to_each_node`), and one more for all watches, so that they never starve the
 //!   calls (test `whoever_watches_many_mails_can_still_ask`).
 
-mod answer_quorum;
 mod call;
-mod collect_shares;
+mod collect_signature_shares;
 mod error;
+mod hedging_schedule;
 mod membership_refresh;
 mod nodes;
 mod proof_of_posting;
 mod publish_verdict_signature;
 mod rejection_reason;
 mod response;
+mod response_quorum;
 mod revocation;
-mod schedule;
 mod signature_shares;
 mod throttle;
 mod watch;
@@ -88,10 +89,10 @@ pub use watch::{Event, Watch};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 use crate::spool::Spool;
-use answer_quorum::ResponseTally;
-use membership_refresh::LatestView;
+use membership_refresh::LatestClusterConfig;
 use nodes::NodeList;
 use response::CheckedResponse;
+use response_quorum::ResponseTally;
 
 // The released name, which programs may use.
 #[doc(hidden)]
@@ -196,7 +197,7 @@ pub enum Disclosure {
 #[derive(Clone)]
 pub struct Client {
     trust: Arc<Trust>,
-    newest: Arc<LatestView>,
+    newest: Arc<LatestClusterConfig>,
     options: Options,
     roster: Arc<NodeList>,
 }
@@ -212,7 +213,7 @@ impl Client {
         let options = options.bounded();
         let roster = Arc::new(NodeList::new(trust.view(), options)?);
         let trust = Arc::new(trust);
-        let newest = Arc::new(LatestView::new(Arc::clone(&trust), Arc::clone(&roster)));
+        let newest = Arc::new(LatestClusterConfig::new(Arc::clone(&trust), Arc::clone(&roster)));
         Ok(Self { trust, newest, options, roster })
     }
 

@@ -16,9 +16,9 @@ use fairpost_proto::request::Method;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::answer_quorum::{AgreedResponse, UnprovenResponse};
 use super::call::{self, FIRST_PAUSE, LONGEST_PAUSE};
 use super::error::{Error, FailureKind, Party};
+use super::response_quorum::{AgreedResponse, UnsignedResponse};
 use super::{Client, check_party};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
@@ -82,7 +82,7 @@ impl Client {
                         Err(lie) => {
                             self.lied(place, &lie.to_string());
                             let lie = format!("the server's confirmation does not verify: {lie}");
-                            (UnprovenResponse::Failed(FailureKind::Lied, lie), LONGEST_PAUSE)
+                            (UnsignedResponse::Failed(FailureKind::Lied, lie), LONGEST_PAUSE)
                         }
                     }
                 }

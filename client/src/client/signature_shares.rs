@@ -26,12 +26,12 @@ use fairpost_proto::vote::QuorumCertificate;
 use super::response;
 
 /// An answer that servers give with a token, and that a token and what it rests on make as well.
-pub(super) trait FromShares {
+pub(super) trait FromCombinedSignature {
     /// The answer.
     fn of(parts: ShareParts, token: &Token) -> Self;
 }
 
-impl FromShares for v1::Outcome {
+impl FromCombinedSignature for v1::Outcome {
     fn of(parts: ShareParts, token: &Token) -> Self {
         Self {
             state: parts.state,
@@ -42,21 +42,21 @@ impl FromShares for v1::Outcome {
     }
 }
 
-impl FromShares for ProofParts {
+impl FromCombinedSignature for ProofParts {
     fn of(ShareParts { state, nro, evidence, certificate, .. }: ShareParts, token: &Token) -> Self {
         Self { state, nro, evidence, certificate, token: token.to_bytes().to_vec() }
     }
 }
 
 /// The shares of one exchange's token, as they come.
-pub(super) struct Shares {
+pub(super) struct ReceivedSignatureShares {
     trust: Arc<Trust>,
     exchange: ExchangeId,
     sets: Vec<Set>,
 }
 
 /// A token, and what it rests on.
-pub(super) type CombinedToken = (ShareParts, Token);
+pub(super) type CombinedSignature = (ShareParts, Token);
 
 /// What shares rest on.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -77,7 +77,7 @@ struct Set {
     shares: Vec<(usize, (u16, SignatureShare))>,
 }
 
-impl Shares {
+impl ReceivedSignatureShares {
     /// None yet.
     pub(super) const fn new(trust: Arc<Trust>, exchange: ExchangeId) -> Self {
         Self { trust, exchange, sets: Vec::new() }
@@ -96,7 +96,7 @@ impl Shares {
     }
 
     /// The token and what it rests on, if there are shares for it; and the places whose shares are wrong, with how.
-    pub(super) fn combine(&mut self) -> (Option<CombinedToken>, Vec<(usize, String)>) {
+    pub(super) fn combine(&mut self) -> (Option<CombinedSignature>, Vec<(usize, String)>) {
         let mut liars = Vec::new();
         let mut sets = std::mem::take(&mut self.sets);
         let mut made = None;

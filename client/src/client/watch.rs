@@ -4,10 +4,10 @@
 //!
 //! One server is watched (`Exchange.Watch`). It must send the exchange's state within [`Options::attempt`], and from
 //! then on send a keepalive within [`Options::silence`]. One that is silent for longer, fails, sends something invalid,
-//! or ends its stream is replaced by the next, by the [`Schedule`]. However often it says that there is no verdict, the
-//! caller hears it once a second at most, and a server that floods the stream is replaced, too. A server that has not
-//! even accepted the call within [`Options::attempt`] gets as long again, because the connection may still be being
-//! established.
+//! or ends its stream is replaced by the next, by the [`HedgingSchedule`]. However often it says that there is no
+//! verdict, the caller hears it once a second at most, and a server that floods the stream is replaced, too. A server
+//! that has not even accepted the call within [`Options::attempt`] gets as long again, because the connection may still
+//! be being established.
 //!
 //! Every [`Options::second_opinion`], other servers are asked for the status: as many as may be compromised. If the
 //! watched server hides the verdict, it is one of these itself, so that not all of the others can hide it as well.
@@ -20,9 +20,10 @@
 //!
 //! Honest servers may have no token to give, since they do not reach each other. So when there has been no verdict for
 //! [`Options::second_opinion`], or a server sends something invalid, times out or makes no progress, all are asked for
-//! their shares (`collect_shares`). A server that knows no verdict is asked again after about `second_opinion`, then
-//! after twice and four times as long: a watch that lasts for days asks each server every two minutes. The first valid
-//! share shows that there is a quorum certificate: from then on the others are asked as a call asks them.
+//! their shares (`collect_signature_shares`). A server that knows no verdict is asked again after about
+//! `second_opinion`, then after twice and four times as long: a watch that lasts for days asks each server every two
+//! minutes. The first valid share shows that there is a quorum certificate: from then on the others are asked as a call
+//! asks them.
 //!
 //! When the cluster has a newer view, the watch starts over with its members (`membership_refresh`).
 //!
@@ -53,14 +54,14 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::{Response, Status, Streaming};
 
-use super::answer_quorum::{AgreedResponse, ResponseTally, UnprovenResponse};
 use super::call;
-use super::collect_shares::{self, ShareBackoff, ShareCollector};
+use super::collect_signature_shares::{self, SignatureShareBackoff, SignatureShareCollector};
 use super::error::{Error, FailureKind};
+use super::hedging_schedule::HedgingSchedule;
 use super::membership_refresh::{self, POLL};
 use super::response::{self, CheckedResponse};
-use super::schedule::Schedule;
-use super::signature_shares::FromShares as _;
+use super::response_quorum::{AgreedResponse, ResponseTally, UnsignedResponse};
+use super::signature_shares::FromCombinedSignature as _;
 use super::{Client, FRESH, Outcome, Party, check_party};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
@@ -99,13 +100,13 @@ pub struct Watch<'w> {
     mail: &'w SealedMail,
     line: Line,
     /// Whom to watch next, and when.
-    schedule: Schedule,
+    schedule: HedgingSchedule,
     /// Whether a server had no place for it, and none has been heard since.
     turned_away: bool,
-    checks: FuturesUnordered<BoxFuture<'static, (usize, Result<v1::Outcome, UnprovenResponse>)>>,
+    checks: FuturesUnordered<BoxFuture<'static, (usize, Result<v1::Outcome, UnsignedResponse>)>>,
     next_check: Instant,
     checked: usize,
-    shares: ShareCollector<'w>,
+    shares: SignatureShareCollector<'w>,
     tally: ResponseTally,
     /// Since when no server has said anything useful; later by all the time in which nobody waited for an event.
     alone: Instant,
@@ -220,8 +221,8 @@ impl Line {
 /// What [`Watch::next`] waits for.
 enum Happened {
     Word(usize, Word),
-    Checked(usize, Result<v1::Outcome, UnprovenResponse>),
-    Share(usize, collect_shares::ShareResponse),
+    Checked(usize, Result<v1::Outcome, UnsignedResponse>),
+    Share(usize, collect_signature_shares::SignatureShareResponse),
     Superseded,
     Time,
 }
@@ -262,7 +263,8 @@ impl Client {
             checks: FuturesUnordered::new(),
             next_check: now + quiet,
             checked: 0,
-            shares: ShareCollector::new(self, identity, mail, now + quiet).resting(ShareBackoff(quiet)),
+            shares: SignatureShareCollector::new(self, identity, mail, now + quiet)
+                .resting(SignatureShareBackoff(quiet)),
             tally: self.tally(),
             alone: now,
             left: now,
@@ -271,8 +273,8 @@ impl Client {
         }
     }
 
-    fn one_at_a_time(&self, now: Instant) -> Schedule {
-        Schedule::new(self.roster.nodes.len(), 1, Duration::ZERO, now)
+    fn one_at_a_time(&self, now: Instant) -> HedgingSchedule {
+        HedgingSchedule::new(self.roster.nodes.len(), 1, Duration::ZERO, now)
     }
 }
 
@@ -434,7 +436,7 @@ impl Watch<'_> {
             Word::Status(status) => {
                 told = call::retry_delay(&status);
                 let said = call::interpret(&status);
-                if let UnprovenResponse::Failed(FailureKind::Overloaded, message) = &said
+                if let UnsignedResponse::Failed(FailureKind::Overloaded, message) = &said
                     && !mem::replace(&mut self.turned_away, true)
                 {
                     tracing::debug!(
@@ -497,10 +499,10 @@ impl Watch<'_> {
                         "the server floods the watch stream with reports that the mail is undecided"
                             .to_owned();
                     return self
-                        .take(place, UnprovenResponse::Failed(FailureKind::Broken, message))
+                        .take(place, UnsignedResponse::Failed(FailureKind::Broken, message))
                         .map(|()| None);
                 }
-                self.tally.hear(place, UnprovenResponse::Undecided);
+                self.tally.hear(place, UnsignedResponse::Undecided);
                 Ok(tells.then_some(Event::Undecided))
             }
             Err(lie) => {
@@ -509,13 +511,13 @@ impl Watch<'_> {
                     self.hang_up(place, Instant::now(), Duration::ZERO);
                 }
                 let message = format!("the server's answer does not verify: {lie}");
-                self.take(place, UnprovenResponse::Failed(FailureKind::Lied, message)).map(|()| None)
+                self.take(place, UnsignedResponse::Failed(FailureKind::Lied, message)).map(|()| None)
             }
         }
     }
 
     /// Makes the token if a share is enough for it, with those that came before.
-    fn combine(&mut self, place: usize, given: collect_shares::ShareResponse) {
+    fn combine(&mut self, place: usize, given: collect_signature_shares::SignatureShareResponse) {
         let Some((parts, token)) = self.shares.take(place, given) else { return };
         let handing = self.client.hand_in(self.mail.exchange(), parts.state, &token);
         let (trust, asker, given) =
@@ -544,8 +546,8 @@ impl Watch<'_> {
     }
 
     /// Takes down what does not prove itself.
-    fn take(&mut self, place: usize, said: UnprovenResponse) -> Result<(), Error> {
-        if let UnprovenResponse::Failed(fault, _) = &said {
+    fn take(&mut self, place: usize, said: UnsignedResponse) -> Result<(), Error> {
+        if let UnsignedResponse::Failed(fault, _) = &said {
             if *fault != FailureKind::Lied {
                 self.client.roster.failed(place);
             }

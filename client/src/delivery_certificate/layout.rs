@@ -51,27 +51,27 @@ pub(super) enum Shape {
 }
 
 /// Consecutive entries of [`Layout::marks`].
-pub(super) type DrawRange = Range<usize>;
+pub(super) type DrawItemRange = Range<usize>;
 
 /// What marks are, for screen readers.
-pub(super) enum Part {
-    Title(DrawRange),
-    Heading(DrawRange),
-    Paragraph(DrawRange),
-    Code(DrawRange),
+pub(super) enum AccessibilityTag {
+    Title(DrawItemRange),
+    Heading(DrawItemRange),
+    Paragraph(DrawItemRange),
+    Code(DrawItemRange),
     /// With its alternative text.
-    Figure(DrawRange, String),
+    Figure(DrawItemRange, String),
     /// Names and values.
-    Table(Vec<(DrawRange, DrawRange)>),
+    Table(Vec<(DrawItemRange, DrawItemRange)>),
     /// Signs and texts.
-    List(Vec<(DrawRange, DrawRange)>),
+    List(Vec<(DrawItemRange, DrawItemRange)>),
 }
 
 /// All pages, with everything in its place.
 #[derive(Default)]
 pub(super) struct Layout {
     pub(super) marks: Vec<DrawItem>,
-    pub(super) parts: Vec<Part>,
+    pub(super) parts: Vec<AccessibilityTag>,
     /// From where to where the verdict stands on the first page.
     pub(super) verdict: (f32, f32),
     /// Page, top and bottom of each tinted area.
@@ -130,32 +130,32 @@ impl<'f> Pen<'f> {
 
     fn set(&mut self, block: &Block) {
         let part = match block {
-            Block::Logo(logo, name) => Part::Figure(self.logo(&logo.image), name.clone()),
-            Block::Issuer(text) => Part::Paragraph(self.write(text, HEADING, MARGIN, 0.0)),
-            Block::Title(text) => Part::Title(self.write(text, TITLE, MARGIN, 0.0)),
+            Block::Logo(logo, name) => AccessibilityTag::Figure(self.logo(&logo.image), name.clone()),
+            Block::Issuer(text) => AccessibilityTag::Paragraph(self.write(text, HEADING, MARGIN, 0.0)),
+            Block::Title(text) => AccessibilityTag::Title(self.write(text, TITLE, MARGIN, 0.0)),
             Block::Verdict(text) => {
                 (self.y, self.right) = (self.y.max(self.letterhead), RIGHT);
                 self.layout.verdict.0 = self.y + 14.0 * self.scale;
-                Part::Heading(self.write(text, VERDICT, MARGIN + 14.0, 10.0))
+                AccessibilityTag::Heading(self.write(text, VERDICT, MARGIN + 14.0, 10.0))
             }
             Block::Lead(text) => {
                 let lines = self.write(text, LEAD, MARGIN + 14.0, 2.0);
                 self.layout.verdict.1 = self.y;
-                Part::Paragraph(lines)
+                AccessibilityTag::Paragraph(lines)
             }
             Block::Heading(text) => {
                 // A heading is not the last line of a page.
                 self.make_room(60.0);
-                Part::Heading(self.write(text, HEADING, MARGIN, 12.0))
+                AccessibilityTag::Heading(self.write(text, HEADING, MARGIN, 12.0))
             }
-            Block::Text(text) => Part::Paragraph(self.write(text, BODY, MARGIN, 3.0)),
-            Block::Note(text) => Part::Paragraph(self.write(text, NAME, MARGIN, 7.0)),
-            Block::Command(text) => Part::Code(self.write(text, CODE, MARGIN + 14.0, 4.0)),
+            Block::Text(text) => AccessibilityTag::Paragraph(self.write(text, BODY, MARGIN, 3.0)),
+            Block::Note(text) => AccessibilityTag::Paragraph(self.write(text, NAME, MARGIN, 7.0)),
+            Block::Command(text) => AccessibilityTag::Code(self.write(text, CODE, MARGIN + 14.0, 4.0)),
             Block::Rows(rows) => self.table(rows, NAME, VALUES),
             Block::TimeLine(rows) => self.table(rows, TIME, EVENTS),
-            Block::Points(points) => {
-                Part::List(points.iter().map(|text| self.pair(("–", BODY), (text, MARGIN + 12.0))).collect())
-            }
+            Block::Points(points) => AccessibilityTag::List(
+                points.iter().map(|text| self.pair(("–", BODY), (text, MARGIN + 12.0))).collect(),
+            ),
             Block::Tinted(blocks) => return self.tinted(blocks),
             Block::Together(url, blocks) => return self.together(url.as_deref(), blocks),
         };
@@ -170,12 +170,12 @@ impl<'f> Pen<'f> {
         }
     }
 
-    fn place(&mut self, x: f32, y: f32, shape: Shape) -> DrawRange {
+    fn place(&mut self, x: f32, y: f32, shape: Shape) -> DrawItemRange {
         self.layout.marks.push(DrawItem { page: self.layout.last_page, x, y, shape });
         self.layout.marks.len() - 1..self.layout.marks.len()
     }
 
-    fn logo(&mut self, image: &Image) -> DrawRange {
+    fn logo(&mut self, image: &Image) -> DrawItemRange {
         let (width, height) = (image.size().0 as f32, image.size().1 as f32);
         let factor = (LOGO.0 / width).min(LOGO.1 / height);
         let (width, height) = (width * factor, height * factor);
@@ -210,17 +210,19 @@ impl<'f> Pen<'f> {
         self.right = RIGHT;
         if let Some((code, url)) = code {
             let marks = self.place(RIGHT - QR_SIDE, top, Shape::QrCode { code, side: QR_SIDE });
-            self.layout.parts.push(Part::Figure(marks, crate::sanitize::printable(url)));
+            self.layout.parts.push(AccessibilityTag::Figure(marks, crate::sanitize::printable(url)));
             self.y = self.y.max(top + QR_SIDE);
         }
     }
 
-    fn table(&mut self, rows: &[Row], names: Style, values: f32) -> Part {
-        Part::Table(rows.iter().map(|row| self.pair((&row.name, names), (&row.value, values))).collect())
+    fn table(&mut self, rows: &[Row], names: Style, values: f32) -> AccessibilityTag {
+        AccessibilityTag::Table(
+            rows.iter().map(|row| self.pair((&row.name, names), (&row.value, values))).collect(),
+        )
     }
 
     /// A text from `x` to the right margin, `above` it some room.
-    fn write(&mut self, text: &str, style: Style, x: f32, above: f32) -> DrawRange {
+    fn write(&mut self, text: &str, style: Style, x: f32, above: f32) -> DrawItemRange {
         let lines = self.wrap(text, style, self.right - x);
         self.y += above * self.scale;
         self.make_room(self.height(&lines, style));
@@ -228,7 +230,11 @@ impl<'f> Pen<'f> {
     }
 
     /// Two texts beside each other, the second from `x` on.
-    fn pair(&mut self, (name, style): (&str, Style), (value, x): (&str, f32)) -> (DrawRange, DrawRange) {
+    fn pair(
+        &mut self,
+        (name, style): (&str, Style),
+        (value, x): (&str, f32),
+    ) -> (DrawItemRange, DrawItemRange) {
         let (name, value) =
             (self.wrap(name, style, x - 6.0 - MARGIN), self.wrap(value, BODY, self.right - x));
         self.y += 3.0 * self.scale;
@@ -251,7 +257,7 @@ impl<'f> Pen<'f> {
         lines.len() as f32 * style.size * self.scale * LEADING
     }
 
-    fn lines(&mut self, lines: Vec<String>, style: Style, x: f32) -> DrawRange {
+    fn lines(&mut self, lines: Vec<String>, style: Style, x: f32) -> DrawItemRange {
         let (first, size) = (self.layout.marks.len(), style.size * self.scale);
         for text in lines {
             self.place(x, self.y + size, Shape::Line { text, size, is_bold: style.is_bold, ink: style.ink });

@@ -3,7 +3,7 @@
 use fairpost_proto::ids::{Timestamp, Verdict};
 
 use super::summary::Summary;
-use super::verified_facts::{Facts, Mail};
+use super::verified_facts::{EmbeddedMailKind, Facts};
 use super::{Brand, Certificate, Logo, Texts, TimeZone};
 
 /// How a certificate is checked. It is the same in every language.
@@ -47,14 +47,14 @@ pub(super) struct Row {
 }
 
 /// Turns facts into words.
-pub(super) struct Page<'p> {
+pub(super) struct PageContentBuilder<'p> {
     pub(super) facts: &'p Facts,
     pub(super) options: &'p Certificate<'p>,
     pub(super) texts: &'p Texts,
     pub(super) zone: TimeZone,
 }
 
-impl Page<'_> {
+impl PageContentBuilder<'_> {
     pub(super) fn blocks(&self) -> Vec<Block> {
         let (facts, texts) = (self.facts, self.texts);
         let mut blocks = self.letterhead();
@@ -255,7 +255,7 @@ impl Page<'_> {
             "undeliverable" => vec!["not-why"],
             _ => vec![arrival],
         };
-        if self.facts.mail == Mail::Committed {
+        if self.facts.mail == EmbeddedMailKind::Committed {
             ids.push("not-opened");
         }
         let last = ids.len() - 1;
@@ -271,11 +271,11 @@ impl Page<'_> {
             facts.files.iter().map(|file| format!("{} ({})", texts.get(file.text_id), file.name)).collect();
         let mut sentences = vec![texts.with("attached", &[("files", &files.join(", "))])];
         sentences.push(texts.get(match facts.mail {
-            Mail::Absent => "mail-absent",
-            Mail::Locked => "mail-locked",
-            Mail::Opened | Mail::Committed => "mail-readable",
+            EmbeddedMailKind::Absent => "mail-absent",
+            EmbeddedMailKind::Locked => "mail-locked",
+            EmbeddedMailKind::Opened | EmbeddedMailKind::Committed => "mail-readable",
         }));
-        if facts.mail == Mail::Committed && facts.verdict.is_none() {
+        if facts.mail == EmbeddedMailKind::Committed && facts.verdict.is_none() {
             sentences.push(texts.get("mail-pending"));
         }
         sentences.join(" ")

@@ -12,7 +12,7 @@ use lopdf::{Dictionary, Document, Object, ObjectId, Stream};
 use super::SELF_DESCRIBED;
 use super::load::{CpuTimeBudget, MAX_BYTES, MAX_OBJECTS, is_too_large};
 use crate::content_proof;
-use crate::mail::walk::{self, ConsumedContent, MimeLeafPart, Visitor};
+use crate::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
 use crate::mail::{self, MAGIC};
 use crate::saved_files::Kind;
 
@@ -108,7 +108,7 @@ pub fn read_with_pdf(mut input: impl Read) -> Result<Option<(Contents, Vec<u8>)>
     if is_pdf(&head) {
         return take_out(input, &mut search.budget).map(Some);
     }
-    walk::walk(input, &mut search)?;
+    mime_walk::walk(input, &mut search)?;
     match (search.found.pop_first(), search.found.len(), search.problem) {
         // The PDFs that were not read may be certificates too.
         (.., Some(ReadError::TooSlow)) => Err(ReadError::TooSlow),
@@ -132,12 +132,12 @@ struct Search {
 }
 
 impl Visitor for Search {
-    fn visit(&mut self, leaf: &MimeLeafPart, content: &mut dyn Read) -> Result<ConsumedContent, mail::Error> {
+    fn visit(&mut self, leaf: &MimeLeafPart, content: &mut dyn Read) -> Result<PartVisitResult, mail::Error> {
         if !is_pdf(&leaf.head) {
-            return Ok(ConsumedContent::Nothing);
+            return Ok(PartVisitResult::Nothing);
         }
         if matches!(self.problem, Some(ReadError::TooSlow)) {
-            return Ok(ConsumedContent::All);
+            return Ok(PartVisitResult::All);
         }
         match take_out(content, &mut self.budget) {
             Ok((contents, pdf)) => drop(self.found.insert(contents, pdf)),
@@ -146,7 +146,7 @@ impl Visitor for Search {
             // A mail may have other documents beside the certificate.
             Err(problem) => drop(self.problem.get_or_insert(problem)),
         }
-        Ok(ConsumedContent::All)
+        Ok(PartVisitResult::All)
     }
 }
 

@@ -43,13 +43,13 @@ pub(super) struct Facts {
     pub(super) cluster_name: String,
     pub(super) cluster: String,
     pub(super) exchange: String,
-    pub(super) mail: Mail,
-    pub(super) files: Vec<File>,
+    pub(super) mail: EmbeddedMailKind,
+    pub(super) files: Vec<EmbeddedFile>,
 }
 
 /// What the file has of the mail.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mail {
+pub(super) enum EmbeddedMailKind {
     /// Nothing.
     Absent,
     /// The sealed mail, which this file does not open.
@@ -61,7 +61,7 @@ pub(super) enum Mail {
 }
 
 /// A file to embed.
-pub(super) struct File {
+pub(super) struct EmbeddedFile {
     pub(super) name: &'static str,
     pub(super) media_type: &'static str,
     /// The id of its description.
@@ -87,13 +87,18 @@ impl Facts {
             room = room.checked_sub(sealed.len()).ok_or(Error::TooLong)?;
             facts.add_sealed(options, sealed)?;
         }
-        if let Some(opening) = options.opening.filter(|_| facts.mail != Mail::Opened) {
+        if let Some(opening) = options.opening.filter(|_| facts.mail != EmbeddedMailKind::Opened) {
             room.checked_sub(opening.len()).ok_or(Error::TooLong)?;
             content_proof::check(&terms, opening, io::sink())?;
             let mail = opening.get(content_proof::HEADER_BYTES..).filter(|_| options.describes_mail);
-            (facts.mail, facts.summary) = (Mail::Committed, mail.and_then(Summary::of));
+            (facts.mail, facts.summary) = (EmbeddedMailKind::Committed, mail.and_then(Summary::of));
             let (name, media_type) = (content_proof::FILE_NAME, content_proof::MEDIA_TYPE);
-            facts.files.push(File { name, media_type, text_id: "file-opening", bytes: opening.to_vec() });
+            facts.files.push(EmbeddedFile {
+                name,
+                media_type,
+                text_id: "file-opening",
+                bytes: opening.to_vec(),
+            });
         }
         Ok(facts)
     }
@@ -115,7 +120,7 @@ impl Facts {
             facts.authentication =
                 Authentication::of_proof(proof).or(options.authentication.map(Authentication::new));
         }
-        facts.files.push(File {
+        facts.files.push(EmbeddedFile {
             name: "proof.cbor",
             media_type: CBOR,
             text_id: "file-proof",
@@ -128,7 +133,12 @@ impl Facts {
             }
             facts.posted = Some(posted.time);
             let bytes = [SELF_DESCRIBED, &posting.to_bytes()].concat();
-            facts.files.push(File { name: "posting.cbor", media_type: CBOR, text_id: "file-posting", bytes });
+            facts.files.push(EmbeddedFile {
+                name: "posting.cbor",
+                media_type: CBOR,
+                text_id: "file-posting",
+                bytes,
+            });
         }
         Ok((facts, report.terms))
     }
@@ -140,7 +150,12 @@ impl Facts {
             trust_and_nro(&bytes).ok_or_else(|| Error::Document("unknown proof of posting".to_owned()))?;
         let mut facts = Self::new(&posted.terms, nro, &trust, posted.epoch, posted.witnesses);
         facts.posted = Some(posted.time);
-        facts.files.push(File { name: "proof.cbor", media_type: CBOR, text_id: "file-posting", bytes });
+        facts.files.push(EmbeddedFile {
+            name: "proof.cbor",
+            media_type: CBOR,
+            text_id: "file-posting",
+            bytes,
+        });
         Ok((facts, posted.terms))
     }
 
@@ -164,14 +179,14 @@ impl Facts {
             cluster_name: trust.view_of(0).and_then(|genesis| genesis.cluster_name()).unwrap_or_default(),
             cluster: trust.cluster().to_string(),
             exchange: terms.exchange().to_string(),
-            mail: Mail::Absent,
+            mail: EmbeddedMailKind::Absent,
             files: Vec::new(),
         }
     }
 
     fn add_sealed(&mut self, options: &Certificate<'_>, sealed: Vec<u8>) -> Result<(), Error> {
         let (part, mut mail) = (Cursor::new(sealed.as_slice()), Vec::new());
-        self.mail = Mail::Locked;
+        self.mail = EmbeddedMailKind::Locked;
         match options.basis {
             Basis::Posting(posting) => posting.check_mail(part)?,
             Basis::Verdict(proof) => {
@@ -180,13 +195,13 @@ impl Facts {
                 if let ContentCheck::Shown { .. } =
                     verify::verify_with_mail(proof, options.trust, part, out)?.opening
                 {
-                    self.mail = Mail::Opened;
+                    self.mail = EmbeddedMailKind::Opened;
                     self.summary = options.describes_mail.then(|| Summary::of(&mail)).flatten();
                 }
             }
         }
         let (name, media_type) = ("message.fairpost", mail::MEDIA_TYPE);
-        self.files.push(File { name, media_type, text_id: "file-mail", bytes: sealed });
+        self.files.push(EmbeddedFile { name, media_type, text_id: "file-mail", bytes: sealed });
         Ok(())
     }
 }

@@ -21,8 +21,10 @@ use krilla::{Document, SerializeSettings};
 use time::OffsetDateTime;
 
 use super::fonts::Fonts;
-use super::layout::{self, DrawItem, DrawRange, Layout, MARGIN, PAGE, Part, Shape, TextStyle};
-use super::page::Page;
+use super::layout::{
+    self, AccessibilityTag, DrawItem, DrawItemRange, Layout, MARGIN, PAGE, Shape, TextStyle,
+};
+use super::page::PageContentBuilder;
 use super::verified_facts::{CBOR, Facts};
 use super::{Certificate, Error, Texts};
 use crate::sanitize::printable;
@@ -33,7 +35,12 @@ const TINT: [u8; 3] = [0xf3, 0xf0, 0xe8];
 /// The document, with the files of `facts` inside.
 pub(super) fn document(options: &Certificate<'_>, facts: Facts) -> Result<Vec<u8>, Error> {
     let texts = options.texts.unwrap_or_else(|| Texts::builtin(options.language));
-    let words = Page { facts: &facts, options, texts, zone: options.time_zone.cloned().unwrap_or_default() };
+    let words = PageContentBuilder {
+        facts: &facts,
+        options,
+        texts,
+        zone: options.time_zone.cloned().unwrap_or_default(),
+    };
     // The present time would make another file of the same proof each time.
     let date = date(facts.verdict.map(|(_, time)| time).or(facts.posted).unwrap_or(facts.created));
     let mut document = conforming_to(Validator::A3_A);
@@ -125,7 +132,7 @@ fn date(time: Timestamp) -> DateTime {
 
 /// The document's structure for screen readers. `identifiers` has one entry for each mark.
 fn tag_tree(layout: &Layout, identifiers: &[Identifier]) -> TagTree {
-    let group = |tag: TagKind, marks: &DrawRange| {
+    let group = |tag: TagKind, marks: &DrawItemRange| {
         let mut group = TagGroup::new(tag);
         identifiers
             .get(marks.clone())
@@ -134,7 +141,7 @@ fn tag_tree(layout: &Layout, identifiers: &[Identifier]) -> TagTree {
             .for_each(|identifier| group.push(*identifier));
         group
     };
-    let heading = |level: NonZeroU16, marks: &DrawRange| {
+    let heading = |level: NonZeroU16, marks: &DrawItemRange| {
         let lines =
             layout.marks.get(marks.clone()).unwrap_or_default().iter().map(|mark| match &mark.shape {
                 Shape::Line { text, .. } => text.as_str(),
@@ -142,32 +149,33 @@ fn tag_tree(layout: &Layout, identifiers: &[Identifier]) -> TagTree {
             });
         group(Tag::Hn(level, Some(lines.collect())).into(), marks)
     };
-    let pairs = |outer: TagKind, [row, first, second]: [TagKind; 3], pairs: &[(DrawRange, DrawRange)]| {
-        let mut outer = TagGroup::new(outer);
-        for pair in pairs {
-            let mut row = TagGroup::new(row.clone());
-            row.push(group(first.clone(), &pair.0));
-            row.push(group(second.clone(), &pair.1));
-            outer.push(row);
-        }
-        outer
-    };
+    let pairs =
+        |outer: TagKind, [row, first, second]: [TagKind; 3], pairs: &[(DrawItemRange, DrawItemRange)]| {
+            let mut outer = TagGroup::new(outer);
+            for pair in pairs {
+                let mut row = TagGroup::new(row.clone());
+                row.push(group(first.clone(), &pair.0));
+                row.push(group(second.clone(), &pair.1));
+                outer.push(row);
+            }
+            outer
+        };
     let mut tree = TagTree::new();
     for part in &layout.parts {
         tree.push(match part {
-            Part::Title(marks) => heading(NonZeroU16::MIN, marks),
-            Part::Heading(marks) => heading(NonZeroU16::MIN.saturating_add(1), marks),
-            Part::Paragraph(marks) => group(Tag::P.into(), marks),
-            Part::Code(marks) => group(Tag::Code.into(), marks),
-            Part::Figure(marks, text) => {
+            AccessibilityTag::Title(marks) => heading(NonZeroU16::MIN, marks),
+            AccessibilityTag::Heading(marks) => heading(NonZeroU16::MIN.saturating_add(1), marks),
+            AccessibilityTag::Paragraph(marks) => group(Tag::P.into(), marks),
+            AccessibilityTag::Code(marks) => group(Tag::Code.into(), marks),
+            AccessibilityTag::Figure(marks, text) => {
                 group(Tag::Figure(Some(format!("[{}]", printable(text)))).into(), marks)
             }
-            Part::Table(rows) => pairs(
+            AccessibilityTag::Table(rows) => pairs(
                 Tag::Table.into(),
                 [Tag::TR.into(), Tag::TH(TableHeaderScope::Row).into(), Tag::TD.into()],
                 rows,
             ),
-            Part::List(items) => pairs(
+            AccessibilityTag::List(items) => pairs(
                 Tag::L(ListNumbering::None).into(),
                 [Tag::LI.into(), Tag::Lbl.into(), Tag::LBody.into()],
                 items,

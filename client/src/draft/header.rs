@@ -30,7 +30,7 @@ const USUAL: &[&str] = &[
 ];
 
 /// What may be below a header.
-pub(super) enum Content {
+pub(super) enum BodyKind {
     Multipart(Multipart),
     Mail,
     Other,
@@ -120,26 +120,26 @@ impl Header {
     }
 
     /// What is below it. A part that says nothing is a mail in some multiparts.
-    pub(super) fn content(&self, default_is_mail: bool) -> Content {
+    pub(super) fn content(&self, default_is_mail: bool) -> BodyKind {
         let text = self.media.whole();
         let parsed = MessageParser::new().parse_headers(&text);
         let Some((parsed, media)) = parsed.as_ref().and_then(|parsed| Some((parsed, parsed.content_type()?)))
         else {
-            return if default_is_mail { Content::Mail } else { Content::Other };
+            return if default_is_mail { BodyKind::Mail } else { BodyKind::Other };
         };
         let (kind, subtype) = (media.ctype(), media.subtype().unwrap_or_default());
         let is = |name: &str| subtype.eq_ignore_ascii_case(name);
         if kind.eq_ignore_ascii_case("multipart") {
             let boundary = media.attribute("boundary").map(str::trim_end).filter(|text| !text.is_empty());
-            return boundary.map_or(Content::Other, |boundary| {
+            return boundary.map_or(BodyKind::Other, |boundary| {
                 let boundary = boundary.as_bytes().to_vec();
-                Content::Multipart(Multipart { boundary, is_signed: is("signed"), is_digest: is("digest") })
+                BodyKind::Multipart(Multipart { boundary, is_signed: is("signed"), is_digest: is("digest") })
             });
         }
         let encoding = parsed.content_transfer_encoding().unwrap_or_default().trim();
         let is_encoded = ["base64", "quoted-printable"].iter().any(|one| one.eq_ignore_ascii_case(encoding));
         let is_mail = kind.eq_ignore_ascii_case("message") && (is("rfc822") || is("global"));
-        if is_mail && !is_encoded { Content::Mail } else { Content::Other }
+        if is_mail && !is_encoded { BodyKind::Mail } else { BodyKind::Other }
     }
 
     /// Whom it names.

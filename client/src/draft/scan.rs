@@ -6,7 +6,7 @@
 use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 
-use super::header::{Addressees, Content, Header, Multipart};
+use super::header::{Addressees, BodyKind, Header, Multipart};
 use super::lines::{Encoding, Lines};
 use super::warning::FileKind;
 
@@ -96,12 +96,12 @@ impl Scanner<'_> {
             let stop = match next.take() {
                 Some(owner) => match self.header(owner)? {
                     (_, Some(stop)) => stop,
-                    (Content::Mail, None) => {
+                    (BodyKind::Mail, None) => {
                         next = Some(Owner::Forwarded);
                         continue;
                     }
                     (content, None) => {
-                        if let Content::Multipart(multipart) = content
+                        if let BodyKind::Multipart(multipart) = content
                             && self.open.len() < MAX_NESTED
                         {
                             self.open.push(multipart);
@@ -158,7 +158,7 @@ impl Scanner<'_> {
     }
 
     /// Reads a header to the empty line below it. The stop is there when the header ran into it.
-    fn header(&mut self, owner: Owner) -> io::Result<(Content, Option<Stop>)> {
+    fn header(&mut self, owner: Owner) -> io::Result<(BodyKind, Option<Stop>)> {
         let mut header = Header::default();
         let stop = loop {
             if let Some(stop) = self.line()? {

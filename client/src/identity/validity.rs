@@ -5,7 +5,7 @@ use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::trust::Trust;
 
-use super::{Identity, trust_advice};
+use super::{Identity, untrusted_cert_advice};
 use crate::certificates::{is_signed_with_rsa, path};
 
 /// Whether an identity is valid and trusted, and if not, how its owner can fix that.
@@ -85,7 +85,7 @@ impl Identity {
         let believed = cluster.map(|_| judged.is_ok());
         let problem = judged.err().map(|problem| Problem {
             found: problem.to_string(),
-            advice: trust_advice::for_problem(&problem).to_owned(),
+            advice: untrusted_cert_advice::for_problem(&problem).to_owned(),
         });
         Validity { certificate: Some(certificate), believed, problem, refused_at_level_1 }
     }

@@ -31,13 +31,13 @@ mod fields;
 mod lines;
 #[cfg(test)]
 mod mangler;
+pub(crate) mod mime_walk;
 mod normalize;
 mod search;
-mod signed;
+mod smime_opaque_signed;
 #[cfg(test)]
 mod tests;
 mod tnef;
-pub(crate) mod walk;
 
 use std::io;
 

@@ -6,8 +6,8 @@ use std::io::{self, Read, Seek as _, SeekFrom, Write};
 use fairpost_proto::ids::Digest;
 use fairpost_proto::mail_sealing;
 
+use super::mime_walk::{MimeLeafPart, PartVisitResult, Visitor, walk};
 use super::normalize::peek;
-use super::walk::{ConsumedContent, MimeLeafPart, Visitor, walk};
 use super::{Error, MAGIC, MEDIA_TYPE};
 use crate::saved_files::Kind;
 use crate::spool::Spool;
@@ -91,7 +91,7 @@ struct Search {
 
 impl Visitor for Search {
     /// Content is kept when it has a mark.
-    fn visit(&mut self, leaf: &MimeLeafPart, content: &mut dyn Read) -> Result<ConsumedContent, Error> {
+    fn visit(&mut self, leaf: &MimeLeafPart, content: &mut dyn Read) -> Result<PartVisitResult, Error> {
         let has_magic = leaf.head.starts_with(MAGIC);
         let mark = if leaf.media_type.as_deref() == Some(MEDIA_TYPE) {
             MatchedBy::MediaType
@@ -103,7 +103,7 @@ impl Visitor for Search {
             self.closed = self
                 .closed
                 .or_else(|| Kind::closed_in(leaf.media_type.as_deref(), leaf.name.as_deref(), &leaf.head));
-            return Ok(ConsumedContent::Nothing);
+            return Ok(PartVisitResult::Nothing);
         };
         self.spool.seek(SeekFrom::Start(self.spooled))?;
         let size = io::copy(content, &mut self.spool)?;
@@ -125,13 +125,13 @@ impl Visitor for Search {
             if !last.different.insert(self.digest(&claim)?) {
                 // It was there before: the next one takes its place in the spool.
                 self.claims.insert((mark, has_magic), last);
-                return Ok(ConsumedContent::All);
+                return Ok(PartVisitResult::All);
             }
             claim.different = last.different;
         }
         self.claims.insert((mark, has_magic), claim);
         self.spooled += size;
-        Ok(ConsumedContent::All)
+        Ok(PartVisitResult::All)
     }
 }
 

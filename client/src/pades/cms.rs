@@ -22,7 +22,7 @@ pub(super) enum Content<'c> {
 }
 
 /// A SignedData that still lacks its signature.
-pub(super) struct UnsignedData<'u> {
+pub(super) struct SignedDataBuilder<'u> {
     /// The signer's certificate first.
     chain: &'u [Vec<u8>],
     algorithm: Vec<u8>,
@@ -30,7 +30,7 @@ pub(super) struct UnsignedData<'u> {
     attributes: Vec<u8>,
 }
 
-impl<'u> UnsignedData<'u> {
+impl<'u> SignedDataBuilder<'u> {
     pub(super) fn new(chain: &'u [Vec<u8>], algorithm: Algorithm, content: Content<'u>) -> Self {
         let sha256 = |bytes| der::octets(digest::digest(&SHA256, bytes).as_ref());
         let (kind, digest) = match content {

@@ -206,7 +206,8 @@ impl Sealer {
 
     /// The CMS signature of a document with this digest.
     async fn sign(&self, digest: &[u8]) -> Result<Vec<u8>, Error> {
-        let unsigned = cms::UnsignedData::new(&self.chain, self.algorithm, cms::Content::Detached(digest));
+        let unsigned =
+            cms::SignedDataBuilder::new(&self.chain, self.algorithm, cms::Content::Detached(digest));
         let signature = self.key.sign(self.algorithm, unsigned.attributes()).await?;
         if !unsigned.is_signed_by_own_key(&signature) {
             return Err(Error::Configuration(

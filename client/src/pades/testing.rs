@@ -10,7 +10,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-use super::cms::{Content, UnsignedData};
+use super::cms::{Content, SignedDataBuilder};
 use super::der::{self, elements, oid, sequence};
 use super::key::Algorithm;
 use super::{Key, generate, x509};
@@ -129,7 +129,7 @@ impl State {
             &der::value(0x18, &[der::digits(time).as_bytes(), b"Z"]),
             nonce.unwrap_or_default(),
         ]);
-        let unsigned = UnsignedData::new(&self.chain, Algorithm::P256, Content::Timestamp(&info));
+        let unsigned = SignedDataBuilder::new(&self.chain, Algorithm::P256, Content::Timestamp(&info));
         let signature = self.key.sign(Algorithm::P256, unsigned.attributes()).await.ok()?;
         Some(sequence(&[&sequence(&[&der::integer(&[0])]), &unsigned.finish(&signature, None)]))
     }

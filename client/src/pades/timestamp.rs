@@ -15,14 +15,14 @@ const SERVICE: &str = "the time-stamp service";
 const MAX_SKEW: u64 = 300;
 
 /// A time stamp that was just made.
-pub(super) struct Stamp {
+pub(super) struct TimestampToken {
     pub(super) token: Vec<u8>,
     pub(super) time: Timestamp,
     pub(super) certificates: Vec<Vec<u8>>,
 }
 
 /// Has `message` time-stamped, and verifies the answer.
-pub(super) async fn fetch(http: &Http, url: &Url, message: &[u8]) -> Result<Stamp, Error> {
+pub(super) async fn fetch(http: &Http, url: &Url, message: &[u8]) -> Result<TimestampToken, Error> {
     let nonce = der::integer(&rand::random::<[u8; 8]>());
     let imprint =
         sequence(&[&sequence(&[oid::SHA256, NULL]), &der::octets(digest(&SHA256, message).as_ref())]);
@@ -54,7 +54,7 @@ pub(super) async fn fetch(http: &Http, url: &Url, message: &[u8]) -> Result<Stam
         )));
     }
     let certificates = checked.signed.certificates.iter().map(|der| der.to_vec()).collect();
-    Ok(Stamp { token: token.to_vec(), time: checked.time, certificates })
+    Ok(TimestampToken { token: token.to_vec(), time: checked.time, certificates })
 }
 
 /// A token that is valid under the certificate inside it.

@@ -20,7 +20,7 @@ use fairpost_proto::ids::Digest;
 use mail_parser::decoders::html::html_to_text;
 
 use crate::mail;
-use crate::mail::walk::{self, ConsumedContent, MimeLeafPart, Visitor};
+use crate::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
 
 pub use kind::Kind;
 
@@ -109,11 +109,11 @@ pub fn pieces(mut input: impl Read, take: impl FnMut(&DecodedPart)) -> Result<()
     let file = DecodedPart { media_type: None, name: None, bytes };
     if file.bytes.len() <= MAX_PIECE {
         (pieces.take)(&file);
-    } else if !walk::is_mail(&file.bytes)? {
+    } else if !mime_walk::is_mail(&file.bytes)? {
         return Err(Error::TooLong { limit: MAX_PIECE as u64 });
     }
     let mut mail = file.bytes.as_slice().chain(input).take(MAX_MAIL + 1);
-    walk::walk(&mut mail, &mut pieces)?;
+    mime_walk::walk(&mut mail, &mut pieces)?;
     if mail.limit() == 0 {
         return Err(Error::TooLong { limit: MAX_MAIL });
     }
@@ -156,14 +156,14 @@ struct Pieces<T> {
 }
 
 impl<T: FnMut(&DecodedPart)> Visitor for Pieces<T> {
-    fn visit(&mut self, leaf: &MimeLeafPart, content: &mut dyn Read) -> Result<ConsumedContent, mail::Error> {
+    fn visit(&mut self, leaf: &MimeLeafPart, content: &mut dyn Read) -> Result<PartVisitResult, mail::Error> {
         let mut bytes = Vec::new();
         content.take(MAX_PIECE as u64 + 1).read_to_end(&mut bytes)?;
         if bytes.len() > MAX_PIECE {
-            return Ok(ConsumedContent::All);
+            return Ok(PartVisitResult::All);
         }
         let piece = DecodedPart { media_type: leaf.media_type.clone(), name: leaf.name.clone(), bytes };
         (self.take)(&piece);
-        Ok(ConsumedContent::Copy(piece.bytes))
+        Ok(PartVisitResult::Copy(piece.bytes))
     }
 }

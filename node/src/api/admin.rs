@@ -21,7 +21,7 @@ use zeroize::Zeroizing;
 
 use super::admission::Admission;
 use super::auth::Authenticator;
-use super::error::Answer;
+use super::error::GrpcResult;
 use super::{alarms, error, feature_level, misbehavior, revocation};
 use crate::consensus::TransferDeclined;
 use crate::host::fair_semaphore::off_thread;
@@ -45,18 +45,18 @@ pub struct AdminService {
 
 #[tonic::async_trait]
 impl Admin for AdminService {
-    async fn get_node_status(&self, request: Request<GetNodeStatusRequest>) -> Answer<NodeStatus> {
+    async fn get_node_status(&self, request: Request<GetNodeStatusRequest>) -> GrpcResult<NodeStatus> {
         self.gate.operator(&request)?;
         let status = self.own.status().map_err(error::internal)?;
         Ok(Response::new(status))
     }
 
-    async fn get_metrics(&self, request: Request<GetMetricsRequest>) -> Answer<Metrics> {
+    async fn get_metrics(&self, request: Request<GetMetricsRequest>) -> GrpcResult<Metrics> {
         self.gate.operator(&request)?;
         Ok(Response::new(Metrics { prometheus: self.metrics.render() }))
     }
 
-    async fn get_blames(&self, request: Request<GetBlamesRequest>) -> Answer<Blames> {
+    async fn get_blames(&self, request: Request<GetBlamesRequest>) -> GrpcResult<Blames> {
         self.gate.operator(&request)?;
         let GetBlamesRequest { member } = request.into_inner();
         let view = &self.own.contact.view;
@@ -64,7 +64,7 @@ impl Admin for AdminService {
         Ok(Response::new(misbehavior::all(view, self.own.contact.witness.blame(), only)))
     }
 
-    async fn clear_blame(&self, request: Request<ClearBlameRequest>) -> Answer<ClearBlameResponse> {
+    async fn clear_blame(&self, request: Request<ClearBlameRequest>) -> GrpcResult<ClearBlameResponse> {
         // A member could clear itself.
         let by = self.gate.operator_alone(&request)?;
         let member = misbehavior::member(&self.own.contact.view, &request.into_inner().member)?;
@@ -73,13 +73,13 @@ impl Admin for AdminService {
         Ok(Response::new(ClearBlameResponse { records }))
     }
 
-    async fn get_refusals(&self, request: Request<GetRefusalsRequest>) -> Answer<Refusals> {
+    async fn get_refusals(&self, request: Request<GetRefusalsRequest>) -> GrpcResult<Refusals> {
         self.gate.operator(&request)?;
         let refusals = self.own.contact.witness.refusals();
         Ok(Response::new(Refusals { refusals: refusals.iter().map(misbehavior::refusal).collect() }))
     }
 
-    async fn step_down(&self, request: Request<StepDownRequest>) -> Answer<StepDownResponse> {
+    async fn step_down(&self, request: Request<StepDownRequest>) -> GrpcResult<StepDownResponse> {
         let by = self.gate.operator_alone(&request)?;
         let rest = Duration::from_millis(request.into_inner().rest_millis).min(REST);
         let raft = self.own.contact.consensus.status();
@@ -96,7 +96,7 @@ impl Admin for AdminService {
         Ok(Response::new(StepDownResponse { term: raft.term }))
     }
 
-    async fn transfer_lead(&self, request: Request<TransferLeadRequest>) -> Answer<TransferLeadResponse> {
+    async fn transfer_lead(&self, request: Request<TransferLeadRequest>) -> GrpcResult<TransferLeadResponse> {
         let by = self.gate.operator_alone(&request)?;
         let TransferLeadRequest { successor, rest_millis } = request.into_inner();
         let rest = Duration::from_millis(rest_millis).min(REST);
@@ -119,7 +119,7 @@ impl Admin for AdminService {
         Ok(Response::new(TransferLeadResponse { term: consensus.term() }))
     }
 
-    async fn set_drained(&self, request: Request<SetDrainedRequest>) -> Answer<Drained> {
+    async fn set_drained(&self, request: Request<SetDrainedRequest>) -> GrpcResult<Drained> {
         let by = self.gate.operator_alone(&request)?;
         let drained = request.into_inner().drained;
         if drained != self.own.contact.drain.is_drained() {
@@ -137,7 +137,7 @@ impl Admin for AdminService {
         }))
     }
 
-    async fn open_share(&self, request: Request<OpenShareRequest>) -> Answer<OpenShareResponse> {
+    async fn open_share(&self, request: Request<OpenShareRequest>) -> GrpcResult<OpenShareResponse> {
         self.gate.operator_or(&request, self.index)?;
         let typed = Zeroizing::new(request.into_inner().passphrase);
         let passphrase = if typed.is_empty() {
@@ -155,7 +155,7 @@ impl Admin for AdminService {
         Ok(Response::new(OpenShareResponse {}))
     }
 
-    async fn close_share(&self, request: Request<CloseShareRequest>) -> Answer<CloseShareResponse> {
+    async fn close_share(&self, request: Request<CloseShareRequest>) -> GrpcResult<CloseShareResponse> {
         self.gate.operator_or(&request, self.index)?;
         let witness = self.own.contact.witness.clone();
         let closed = alone(&self.opening, move || witness.close_share()).await?;
@@ -163,7 +163,7 @@ impl Admin for AdminService {
         Ok(Response::new(CloseShareResponse {}))
     }
 
-    async fn reload_tls(&self, request: Request<ReloadTlsRequest>) -> Answer<ReloadTlsResponse> {
+    async fn reload_tls(&self, request: Request<ReloadTlsRequest>) -> GrpcResult<ReloadTlsResponse> {
         self.gate.operator_or(&request, self.index)?;
         let reloaded = self.own.tls.reload();
         let not_after =
@@ -174,14 +174,14 @@ impl Admin for AdminService {
     async fn acknowledge_alarm(
         &self,
         request: Request<AcknowledgeAlarmRequest>,
-    ) -> Answer<AcknowledgeAlarmResponse> {
+    ) -> GrpcResult<AcknowledgeAlarmResponse> {
         alarms::acknowledge(&self.gate, &self.own, request).await
     }
 
     async fn revoke_certificate(
         &self,
         request: Request<RevokeCertificateRequest>,
-    ) -> Answer<RevokeCertificateResponse> {
+    ) -> GrpcResult<RevokeCertificateResponse> {
         self.gate.operator(&request)?;
         revocation::revoke(&self.own.contact, request.into_inner().revocation).await?;
         Ok(Response::new(RevokeCertificateResponse {}))
@@ -190,19 +190,19 @@ impl Admin for AdminService {
     async fn list_revocations(
         &self,
         request: Request<ListRevocationsRequest>,
-    ) -> Answer<ListRevocationsResponse> {
+    ) -> GrpcResult<ListRevocationsResponse> {
         self.gate.operator(&request)?;
         let revocations = self.own.contact.ledger.revocations().map_err(error::internal)?;
         Ok(Response::new(ListRevocationsResponse { revocations }))
     }
 
-    async fn raise_level(&self, request: Request<RaiseLevelRequest>) -> Answer<RaiseLevelResponse> {
+    async fn raise_level(&self, request: Request<RaiseLevelRequest>) -> GrpcResult<RaiseLevelResponse> {
         self.gate.operator(&request)?;
         let level = feature_level::raise(&self.own.contact, request.into_inner().upgrade).await?;
         Ok(Response::new(RaiseLevelResponse { level: level.get().into() }))
     }
 
-    async fn set_log_filter(&self, request: Request<SetLogFilterRequest>) -> Answer<LogFilter> {
+    async fn set_log_filter(&self, request: Request<SetLogFilterRequest>) -> GrpcResult<LogFilter> {
         self.gate.operator_or(&request, self.index)?;
         let filter = log_output::filter().ok_or_else(|| {
             error::unavailable(

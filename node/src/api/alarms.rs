@@ -4,11 +4,11 @@ use fairpost_api::v1::{AcknowledgeAlarmRequest, AcknowledgeAlarmResponse};
 use tonic::{Request, Response};
 
 use super::auth::Authenticator;
-use super::error::Answer;
+use super::error::GrpcResult;
 use super::{error, misbehavior};
 use crate::host::clock;
 use crate::telemetry::LocalStatus;
-use crate::telemetry::acknowledgements::Acknowledgement;
+use crate::telemetry::alarm_acknowledgements::Acknowledgement;
 use crate::telemetry::cluster_health::Kind;
 
 /// The longest comment, in characters.
@@ -19,7 +19,7 @@ pub(super) async fn acknowledge(
     gate: &Authenticator,
     own: &LocalStatus,
     request: Request<AcknowledgeAlarmRequest>,
-) -> Answer<AcknowledgeAlarmResponse> {
+) -> GrpcResult<AcknowledgeAlarmResponse> {
     let by = gate.operator_alone(&request)?;
     let AcknowledgeAlarmRequest { member, alarm, until_millis, comment } = request.into_inner();
     let kind = Kind::parse(&alarm).ok_or_else(|| {

@@ -19,7 +19,7 @@ use tonic::codegen::{BoxFuture, Service, http};
 use tonic::{Code, Status};
 use tower::Layer;
 
-use super::http_body_inspection::{BodyPart, seen};
+use super::http_body_inspection::{BodyFramePoll, seen};
 
 /// What is counted for services and methods that are not served here.
 const OTHER: &str = "other";
@@ -208,7 +208,7 @@ struct Call {
 
 impl Call {
     /// Its trailers say how it has ended.
-    fn see(&mut self, part: &BodyPart) {
+    fn see(&mut self, part: &BodyFramePoll) {
         match part {
             Poll::Ready(Some(Ok(frame))) => {
                 if let Some(code) = frame.trailers_ref().and_then(code_in) {

@@ -8,23 +8,23 @@ use fairpost_proto::trust::Trust;
 use tokio::sync::watch;
 use tonic::{Request, Response};
 
-use super::error::Answer;
+use super::error::GrpcResult;
 use crate::host::clock;
 
 pub struct ClusterService {
     pub name: String,
     /// The newest that this node knows.
     pub trust: watch::Receiver<Arc<Trust>>,
-    pub engines: super::epoch_routing::EnginesByEpoch,
+    pub engines: super::epoch_routing::EpochRoutingTable,
 }
 
 #[tonic::async_trait]
 impl Cluster for ClusterService {
-    async fn get_trust(&self, _: Request<GetTrustRequest>) -> Answer<GetTrustResponse> {
+    async fn get_trust(&self, _: Request<GetTrustRequest>) -> GrpcResult<GetTrustResponse> {
         Ok(Response::new(GetTrustResponse { trust: self.trust.borrow().to_bytes() }))
     }
 
-    async fn get_node(&self, _: Request<GetNodeRequest>) -> Answer<GetNodeResponse> {
+    async fn get_node(&self, _: Request<GetNodeRequest>) -> GrpcResult<GetNodeResponse> {
         Ok(Response::new(GetNodeResponse {
             name: self.name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -30,24 +30,24 @@ use super::auth::Authenticator;
 use super::exchange::ExchangeService;
 use super::{audit, error};
 use crate::coordinator::RequestCoordinator;
-use crate::reconfiguration::change_driver::ChangeDriver;
+use crate::reconfiguration::driver::ReconfigurationDriver;
 use crate::reconfiguration::joining::JoiningServer;
 use crate::telemetry::Gauges;
 
 /// An engine whose epoch has begun.
-pub struct ActiveEngine {
+pub struct RunningEpochServices {
     pub port: u16,
     pub gate: Authenticator,
     pub contact: RequestCoordinator,
-    pub member: Arc<ChangeDriver>,
+    pub member: Arc<ReconfigurationDriver>,
     pub exchange: ExchangeService,
-    pub audit: audit::AuditSource,
+    pub audit: audit::AuditDataSources,
     /// The services that exist once for each epoch.
     pub routes: Routes,
     pub gauges: Gauges,
 }
 
-impl ActiveEngine {
+impl RunningEpochServices {
     pub fn epoch(&self) -> u32 {
         self.contact.view.epoch()
     }
@@ -66,11 +66,11 @@ pub struct PendingEpoch {
 
 /// Clones are the same.
 #[derive(Clone, Default)]
-pub struct EnginesByEpoch(Arc<RwLock<All>>);
+pub struct EpochRoutingTable(Arc<RwLock<All>>);
 
 #[derive(Default)]
 struct All {
-    serving: BTreeMap<u32, Arc<ActiveEngine>>,
+    serving: BTreeMap<u32, Arc<RunningEpochServices>>,
     pending: Option<PendingEpoch>,
 }
 
@@ -91,8 +91,8 @@ pub(super) fn named_epoch(headers: &http::HeaderMap) -> Result<Option<u32>, Stat
     headers.get(FOR_EPOCH).map(|value| parse(value).ok_or_else(malformed)).transpose()
 }
 
-impl EnginesByEpoch {
-    pub fn add(&self, serving: Arc<ActiveEngine>) {
+impl EpochRoutingTable {
+    pub fn add(&self, serving: Arc<RunningEpochServices>) {
         self.0.write().serving.insert(serving.epoch(), serving);
     }
 
@@ -108,21 +108,21 @@ impl EnginesByEpoch {
         self.0.read().pending.clone()
     }
 
-    pub fn get(&self, epoch: u32) -> Option<Arc<ActiveEngine>> {
+    pub fn get(&self, epoch: u32) -> Option<Arc<RunningEpochServices>> {
         self.0.read().serving.get(&epoch).cloned()
     }
 
-    pub fn newest(&self) -> Option<Arc<ActiveEngine>> {
+    pub fn newest(&self) -> Option<Arc<RunningEpochServices>> {
         self.0.read().serving.values().next_back().cloned()
     }
 
     /// The newest first.
-    pub fn all(&self) -> Vec<Arc<ActiveEngine>> {
+    pub fn all(&self) -> Vec<Arc<RunningEpochServices>> {
         self.0.read().serving.values().rev().cloned().collect()
     }
 
     /// The engine that this call is for.
-    pub(super) fn of<T>(&self, request: &Request<T>) -> Result<Arc<ActiveEngine>, Status> {
+    pub(super) fn of<T>(&self, request: &Request<T>) -> Result<Arc<RunningEpochServices>, Status> {
         self.select(request.metadata().as_ref(), request.extensions())
     }
 
@@ -130,7 +130,7 @@ impl EnginesByEpoch {
         &self,
         headers: &http::HeaderMap,
         extensions: &http::Extensions,
-    ) -> Result<Arc<ActiveEngine>, Status> {
+    ) -> Result<Arc<RunningEpochServices>, Status> {
         if let Some(epoch) = named_epoch(headers)? {
             return self.get(epoch).ok_or_else(|| {
                 error::unavailable(format!(
@@ -151,7 +151,7 @@ impl EnginesByEpoch {
     }
 }
 
-pub struct PerEpochService<S>(EnginesByEpoch, PhantomData<fn() -> S>);
+pub struct PerEpochService<S>(EpochRoutingTable, PhantomData<fn() -> S>);
 
 impl<S> Clone for PerEpochService<S> {
     fn clone(&self) -> Self {

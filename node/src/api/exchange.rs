@@ -33,11 +33,11 @@ use super::admission::concurrency_window::{AdmissionPermit, Rejection};
 use super::admission::layer::InFlightRequestPermit;
 use super::admission::{Admission, Client, ClientId, WorkPermit};
 use super::coordinator::{RequestCoordinator, VerifiedRequest};
-use super::error::{self, Answer};
+use super::error::{self, GrpcResult};
 use super::watch::Watchers;
 use crate::host::clock;
 use crate::host::trace_spans::{TARGET, step};
-use crate::ledger::{DecidedMailRecord, DecidedMailStatus};
+use crate::ledger::{DecidedMailRecord, RecordedMailOutcome};
 use crate::signing;
 use crate::store::VerifiedVerdictSignature;
 
@@ -205,7 +205,7 @@ impl ExchangeService {
         method: Method,
         verdict: Verdict,
         request: Request<PartyRequest>,
-    ) -> Answer<Outcome> {
+    ) -> GrpcResult<Outcome> {
         let limit = request_timeout(&request, self.limit);
         let span = tracing::debug_span!(target: TARGET, "submit", %verdict, exchange = Empty);
         let work = async {
@@ -279,7 +279,7 @@ impl ExchangeService {
         }
     }
 
-    fn with_evidence(&self, stands: &DecidedMailStatus) -> Result<DecidedMailRecord, Status> {
+    fn with_evidence(&self, stands: &RecordedMailOutcome) -> Result<DecidedMailRecord, Status> {
         self.contact.ledger.with_evidence(stands).map_err(error::internal)
     }
 
@@ -331,19 +331,19 @@ impl ExchangeService {
 
 #[tonic::async_trait]
 impl Service for ExchangeService {
-    async fn redeem(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
+    async fn redeem(&self, request: Request<PartyRequest>) -> GrpcResult<Outcome> {
         self.submit(Method::Redeem, Verdict::Released, request).await
     }
 
-    async fn withdraw(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
+    async fn withdraw(&self, request: Request<PartyRequest>) -> GrpcResult<Outcome> {
         self.submit(Method::Withdraw, Verdict::Withdrawn, request).await
     }
 
-    async fn refuse(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
+    async fn refuse(&self, request: Request<PartyRequest>) -> GrpcResult<Outcome> {
         self.submit(Method::Refuse, Verdict::Refused, request).await
     }
 
-    async fn get_status(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
+    async fn get_status(&self, request: Request<PartyRequest>) -> GrpcResult<Outcome> {
         let limit = request_timeout(&request, self.limit);
         within(limit, async {
             let taken = self.admit_query(Method::Status, request).await?;
@@ -354,7 +354,7 @@ impl Service for ExchangeService {
 
     type WatchStream = BoxStream<'static, Result<Outcome, Status>>;
 
-    async fn watch(&self, request: Request<PartyRequest>) -> Answer<Self::WatchStream> {
+    async fn watch(&self, request: Request<PartyRequest>) -> GrpcResult<Self::WatchStream> {
         let limit = request_timeout(&request, self.limit);
         within(limit, async {
             let arrival = request.extensions().get::<InFlightRequestPermit>().cloned();
@@ -365,7 +365,7 @@ impl Service for ExchangeService {
         .await
     }
 
-    async fn get_proof(&self, request: Request<PartyRequest>) -> Answer<ProofParts> {
+    async fn get_proof(&self, request: Request<PartyRequest>) -> GrpcResult<ProofParts> {
         let limit = request_timeout(&request, self.limit);
         within(limit, async {
             let taken = self.admit_query(Method::Proof, request).await?;
@@ -397,7 +397,7 @@ impl Service for ExchangeService {
         .await
     }
 
-    async fn confirm_posting(&self, request: Request<PartyRequest>) -> Answer<PostingParts> {
+    async fn confirm_posting(&self, request: Request<PartyRequest>) -> GrpcResult<PostingParts> {
         let limit = request_timeout(&request, self.limit);
         within(limit, async {
             let taken = self.admit_query(Method::Status, request).await?;
@@ -406,7 +406,7 @@ impl Service for ExchangeService {
         .await
     }
 
-    async fn get_share(&self, request: Request<PartyRequest>) -> Answer<ShareParts> {
+    async fn get_share(&self, request: Request<PartyRequest>) -> GrpcResult<ShareParts> {
         // Released clients ask every member for shares while their receipt is being shed.
         if self.admission.window.is_full()
             && let Some(terms) = claimed_terms(request.get_ref())
@@ -482,7 +482,7 @@ pub(super) fn outcome(decided: Option<(DecidedMailRecord, VerifiedVerdictSignatu
     }
 }
 
-async fn within<T>(limit: Duration, work: impl Future<Output = Answer<T>>) -> Answer<T> {
+async fn within<T>(limit: Duration, work: impl Future<Output = GrpcResult<T>>) -> GrpcResult<T> {
     match tokio::time::timeout(limit, work).await {
         Ok(answer) => answer,
         Err(_) => Err(error::deadline(limit)),

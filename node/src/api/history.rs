@@ -17,9 +17,9 @@ use tonic::{Request, Response, Status};
 use tracing::info;
 
 use super::audit::export::{self, PIECE};
-use super::audit::past_epochs::PastExport;
+use super::audit::past_epochs::PastEpochLogExport;
 use super::auth::Authenticator;
-use super::error::{self, Answer};
+use super::error::{self, GrpcResult};
 use crate::history_replication;
 use crate::host::fair_semaphore::off_thread;
 
@@ -57,28 +57,28 @@ impl HistoryService {
 
 #[tonic::async_trait]
 impl History for HistoryService {
-    async fn get_holdings(&self, request: Request<GetHoldingsRequest>) -> Answer<Holdings> {
+    async fn get_holdings(&self, request: Request<GetHoldingsRequest>) -> GrpcResult<Holdings> {
         self.gate.operator(&request)?;
         Ok(Response::new(self.history.holdings()))
     }
 
     type ExportLogStream = BoxStream<'static, Result<ExportEvidenceResponse, Status>>;
 
-    async fn export_log(&self, request: Request<ExportLogRequest>) -> Answer<Self::ExportLogStream> {
+    async fn export_log(&self, request: Request<ExportLogRequest>) -> GrpcResult<Self::ExportLogStream> {
         let (caller, place) = self.enter(&request)?;
         let ExportLogRequest { epoch, after_sequence } = request.into_inner();
         info!(%caller, epoch, after_sequence, "a member is fetching the log of a past epoch (an earlier cluster \
             configuration)");
         let (history, asked) =
             (self.history.clone(), ExportEvidenceRequest { after_sequence, ..Default::default() });
-        let export = spawn_blocking(move || PastExport::begin(history, epoch, &asked)).await;
+        let export = spawn_blocking(move || PastEpochLogExport::begin(history, epoch, &asked)).await;
         Ok(Response::new(export::stream(export.map_err(error::internal)??, place, self.halted.clone())))
     }
 
     async fn list_verdict_records(
         &self,
         request: Request<ListVerdictRecordsRequest>,
-    ) -> Answer<ListVerdictRecordsResponse> {
+    ) -> GrpcResult<ListVerdictRecordsResponse> {
         let (caller, place) = self.enter(&request)?;
         let (ListVerdictRecordsRequest { epoch, cursor }, history) =
             (request.into_inner(), self.history.clone());

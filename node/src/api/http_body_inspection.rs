@@ -9,10 +9,13 @@ use tonic::body::Body;
 use tonic::codegen::Bytes;
 
 /// What comes next of a body.
-pub(super) type BodyPart = Poll<Option<Result<Frame<Bytes>, Status>>>;
+pub(super) type BodyFramePoll = Poll<Option<Result<Frame<Bytes>, Status>>>;
 
 /// This body, each part of which goes through `see`, with whether it was the last. What `see` holds is there as long as the body.
-pub(super) fn seen(body: Body, see: impl FnMut(BodyPart, bool) -> BodyPart + Send + Unpin + 'static) -> Body {
+pub(super) fn seen(
+    body: Body,
+    see: impl FnMut(BodyFramePoll, bool) -> BodyFramePoll + Send + Unpin + 'static,
+) -> Body {
     Body::new(Seen { body, see })
 }
 
@@ -21,11 +24,11 @@ struct Seen<F> {
     see: F,
 }
 
-impl<F: FnMut(BodyPart, bool) -> BodyPart + Unpin> http_body::Body for Seen<F> {
+impl<F: FnMut(BodyFramePoll, bool) -> BodyFramePoll + Unpin> http_body::Body for Seen<F> {
     type Data = Bytes;
     type Error = Status;
 
-    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> BodyPart {
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> BodyFramePoll {
         let part = Pin::new(&mut self.body).poll_frame(context);
         let is_last = self.body.is_end_stream();
         (self.see)(part, is_last)

@@ -7,7 +7,7 @@ use metrics::{counter, describe_counter, describe_gauge, gauge};
 use tokio::time::sleep_until;
 
 use super::admission::Admission;
-use super::admission::layer::ArrivalLimiter;
+use super::admission::layer::InFlightRequestLimiter;
 use crate::host::ticker;
 
 /// How often gauges of queues are brought up to date.
@@ -72,7 +72,7 @@ pub fn describe() {
 /// Tells, for ever, how full this node is.
 pub async fn sample(
     connections: ConnectionCounts,
-    arrivals: ArrivalLimiter,
+    arrivals: InFlightRequestLimiter,
     admission: std::sync::Arc<Admission>,
 ) {
     loop {

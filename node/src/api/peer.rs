@@ -26,19 +26,19 @@ use tracing::{Instrument as _, Span, debug_span};
 use super::admission::Admission;
 use super::auth::Authenticator;
 use super::coordinator::RequestCoordinator;
-use super::error::{self, Answer};
+use super::error::{self, GrpcResult};
 use super::exchange::limit;
 use crate::consensus::{LogComparison, MAX_SUSPICIONS, PeerLogPosition, sequencer};
 use crate::host::shutdown::halted;
 use crate::host::trace_spans::{self, TARGET, step};
-use crate::ledger::{DecidedMailStatus, DecidingEpoch, voting_round};
+use crate::ledger::{EpochResponsibleForMail, RecordedMailOutcome, voting_round};
 use crate::members::wire::{
     self, HEADS, OLD, acknowledgement, ballot_vote, bounded, received, received_bundle,
 };
 use crate::members::{LogResetStatus, VoteReceiver};
 use crate::messages::ReceivedVote;
 use crate::messages::quorum_certificate::OWN;
-use crate::recovery::fork::equivocation::EntryHeaders;
+use crate::recovery::log_fork::equivocation::EntryHeaders;
 use crate::recovery::log_reset;
 use crate::signing::{self, Handle};
 use crate::store::{self, VerifiedVerdictSignature};
@@ -126,7 +126,7 @@ impl PeerService {
 
 #[tonic::async_trait]
 impl Peer for PeerService {
-    async fn forward(&self, request: Request<ForwardRequest>) -> Answer<ForwardResponse> {
+    async fn forward(&self, request: Request<ForwardRequest>) -> GrpcResult<ForwardResponse> {
         let (member, _place) = self.caller(&request)?;
         self.contact.space.check()?;
         let parents = trace_spans::attached(request.metadata());
@@ -140,7 +140,7 @@ impl Peer for PeerService {
             .map_err(|fault| error::bad_field("commands", "malformed", fault.to_string()))?;
         // Whoever was away while this epoch ended may not know that yet, and is not to vote for what the next one decides.
         let tenure = self.contact.ledger.tenure();
-        let of_next = |command: &Command| matches!(command, Command::Party(demand) if tenure.owner_of(&demand.nro) == DecidingEpoch::Next);
+        let of_next = |command: &Command| matches!(command, Command::Party(demand) if tenure.owner_of(&demand.nro) == EpochResponsibleForMail::Next);
         if tenure.ends().is_some() && commands.iter().any(of_next) {
             return Err(error::unavailable(
                 "a reconfiguration has moved this mail to the cluster's new members, so the old ones cannot decide \
@@ -159,7 +159,7 @@ impl Peer for PeerService {
         Ok(Response::new(ForwardResponse { results: ordered.map_err(unordered)? }))
     }
 
-    async fn suspect(&self, request: Request<SuspectRequest>) -> Answer<SuspectResponse> {
+    async fn suspect(&self, request: Request<SuspectRequest>) -> GrpcResult<SuspectResponse> {
         let (member, _place) = self.caller(&request)?;
         let SuspectRequest { suspicions, command } = request.into_inner();
         bounded("suspicions", suspicions.len(), MAX_SUSPICIONS)?;
@@ -181,7 +181,10 @@ impl Peer for PeerService {
         Ok(Response::new(SuspectResponse {}))
     }
 
-    async fn cast_votes(&self, request: Request<Streaming<CastVotesRequest>>) -> Answer<CastVotesResponse> {
+    async fn cast_votes(
+        &self,
+        request: Request<Streaming<CastVotesRequest>>,
+    ) -> GrpcResult<CastVotesResponse> {
         let (member, _place) = self.caller(&request)?;
         let mut stop = self.halted.clone();
         let mut messages = pin!(request.into_inner().take_until(halted(&mut stop)));
@@ -197,7 +200,7 @@ impl Peer for PeerService {
         Ok(Response::new(CastVotesResponse {}))
     }
 
-    async fn get_votes(&self, request: Request<GetVotesRequest>) -> Answer<GetVotesResponse> {
+    async fn get_votes(&self, request: Request<GetVotesRequest>) -> GrpcResult<GetVotesResponse> {
         let (member, _place) = self.caller(&request)?;
         let GetVotesRequest { sequences, position, last, history } = request.into_inner();
         bounded("sequences", sequences.len(), MOST)?;
@@ -230,7 +233,7 @@ impl Peer for PeerService {
         }))
     }
 
-    async fn get_statement(&self, request: Request<GetStatementRequest>) -> Answer<GetStatementResponse> {
+    async fn get_statement(&self, request: Request<GetStatementRequest>) -> GrpcResult<GetStatementResponse> {
         let (_, _place) = self.caller(&request)?;
         let GetStatementRequest { exchange, round } = request.into_inner();
         let exchange = wire::exchange(&exchange)?;
@@ -250,7 +253,7 @@ impl Peer for PeerService {
         }))
     }
 
-    async fn get_newest(&self, request: Request<GetNewestRequest>) -> Answer<GetNewestResponse> {
+    async fn get_newest(&self, request: Request<GetNewestRequest>) -> GrpcResult<GetNewestResponse> {
         let (member, _place) = self.caller(&request)?;
         Ok(Response::new(GetNewestResponse {
             newest: self.contact.witness.newest(member).unwrap_or_default(),
@@ -260,7 +263,7 @@ impl Peer for PeerService {
     async fn compare_entries(
         &self,
         request: Request<CompareEntriesRequest>,
-    ) -> Answer<CompareEntriesResponse> {
+    ) -> GrpcResult<CompareEntriesResponse> {
         let (member, _place) = self.caller(&request)?;
         let heads = request.into_inner().heads;
         bounded("heads", heads.len(), HEADS)?;
@@ -276,7 +279,7 @@ impl Peer for PeerService {
         Ok(Response::new(CompareEntriesResponse { heads }))
     }
 
-    async fn heal(&self, request: Request<HealRequest>) -> Answer<HealResponse> {
+    async fn heal(&self, request: Request<HealRequest>) -> GrpcResult<HealResponse> {
         let (member, _place) = self.caller(&request)?;
         let HealRequest { era, call, start } = request.into_inner();
         let told = self.healing.answer(member, LogResetStatus { era, call, start }).await;
@@ -290,7 +293,7 @@ impl Peer for PeerService {
         Ok(Response::new(HealResponse { era, call, start }))
     }
 
-    async fn hand_over(&self, request: Request<HandOverRequest>) -> Answer<HandOverResponse> {
+    async fn hand_over(&self, request: Request<HandOverRequest>) -> GrpcResult<HandOverResponse> {
         let (member, _place) = self.caller(&request)?;
         if let Some(reason) = self.contact.witness.closed_because() {
             return Err(error::unavailable(reason));
@@ -310,7 +313,7 @@ impl Peer for PeerService {
 
     type GetSharesStream = BoxStream<'static, Result<GetSharesResponse, Status>>;
 
-    async fn get_shares(&self, request: Request<GetSharesRequest>) -> Answer<Self::GetSharesStream> {
+    async fn get_shares(&self, request: Request<GetSharesRequest>) -> GrpcResult<Self::GetSharesStream> {
         let (member, place) = self.caller(&request)?;
         // An answer must be on its way before the caller gives up.
         let wait = limit(&request, LONGEST_WAIT) * 9 / 10;
@@ -385,7 +388,7 @@ enum Ready {
     /// Its token, whatever this node has promised.
     Decided(Verdict, VerifiedVerdictSignature),
     /// A share: it is certified.
-    Certified(DecidedMailStatus),
+    Certified(RecordedMailOutcome),
     /// Perhaps a share, on a certificate that was handed over, or on the own one.
     Handed,
     /// Nothing, in all the time that there was.

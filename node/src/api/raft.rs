@@ -34,7 +34,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::auth::Authenticator;
-use super::error::Answer;
+use super::error::GrpcResult;
 use crate::consensus::message_filter::Violation;
 use crate::consensus::transport::{Error, Transport};
 use crate::consensus::{self, Member};
@@ -44,7 +44,8 @@ use crate::members::calls::{self, connect, consensus_client};
 use crate::telemetry::cluster_health::explain;
 
 /// Whose messages were refused, and by which rule.
-type Refusals = LogThrottle<(u64, Discriminant<consensus::Refusal>, Option<Discriminant<Violation>>)>;
+type Refusals =
+    LogThrottle<(u64, Discriminant<consensus::PeerMessageError>, Option<Discriminant<Violation>>)>;
 
 pub struct RaftService {
     gate: Authenticator,
@@ -85,7 +86,7 @@ impl RaftService {
 impl Consensus for RaftService {
     type AppendStream = BoxStream<'static, Result<RaftMessage, Status>>;
 
-    async fn append(&self, request: Request<Streaming<RaftMessage>>) -> Answer<Self::AppendStream> {
+    async fn append(&self, request: Request<Streaming<RaftMessage>>) -> GrpcResult<Self::AppendStream> {
         let from = self.caller(&request)?;
         let (consensus, refusals) = (self.consensus.clone(), Arc::clone(&self.refusals));
         let mut stop = self.halted.clone();
@@ -100,35 +101,35 @@ impl Consensus for RaftService {
         Ok(Response::new(answers.boxed()))
     }
 
-    async fn vote(&self, request: Request<RaftMessage>) -> Answer<RaftMessage> {
+    async fn vote(&self, request: Request<RaftMessage>) -> GrpcResult<RaftMessage> {
         let from = self.caller(&request)?;
         let body = request.into_inner().body.into();
         let answered = Box::pin(self.consensus.vote(from, body)).await;
         answer(&self.refusals, from, answered).map(Response::new)
     }
 
-    async fn pre_vote(&self, request: Request<RaftMessage>) -> Answer<RaftMessage> {
+    async fn pre_vote(&self, request: Request<RaftMessage>) -> GrpcResult<RaftMessage> {
         let from = self.caller(&request)?;
         let body = request.into_inner().body.into();
         let answered = Box::pin(self.consensus.pre_vote(from, body)).await;
         answer(&self.refusals, from, answered).map(Response::new)
     }
 
-    async fn take_lead(&self, request: Request<RaftMessage>) -> Answer<RaftMessage> {
+    async fn take_lead(&self, request: Request<RaftMessage>) -> GrpcResult<RaftMessage> {
         let from = self.caller(&request)?;
         let body = request.into_inner().body.into();
         let answered = Box::pin(self.consensus.take_lead(from, body)).await;
         answer(&self.refusals, from, answered).map(Response::new)
     }
 
-    async fn held_snapshot(&self, request: Request<RaftMessage>) -> Answer<RaftMessage> {
+    async fn held_snapshot(&self, request: Request<RaftMessage>) -> GrpcResult<RaftMessage> {
         self.caller(&request)?;
         let consensus = self.consensus.clone();
         let held = tokio::task::spawn_blocking(move || consensus.held()).await;
         Ok(Response::new(message(held.unwrap_or_default())))
     }
 
-    async fn install_snapshot(&self, request: Request<Streaming<RaftMessage>>) -> Answer<RaftMessage> {
+    async fn install_snapshot(&self, request: Request<Streaming<RaftMessage>>) -> GrpcResult<RaftMessage> {
         let from = self.caller(&request)?;
         let chunks = request.into_inner().map(|chunk| chunk.map(|message| Bytes::from(message.body)));
         let answered = Box::pin(self.consensus.install_snapshot(from, chunks)).await;
@@ -139,14 +140,14 @@ impl Consensus for RaftService {
 fn answer(
     refusals: &Refusals,
     from: u64,
-    result: Result<Bytes, consensus::Refusal>,
+    result: Result<Bytes, consensus::PeerMessageError>,
 ) -> Result<RaftMessage, Status> {
     match result {
         Ok(body) => Ok(message(body)),
-        Err(consensus::Refusal::Fatal(problem)) => Err(Status::unavailable(problem)),
+        Err(consensus::PeerMessageError::Fatal(problem)) => Err(Status::unavailable(problem)),
         Err(refusal) => {
             let rule = match &refusal {
-                consensus::Refusal::Guarded(broken) => Some(discriminant(broken)),
+                consensus::PeerMessageError::Guarded(broken) => Some(discriminant(broken)),
                 _ => None,
             };
             let kind = (from, discriminant(&refusal), rule);

@@ -20,42 +20,42 @@ use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
 use super::auth::Authenticator;
-use super::epoch_routing::{ActiveEngine, EnginesByEpoch, PendingEpoch};
-use super::error::{self, Answer};
+use super::epoch_routing::{EpochRoutingTable, PendingEpoch, RunningEpochServices};
+use super::error::{self, GrpcResult};
 use crate::history_replication;
 use crate::host::background_work;
 use crate::host::keyed_lock::KeyedLock;
 use crate::keys::Passphrase;
-use crate::reconfiguration::change_driver::ChangeDriver;
-use crate::reconfiguration::epoch_files::ConfirmedConfig;
+use crate::reconfiguration::driver::ReconfigurationDriver;
+use crate::reconfiguration::epoch_files::ClusterSignedConfig;
 use crate::reconfiguration::handover::EpochHandover;
 use crate::reconfiguration::joining::{self, JoiningServer};
-use crate::reconfiguration::next_epoch::SharedEpochState;
-use crate::reconfiguration::sign_next_config::EndEpochRequester;
+use crate::reconfiguration::next_epoch::StateSharedAcrossEpochs;
+use crate::reconfiguration::sign_next_config::ReconfigurationInitiator;
 use crate::reconfiguration::{fetch_previous_epoch_votes, sign_next_config};
 
 const NOT_YET: &str = "this server's epoch (cluster configuration) has not begun yet";
 
-pub struct EpochService {
+pub struct ReconfigurationService {
     /// Admits whom any engine here admits.
     pub gate: Authenticator,
-    pub engines: EnginesByEpoch,
-    pub succession: Arc<SharedEpochState>,
+    pub engines: EpochRoutingTable,
+    pub succession: Arc<StateSharedAcrossEpochs>,
     pub history: history_replication::Handle,
     /// Every old member announces the next epoch at once. Those that announce the same trust take turns, so that it is
     /// verified only once.
     pub(crate) announcements: KeyedLock<Digest>,
 }
 
-impl EpochService {
+impl ReconfigurationService {
     /// The engine of the epoch that ends, for an operator.
-    fn ending<T>(&self, request: &Request<T>) -> Result<Arc<ChangeDriver>, Status> {
+    fn ending<T>(&self, request: &Request<T>) -> Result<Arc<ReconfigurationDriver>, Status> {
         self.gate.operator_alone(request)?;
         Ok(Arc::clone(&self.engines.of(request).map_err(|_| not_now(&NOT_YET))?.member))
     }
 
     /// The engine of the epoch that this change ends.
-    fn ended_by(&self, change: &ApprovedChange) -> Option<Arc<ActiveEngine>> {
+    fn ended_by(&self, change: &ApprovedChange) -> Option<Arc<RunningEpochServices>> {
         self.engines.get(change.change().epoch() - 1)
     }
 
@@ -120,15 +120,15 @@ async fn in_background<T: Send + 'static>(
 }
 
 #[tonic::async_trait]
-impl Epochs for EpochService {
-    async fn get_next_card(&self, request: Request<GetNextCardRequest>) -> Answer<GetNextCardResponse> {
+impl Epochs for ReconfigurationService {
+    async fn get_next_card(&self, request: Request<GetNextCardRequest>) -> GrpcResult<GetNextCardResponse> {
         let member = self.ending(&request)?;
         let card =
             off(move || member.successor.card(member.level()).map_err(|error| not_now(&error))).await?;
         Ok(Response::new(GetNextCardResponse { card }))
     }
 
-    async fn prepare_epoch(&self, request: Request<PrepareEpochRequest>) -> Answer<PrepareEpochResponse> {
+    async fn prepare_epoch(&self, request: Request<PrepareEpochRequest>) -> GrpcResult<PrepareEpochResponse> {
         let pending = self.engines.pending();
         let of_change = || pending.as_ref().map(|pending| pending.gate.operator_alone(&request));
         self.gate.operator_alone(&request).or_else(|refused| of_change().unwrap_or(Err(refused)))?;
@@ -151,7 +151,7 @@ impl Epochs for EpochService {
         Ok(Response::new(PrepareEpochResponse { runs }))
     }
 
-    async fn cancel_change(&self, request: Request<CancelChangeRequest>) -> Answer<CancelChangeResponse> {
+    async fn cancel_change(&self, request: Request<CancelChangeRequest>) -> GrpcResult<CancelChangeResponse> {
         let member = self.ending(&request)?;
         let change = Digest::from_slice(&request.into_inner().change);
         let change = change.ok_or_else(|| malformed("change", &"a digest must be 32 bytes long"))?;
@@ -166,7 +166,10 @@ impl Epochs for EpochService {
         Ok(Response::new(CancelChangeResponse { signed: signed.await? }))
     }
 
-    async fn open_old_share(&self, request: Request<OpenOldShareRequest>) -> Answer<OpenOldShareResponse> {
+    async fn open_old_share(
+        &self,
+        request: Request<OpenOldShareRequest>,
+    ) -> GrpcResult<OpenOldShareResponse> {
         let joining = self.joining(&request)?;
         let passphrase = Zeroizing::new(request.into_inner().passphrase);
         let passphrase = Passphrase::new(&passphrase).map_err(|error| malformed("passphrase", &error))?;
@@ -174,7 +177,7 @@ impl Epochs for EpochService {
         Ok(Response::new(OpenOldShareResponse {}))
     }
 
-    async fn reshare(&self, request: Request<ReshareRequest>) -> Answer<ReshareResponse> {
+    async fn reshare(&self, request: Request<ReshareRequest>) -> GrpcResult<ReshareResponse> {
         let (joining, transcript) = (self.joining(&request)?, request.into_inner().transcript);
         let said = in_background(move || {
             joining.reshare(&transcript).map_err(|error| malformed("transcript", &error))
@@ -183,7 +186,7 @@ impl Epochs for EpochService {
         Ok(Response::new(ReshareResponse { messages: said.messages, lost: said.lost.unwrap_or_default() }))
     }
 
-    async fn end_epoch(&self, request: Request<EndEpochRequest>) -> Answer<EndEpochResponse> {
+    async fn end_epoch(&self, request: Request<EndEpochRequest>) -> GrpcResult<EndEpochResponse> {
         if self.engines.newest().is_none() {
             return after_loss(self.joining(&request)?, request.into_inner()).await;
         }
@@ -199,7 +202,7 @@ impl Epochs for EpochService {
         let caller = engine
             .gate
             .operator(&request)?
-            .map_or(EndEpochRequester::Operator, |_| EndEpochRequester::Member);
+            .map_or(ReconfigurationInitiator::Operator, |_| ReconfigurationInitiator::Member);
         let (member, request) = (&engine.member, request.into_inner());
         let ends = Arc::clone(member);
         let given = in_background(move || {
@@ -217,7 +220,7 @@ impl Epochs for EpochService {
         Ok(Response::new(given.into()))
     }
 
-    async fn begin_epoch(&self, request: Request<BeginEpochRequest>) -> Answer<BeginEpochResponse> {
+    async fn begin_epoch(&self, request: Request<BeginEpochRequest>) -> GrpcResult<BeginEpochResponse> {
         let pending = self.engines.pending();
         let of_change = || pending.as_ref().map(|pending| pending.gate.operator(&request));
         self.gate.operator(&request).or_else(|refused| of_change().unwrap_or(Err(refused)))?;
@@ -226,7 +229,7 @@ impl Epochs for EpochService {
         let known = self.history.trust();
         let begun = in_background(move || {
             let trust = Trust::parse_update(&trust, &known).map_err(|error| malformed("trust", &error))?;
-            ConfirmedConfig::new(trust, starts).map_err(|error| malformed("starts", &error))
+            ClusterSignedConfig::new(trust, starts).map_err(|error| malformed("starts", &error))
         });
         let begun = begun.await?;
         let epoch = begun.trust.view().epoch();
@@ -248,7 +251,7 @@ impl Epochs for EpochService {
         Ok(Response::new(BeginEpochResponse {}))
     }
 
-    async fn get_claims(&self, request: Request<GetClaimsRequest>) -> Answer<GetClaimsResponse> {
+    async fn get_claims(&self, request: Request<GetClaimsRequest>) -> GrpcResult<GetClaimsResponse> {
         let (GetClaimsRequest { epoch, offset }, newest) = (*request.get_ref(), self.history.trust());
         let next = epoch.checked_add(1).and_then(|next| newest.view_of(next));
         Authenticator::new(next.unwrap_or(newest.view())).member(&request)?;
@@ -266,7 +269,7 @@ impl Epochs for EpochService {
         Ok(Response::new(GetClaimsResponse { size, piece }))
     }
 
-    async fn get_closing(&self, request: Request<GetClosingRequest>) -> Answer<GetClosingResponse> {
+    async fn get_closing(&self, request: Request<GetClosingRequest>) -> GrpcResult<GetClosingResponse> {
         let hand_over = self.handing_over(request.get_ref().epoch, &request)?;
         let exchange = ExchangeId::from_slice(&request.get_ref().exchange);
         let exchange = exchange.ok_or_else(|| malformed("exchange", &"an ID must be 32 bytes long"))?;
@@ -276,7 +279,7 @@ impl Epochs for EpochService {
     async fn list_exchange_ids(
         &self,
         request: Request<ListExchangeIdsRequest>,
-    ) -> Answer<ListExchangeIdsResponse> {
+    ) -> GrpcResult<ListExchangeIdsResponse> {
         let hand_over = self.handing_over(request.get_ref().epoch, &request)?;
         let closer = hand_over.closer().await?.clone();
         off(move || closer.list(request.get_ref(), hand_over.has_given_up_before())).await.map(Response::new)
@@ -284,7 +287,7 @@ impl Epochs for EpochService {
 }
 
 /// What a server of the next epoch signs if those before it are lost.
-async fn after_loss(joining: JoiningServer, request: EndEpochRequest) -> Answer<EndEpochResponse> {
+async fn after_loss(joining: JoiningServer, request: EndEpochRequest) -> GrpcResult<EndEpochResponse> {
     let signed = off(move || {
         let shares =
             NewShares::parse(&request.new_shares).map_err(|error| malformed("new_shares", &error))?;

@@ -12,7 +12,7 @@ use tracing::debug;
 
 use super::coordinator::RequestCoordinator;
 use super::error;
-use crate::ledger::DecidedMails as _;
+use crate::ledger::MailOutcomeLookup as _;
 
 /// How long to wait before a revocation is handed in again.
 const RETRY: Duration = Duration::from_millis(200);

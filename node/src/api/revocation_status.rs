@@ -5,17 +5,17 @@ use fairpost_api::v1::{GetRevokedRequest, GetRevokedResponse, RevokedCertificate
 use fairpost_proto::ids::{Digest, Timestamp};
 use tonic::{Request, Response};
 
-use super::epoch_routing::{EnginesByEpoch, not_begun};
-use super::error::{self, Answer};
-use crate::ledger::DecidedMails as _;
+use super::epoch_routing::{EpochRoutingTable, not_begun};
+use super::error::{self, GrpcResult};
+use crate::ledger::MailOutcomeLookup as _;
 
 pub struct RevocationsService {
-    pub engines: EnginesByEpoch,
+    pub engines: EpochRoutingTable,
 }
 
 #[tonic::async_trait]
 impl Revocations for RevocationsService {
-    async fn get_revoked(&self, request: Request<GetRevokedRequest>) -> Answer<GetRevokedResponse> {
+    async fn get_revoked(&self, request: Request<GetRevokedRequest>) -> GrpcResult<GetRevokedResponse> {
         let newest = self.engines.newest().ok_or_else(not_begun)?;
         let (ledger, mut revoked) = (&newest.contact.ledger, Vec::new());
         for certificate in request.into_inner().certificates {

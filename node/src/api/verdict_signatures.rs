@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 
 use super::admission::{Admission, Client};
 use super::auth::Authenticator;
-use super::error::{self, Answer};
+use super::error::{self, GrpcResult};
 use crate::members::wire::{exchange, token, token_copy};
 use crate::messages::{ReplicatedVerdictSignature, TOKENS};
 use crate::signing::verdict_signature_replication::Handle;
@@ -61,7 +61,7 @@ impl VerdictSignatureService {
 
 #[tonic::async_trait]
 impl Tokens for VerdictSignatureService {
-    async fn hand_in(&self, request: Request<HandInTokensRequest>) -> Answer<HandInTokensResponse> {
+    async fn hand_in(&self, request: Request<HandInTokensRequest>) -> GrpcResult<HandInTokensResponse> {
         let is_known = request.extensions().get::<ConnectInfo>().is_some_and(|info| info.peer.is_some());
         if !is_known {
             let client = Client::of(&request);
@@ -79,7 +79,7 @@ impl Tokens for VerdictSignatureService {
         Ok(Response::new(HandInTokensResponse {}))
     }
 
-    async fn get_tokens(&self, request: Request<GetTokensRequest>) -> Answer<GetTokensResponse> {
+    async fn get_tokens(&self, request: Request<GetTokensRequest>) -> GrpcResult<GetTokensResponse> {
         let member = self.gate.member(&request)?;
         let _place = self.calls.take(member).ok_or_else(busy)?;
         let exchanges = request.into_inner().exchanges;

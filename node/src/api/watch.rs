@@ -52,7 +52,7 @@ use super::exchange::outcome;
 use crate::config::Limits;
 use crate::host::clock;
 use crate::host::shutdown::halted;
-use crate::ledger::{DecidedMailRecord, DecidingEpoch, HandoverStage};
+use crate::ledger::{DecidedMailRecord, EpochHandoverStage, EpochResponsibleForMail};
 use crate::store::VerifiedVerdictSignature;
 
 /// How often undecided is said again.
@@ -247,8 +247,8 @@ async fn verdict(
 /// Waits until the exchange is left to the next epoch, of whose verdict nothing would be heard here.
 async fn handed_over(contact: &RequestCoordinator, admitted: &VerifiedRequest) {
     let tenure = contact.ledger.tenure();
-    tenure.reached(HandoverStage::is_final).await;
-    if tenure.owner_of(admitted.nro.bytes()) == DecidingEpoch::This {
+    tenure.reached(EpochHandoverStage::is_final).await;
+    if tenure.owner_of(admitted.nro.bytes()) == EpochResponsibleForMail::This {
         pending().await
     }
 }

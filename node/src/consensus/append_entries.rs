@@ -10,7 +10,7 @@ use tracing::warn;
 
 use super::apply_backlog;
 use super::equivocation::{self, EquivocationCallback};
-use super::handle::{Handle, Refusal, in_turn};
+use super::handle::{Handle, PeerMessageError, in_turn};
 use super::message::{self, AppendRequest, AppendResponse, MessageHeader};
 use super::message_filter;
 use super::types::Vote;
@@ -24,7 +24,7 @@ impl Handle {
     /// # Errors
     ///
     /// If the message is refused, or Raft has stopped.
-    pub async fn append_entries(&self, from: u64, request: Bytes) -> Result<Bytes, Refusal> {
+    pub async fn append_entries(&self, from: u64, request: Bytes) -> Result<Bytes, PeerMessageError> {
         let (front, request) = MessageHeader::split(request)?;
         let mut request: AppendRequest = message::decode(request)?;
         message_filter::check_append(from, &request)
@@ -69,7 +69,7 @@ impl Handle {
     async fn fitted(
         &self,
         request: AppendRequest,
-    ) -> Result<(AppendRequest, Option<AppendRequest>), Refusal> {
+    ) -> Result<(AppendRequest, Option<AppendRequest>), PeerMessageError> {
         if request.entries.is_empty() {
             return Ok((request, None));
         }
@@ -91,7 +91,7 @@ impl Handle {
     }
 
     /// Has Raft take a leader's message that all other rules let through.
-    async fn append(&self, from: u64, request: AppendRequest) -> Result<AppendResponse, Refusal> {
+    async fn append(&self, from: u64, request: AppendRequest) -> Result<AppendResponse, PeerMessageError> {
         // Nothing more is committed between the comparison and Raft, as by a snapshot.
         let turn = self.inner().appending.lock().await;
         let (_, committed) = self.standing().await?;
@@ -117,7 +117,7 @@ impl Handle {
                 self.contradict(false);
             }
         }
-        answer.map_err(|error| Refusal::Fatal(error.to_string()))
+        answer.map_err(|error| PeerMessageError::Fatal(error.to_string()))
     }
 
     fn contradict(&self, now: bool) {

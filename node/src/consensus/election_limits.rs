@@ -14,7 +14,7 @@
 //!   member has been leader or it has been quiet for a long time. Its own leadership does not reset the backoff, or it
 //!   could be elected and go silent repeatedly. Different voters' timers drift apart, and when every remaining vote is
 //!   needed they might not coincide for minutes. So a rejected candidate presents the grants that it has in this term,
-//!   and with `f + 1` of them, including an honest member's, it gets the vote (`vote_grants`).
+//!   and with `f + 1` of them, including an honest member's, it gets the vote (`signed_election_votes`).
 //!
 //! # Guarantees
 //!
@@ -83,14 +83,14 @@ impl HigherTermReports {
 }
 
 /// Who was given votes lately.
-pub(super) struct CandidateLimiter {
+pub(super) struct CandidateRateLimiter {
     /// The shortest and the longest time after which an election is called.
     election: (Duration, Duration),
     /// How often, and when last.
     given: BTreeMap<u64, (u32, Instant)>,
 }
 
-impl CandidateLimiter {
+impl CandidateRateLimiter {
     /// Where an honest candidate calls again after times between these.
     pub(super) const fn new(shortest: Duration, longest: Duration) -> Self {
         Self { election: (shortest, longest), given: BTreeMap::new() }
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn a_candidate_that_calls_too_often_waits() {
-        let (mut candidates, start) = (CandidateLimiter::new(ELECTION / 2, ELECTION), Instant::now());
+        let (mut candidates, start) = (CandidateRateLimiter::new(ELECTION / 2, ELECTION), Instant::now());
         let mut given = Vec::new();
         for hundredth in 0..5000_u32 {
             let now = start + ELECTION / 100 * hundredth;

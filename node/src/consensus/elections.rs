@@ -14,7 +14,7 @@
 //! - The candidate picks a term higher than those of all respondents. They may have spent their votes in failed
 //!   elections, and if a Byzantine member stays silent, the only member with the last entry may need all of them.
 //! - Pre-vote requests and responses carry clock readings, so a member with a wrong clock learns of it from all others
-//!   ([`clocks`](super::clocks)).
+//!   ([`clock_skew`](super::clock_skew)).
 //! - A member whose version has no PreVote counts as agreeing; its real vote then decides.
 //!
 //! On slow hosts these timeouts [back off](super::backoff), unless more than `f` members oppose the leader. A member
@@ -40,14 +40,14 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{debug, info};
 
 use super::backoff::MAX_FACTOR;
-use super::handle::{Handle, Refusal};
+use super::handle::{Handle, PeerMessageError};
 use super::message::{self, ElectionRequest, ElectionResponse, MessageHeader};
 use super::message_filter;
 use super::network::Network;
-use super::step_down::UnappliedTail;
+use super::step_down::UnappliedLogEntries;
 use super::transport::Transport;
 use super::types::{LogId, Vote};
-use super::{clocks, leader_transfer, metrics};
+use super::{clock_skew, leader_transfer, metrics};
 use crate::host::ticker;
 
 /// How many terms this node catches up with before it calls. Who lies could tell it of any.
@@ -74,7 +74,7 @@ impl Handle {
     /// # Errors
     ///
     /// If the message is refused, this node is [`recovering`](Self::recovering) or was set back, or Raft has stopped.
-    pub async fn vote(&self, from: u64, request: Bytes) -> Result<Bytes, Refusal> {
+    pub async fn vote(&self, from: u64, request: Bytes) -> Result<Bytes, PeerMessageError> {
         let (front, request) = MessageHeader::split(request)?;
         let request: ElectionRequest = message::decode(request)?;
         message_filter::check_vote(from, &request)?;
@@ -96,7 +96,7 @@ impl Handle {
             self.release_leader(&held, request.vote).await?;
         }
         let answer = Box::pin(self.raft().vote(request)).await;
-        let answer = answer.map_err(|error| Refusal::Fatal(error.to_string()))?;
+        let answer = answer.map_err(|error| PeerMessageError::Fatal(error.to_string()))?;
         if later && answer.vote_granted {
             self.inner().doubts.given(from);
         }
@@ -110,12 +110,12 @@ impl Handle {
     /// # Errors
     ///
     /// If the message is none that a candidate sends, or Raft has stopped.
-    pub async fn pre_vote(&self, from: u64, request: Bytes) -> Result<Bytes, Refusal> {
+    pub async fn pre_vote(&self, from: u64, request: Bytes) -> Result<Bytes, PeerMessageError> {
         let (front, request) = MessageHeader::split(request)?;
         let request: ElectionRequest = message::decode(request)?;
         message_filter::check_vote(from, &request)?;
         let admitted = match self.admit(from, &request, front.time, &Bytes::new()).await {
-            Err(Refusal::Fatal(problem)) => return Err(Refusal::Fatal(problem)),
+            Err(PeerMessageError::Fatal(problem)) => return Err(PeerMessageError::Fatal(problem)),
             Err(refusal) => {
                 // Whoever asks is told no, and what this node's clock shows.
                 debug!(from, %refusal, "rejected a member's pre-vote request");
@@ -142,16 +142,16 @@ impl Handle {
         request: &ElectionRequest,
         theirs: Timestamp,
         transfer: &Bytes,
-    ) -> Result<(Vote, bool), Refusal> {
+    ) -> Result<(Vote, bool), PeerMessageError> {
         let (held, _) = self.standing().await?;
         let (inner, term) = (self.inner(), request.vote.leader_id.term);
         message_filter::check_ahead(held.leader_id.term, term)?;
         inner.clocks.heard(from, theirs, None);
         if let Some(reason) = self.recovering() {
-            return Err(Refusal::Recovering(reason));
+            return Err(PeerMessageError::Recovering(reason));
         }
         if self.log().is_rolled_back() {
-            return Err(Refusal::SetBack);
+            return Err(PeerMessageError::SetBack);
         }
         inner.clocks.check_candidate(theirs)?;
         inner.doubts.check_candidate(from, term)?;
@@ -179,7 +179,7 @@ impl Handle {
         self.inner().backoff.lock().factor(std::time::Instant::now())
     }
 
-    pub(super) async fn followed_since(&self) -> Result<LastLeaderContact, Refusal> {
+    pub(super) async fn followed_since(&self) -> Result<LastLeaderContact, PeerMessageError> {
         self.read_state(|state| LastLeaderContact {
             vote: *state.vote_ref(),
             heard: state.vote_last_modified(),
@@ -193,7 +193,7 @@ impl Handle {
     }
 
     /// Why this node may not stand for election just now, if it may not.
-    pub(super) fn bars_from_lead(&self, tail: &mut UnappliedTail) -> Option<String> {
+    pub(super) fn bars_from_lead(&self, tail: &mut UnappliedLogEntries) -> Option<String> {
         let inner = self.inner();
         if self.is_resting() {
             return Some("this server was told to step down, or is shutting down".into());
@@ -217,7 +217,7 @@ pub(super) async fn run<T: Transport>(handle: Handle, network: Network<T>) {
 }
 
 async fn call_when_due<T: Transport>(handle: Handle, network: Network<T>) {
-    let mut tail = UnappliedTail::default();
+    let mut tail = UnappliedLogEntries::default();
     // When this node asked last, and how often in vain.
     let (mut asked, mut vain) = (Instant::now(), 0_u32);
     let mut has_called = false;
@@ -272,7 +272,7 @@ async fn silence<T: Transport>(
     let alone = handle.inner().grants.others(handle.id()).is_empty();
     let drawn = rand::thread_rng().gen_range(options.election_min..=options.election_max);
     let drawn = if alone { options.heartbeat } else { drawn };
-    let again = (options.heartbeat * (1 << vain.min(8))).min(options.election_max).min(clocks::FRESH / 2);
+    let again = (options.heartbeat * (1 << vain.min(8))).min(options.election_max).min(clock_skew::FRESH / 2);
     let (mut wake, mut after_pause) = (None, None);
     loop {
         let followed = handle.followed_since().await.ok()?;
@@ -299,7 +299,7 @@ async fn silence<T: Transport>(
         let mut next = due.min(now + drawn);
         if handle.inner().clocks.doubts(followed.vote.leader_id.node_id) {
             ask_clocks(handle, network, followed.vote).await;
-            next = next.min(Instant::now() + clocks::FRESH / 2);
+            next = next.min(Instant::now() + clock_skew::FRESH / 2);
         }
         wake = Some(next.max(Instant::now()));
         sleep_until(next).await;
@@ -329,10 +329,13 @@ async fn would_elect<T: Transport>(
         Some(latest)
     };
     let factor = handle.backoff(request.vote).max(vain.saturating_add(1).min(MAX_FACTOR));
-    timeout((handle.options().lease() * factor).min(clocks::FRESH / 2).max(handle.options().lease()), counted)
-        .await
-        .ok()
-        .flatten()
+    timeout(
+        (handle.options().lease() * factor).min(clock_skew::FRESH / 2).max(handle.options().lease()),
+        counted,
+    )
+    .await
+    .ok()
+    .flatten()
 }
 
 /// Has all others show their clocks, in a question that is no call: it names the term that is.

@@ -14,13 +14,13 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
-use super::election_limits::{CandidateLimiter, HigherTermReports};
+use super::election_limits::{CandidateRateLimiter, HigherTermReports};
 use super::handle::Handle;
-use super::leader_suspicion::{BanReason, Suspicions};
+use super::leader_suspicion::{LeaderComplaintTracker, LeadershipBanReason};
 use super::message_filter::Violation;
 use super::metrics;
+use super::signed_election_votes::VoterSet;
 use super::types::{LogId, Vote};
-use super::vote_grants::VoterSet;
 
 /// The most suspicions that are taken at a time: more than any view has members.
 pub const MAX_SUSPICIONS: usize = 64;
@@ -28,8 +28,8 @@ pub const MAX_SUSPICIONS: usize = 64;
 struct Inner {
     own: u64,
     electorate: VoterSet,
-    known: Mutex<Suspicions>,
-    candidates: Mutex<CandidateLimiter>,
+    known: Mutex<LeaderComplaintTracker>,
+    candidates: Mutex<CandidateRateLimiter>,
     claims: Mutex<HigherTermReports>,
     news: watch::Sender<()>,
 }
@@ -45,8 +45,8 @@ impl FailureDetector {
         Self(Arc::new(Inner {
             own,
             electorate,
-            known: Mutex::new(Suspicions::new(faulty, longest)),
-            candidates: Mutex::new(CandidateLimiter::new(shortest, longest)),
+            known: Mutex::new(LeaderComplaintTracker::new(faulty, longest)),
+            candidates: Mutex::new(CandidateRateLimiter::new(shortest, longest)),
             claims: Mutex::new(HigherTermReports::new(faulty, longest)),
             news: watch::Sender::new(()),
         }))
@@ -152,11 +152,11 @@ impl FailureDetector {
     }
 }
 
-fn refused(node: u64, term: u64, doubt: BanReason) -> Violation {
+fn refused(node: u64, term: u64, doubt: LeadershipBanReason) -> Violation {
     match doubt {
-        BanReason::Convicted => Violation::Convicted { node },
-        BanReason::Suspected { found } => Violation::Suspected { node, term, found },
-        BanReason::Dropped { left } => Violation::Dropped { node, left_millis: left.as_millis() },
+        LeadershipBanReason::Convicted => Violation::Convicted { node },
+        LeadershipBanReason::Suspected { found } => Violation::Suspected { node, term, found },
+        LeadershipBanReason::Dropped { left } => Violation::Dropped { node, left_millis: left.as_millis() },
     }
 }
 
@@ -282,7 +282,7 @@ impl Handle {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::consensus::vote_grants::tests::electorate;
+    use crate::consensus::signed_election_votes::tests::electorate;
 
     /// What node `by` of so many signs about the leader of this term.
     pub(in crate::consensus) fn suspicion(by: u64, size: u64, suspect: u64, term: u64) -> Vec<u8> {

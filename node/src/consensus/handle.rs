@@ -17,7 +17,7 @@ use tracing::error;
 
 use super::apply_backlog::Backlog;
 use super::backoff::Backoff;
-use super::clocks::{CannotLeadReason, Clocks};
+use super::clock_skew::{CannotLeadReason, ClockSkewTracker};
 use super::codec::{self, Encode};
 use super::equivocation::EquivocationCallback;
 use super::failure_detector::FailureDetector;
@@ -28,10 +28,10 @@ use super::message_filter::Violation;
 use super::metrics;
 use super::network::{OutgoingSnapshots, PeerErrors};
 use super::node::Options;
+use super::signed_election_votes::ElectionVoteTracker;
 use super::snapshot;
-use super::state_machine_trait::{SnapshotAccepted, SnapshotStager};
+use super::state_machine_trait::{SnapshotStager, SnapshotStillNeededCheck};
 use super::types::{Leader, LogId, Member, Proposal, RaftInstant, TypeConfig, Vote};
-use super::vote_grants::VoteGrants;
 
 /// Why Raft did not do what was asked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -67,7 +67,7 @@ fn describe(leader: Option<&Leader>) -> String {
 
 /// Why a peer's message was not answered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum PeerMessageError {
     #[error("malformed message: {0}")]
     Malformed(#[from] codec::Error),
     #[error("refused message: {0}")]
@@ -113,9 +113,9 @@ pub(super) struct HandleState {
     /// Raft has it.
     pub(super) appending: tokio::sync::Mutex<()>,
     /// Whether the machine has accepted it, as long as it is being verified.
-    pub(super) accepted: Mutex<Weak<SnapshotAccepted>>,
-    pub(super) clocks: Clocks,
-    pub(super) grants: VoteGrants,
+    pub(super) accepted: Mutex<Weak<SnapshotStillNeededCheck>>,
+    pub(super) clocks: ClockSkewTracker,
+    pub(super) grants: ElectionVoteTracker,
     /// Who hears of two entries for one term and sequence.
     pub(super) told: OnceLock<EquivocationCallback>,
     /// Who is shown the entries of leaders.
@@ -354,13 +354,13 @@ impl Handle {
         let _ = self.0.raft.shutdown().await;
     }
 
-    pub(super) fn answer(&self, answer: &impl Encode, shown: Bytes) -> Result<Bytes, Refusal> {
+    pub(super) fn answer(&self, answer: &impl Encode, shown: Bytes) -> Result<Bytes, PeerMessageError> {
         let front = MessageHeader { time: self.0.clocks.now(), shown };
         Ok(front.before(&message::encode(answer)?)?)
     }
 
     /// This node's vote, and up to where everything is committed, as far as it knows.
-    pub(super) async fn standing(&self) -> Result<(Vote, Option<LogId>), Refusal> {
+    pub(super) async fn standing(&self) -> Result<(Vote, Option<LogId>), PeerMessageError> {
         self.read_state(|state| (*state.vote_ref(), state.committed)).await
     }
 
@@ -368,10 +368,10 @@ impl Handle {
     pub(super) async fn read_state<T: Send + 'static>(
         &self,
         read: impl FnOnce(&RaftState<u64, Member, RaftInstant>) -> T + Send + 'static,
-    ) -> Result<T, Refusal> {
+    ) -> Result<T, PeerMessageError> {
         let (answer, answered) = oneshot::channel();
         self.0.raft.external_request(move |state| drop(answer.send(read(state))));
-        answered.await.map_err(|_| Refusal::Fatal("the Raft task has ended".into()))
+        answered.await.map_err(|_| PeerMessageError::Fatal("the Raft task has ended".into()))
     }
 
     /// Why this node neither votes in elections nor leads, if that is so: its ledger is gone, and it may have forgotten

@@ -51,7 +51,7 @@ const DROPPED: usize = 8;
 
 /// Why a member is not to lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum BanReason {
+pub(super) enum LeadershipBanReason {
     /// It was convicted of misconduct.
     Convicted,
     /// So many members suspect it in this term.
@@ -74,7 +74,7 @@ struct Ban {
 }
 
 /// What this node knows of suspicions.
-pub(super) struct Suspicions {
+pub(super) struct LeaderComplaintTracker {
     faulty: usize,
     /// The longest time after which an election is called: a leader's lease.
     election: Duration,
@@ -92,7 +92,7 @@ pub(super) struct Suspicions {
     changed: Option<Instant>,
 }
 
-impl Suspicions {
+impl LeaderComplaintTracker {
     /// Where so many members may be compromised, and an election takes at most so long to be called.
     pub(super) fn new(faulty: usize, election: Duration) -> Self {
         Self {
@@ -150,13 +150,13 @@ impl Suspicions {
         term: u64,
         with_calls: bool,
         now: Instant,
-    ) -> Result<(), BanReason> {
+    ) -> Result<(), LeadershipBanReason> {
         if self.convicted.contains(&leader) {
-            return Err(BanReason::Convicted);
+            return Err(LeadershipBanReason::Convicted);
         }
         let found = self.against(leader, term, with_calls, now);
         if self.dropped.contains(&(term, leader)) {
-            return Err(BanReason::Suspected { found });
+            return Err(LeadershipBanReason::Suspected { found });
         }
         if found <= self.faulty {
             self.led = Some(now);
@@ -169,7 +169,7 @@ impl Suspicions {
                 self.dropped.pop_first();
             }
         }
-        Err(BanReason::Suspected { found })
+        Err(LeadershipBanReason::Suspected { found })
     }
 
     /// Whether the leader of this term would be refused. Changes nothing.
@@ -180,9 +180,9 @@ impl Suspicions {
     }
 
     /// Whether this member may be voted for.
-    pub(super) fn check_candidate(&self, candidate: u64, now: Instant) -> Result<(), BanReason> {
+    pub(super) fn check_candidate(&self, candidate: u64, now: Instant) -> Result<(), LeadershipBanReason> {
         if self.convicted.contains(&candidate) {
-            return Err(BanReason::Convicted);
+            return Err(LeadershipBanReason::Convicted);
         }
         if self.led.is_some_and(|led| now > led + self.election * LEADERLESS) {
             return Ok(());
@@ -191,7 +191,7 @@ impl Suspicions {
         banned.sort_by_key(|(member, ban)| (std::cmp::Reverse(ban.since), **member));
         let ban = banned.into_iter().take(self.faulty).find(|(member, _)| **member == candidate);
         ban.map_or(Ok(()), |(_, ban)| {
-            Err(BanReason::Dropped { left: ban.until.saturating_duration_since(now) })
+            Err(LeadershipBanReason::Dropped { left: ban.until.saturating_duration_since(now) })
         })
     }
 
@@ -250,8 +250,8 @@ mod tests {
 
     const ELECTION: Duration = Duration::from_secs(1);
 
-    fn of(faulty: usize) -> (Suspicions, Instant) {
-        (Suspicions::new(faulty, ELECTION), Instant::now())
+    fn of(faulty: usize) -> (LeaderComplaintTracker, Instant) {
+        (LeaderComplaintTracker::new(faulty, ELECTION), Instant::now())
     }
 
     fn word(by: u64, term: u64) -> Bytes {
@@ -269,10 +269,10 @@ mod tests {
         assert!(known.take(4, 3, 7, word(4, 7)));
         assert_eq!(known.check_leader(1, 7, true, now), Ok(()), "about another member");
         assert!(known.take(3, 1, 7, word(3, 7)));
-        assert_eq!(known.check_leader(1, 7, true, now), Err(BanReason::Suspected { found: 2 }));
+        assert_eq!(known.check_leader(1, 7, true, now), Err(LeadershipBanReason::Suspected { found: 2 }));
         // Its authors go on to a later term, and still.
         assert!(known.take(3, 2, 8, word(3, 8)));
-        assert_eq!(known.check_leader(1, 7, true, now), Err(BanReason::Suspected { found: 1 }));
+        assert_eq!(known.check_leader(1, 7, true, now), Err(LeadershipBanReason::Suspected { found: 1 }));
         assert_eq!(known.check_leader(1, 9, true, now), Ok(()), "elected anew");
         assert_eq!(known.since(8), [word(3, 8)]);
     }
@@ -287,8 +287,8 @@ mod tests {
         known.convict(BTreeSet::from([3]));
         assert_eq!(known.check_leader(1, 7, true, now), Ok(()));
         assert!(!known.take(3, 1, 9, word(3, 9)));
-        assert_eq!(known.check_leader(3, 9, true, now), Err(BanReason::Convicted));
-        assert_eq!(known.check_candidate(3, now), Err(BanReason::Convicted));
+        assert_eq!(known.check_leader(3, 9, true, now), Err(LeadershipBanReason::Convicted));
+        assert_eq!(known.check_candidate(3, now), Err(LeadershipBanReason::Convicted));
     }
 
     #[test]
@@ -300,7 +300,7 @@ mod tests {
         assert_eq!(known.check_leader(1, 7, true, now + ELECTION * FRESH * 2), Ok(()), "long ago");
         assert_eq!(known.check_leader(1, 7, false, now), Ok(()), "a leader knows whom it reaches");
         assert_eq!(known.check_leader(2, 7, true, now), Ok(()), "its own call does not count");
-        assert_eq!(known.check_leader(1, 7, true, now), Err(BanReason::Suspected { found: 2 }));
+        assert_eq!(known.check_leader(1, 7, true, now), Err(LeadershipBanReason::Suspected { found: 2 }));
         let later = now + ELECTION * FRESH * 2;
         assert_eq!(known.check_leader(1, 7, true, later), Ok(()), "they hear it again");
         assert_eq!((known.drops(), known.check_candidate(1, later)), (0, Ok(())), "calls ban nobody");
@@ -313,7 +313,7 @@ mod tests {
     }
 
     /// Has `leader` dropped in `term`.
-    fn dropped(known: &mut Suspicions, leader: u64, term: u64, now: Instant) {
+    fn dropped(known: &mut LeaderComplaintTracker, leader: u64, term: u64, now: Instant) {
         for by in (1..=10).filter(|by| *by != leader).take(known.faulty + 1) {
             known.take(by, leader, term, word(by, term));
         }
@@ -326,7 +326,7 @@ mod tests {
         let mut bans = Vec::new();
         for term in 1..=7 {
             dropped(&mut known, 1, term, now);
-            let Err(BanReason::Dropped { left }) = known.check_candidate(1, now) else {
+            let Err(LeadershipBanReason::Dropped { left }) = known.check_candidate(1, now) else {
                 panic!("it may lead")
             };
             bans.push(left / ELECTION.as_secs() as u32);
@@ -338,7 +338,7 @@ mod tests {
         dropped(&mut known, 1, 8, now);
         assert_eq!(
             known.check_candidate(1, now),
-            Err(BanReason::Dropped { left: ELECTION * BAN }),
+            Err(LeadershipBanReason::Dropped { left: ELECTION * BAN }),
             "long ago"
         );
     }
@@ -389,7 +389,11 @@ mod tests {
         proptest::collection::vec(step, 0..200)
     }
 
-    fn take_step(known: &mut Suspicions, step: &Step, now: &mut Instant) -> Result<(), BanReason> {
+    fn take_step(
+        known: &mut LeaderComplaintTracker,
+        step: &Step,
+        now: &mut Instant,
+    ) -> Result<(), LeadershipBanReason> {
         match *step {
             Step::Take(by, who, term) => drop(known.take(by, who, term, word(by, term))),
             Step::Call(by, term) => known.called(by, term, *now),

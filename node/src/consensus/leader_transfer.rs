@@ -41,14 +41,14 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::codec::Reader;
-use super::handle::{Handle, Refusal};
+use super::handle::{Handle, PeerMessageError};
 use super::message::{self, ElectionRequest, ElectionResponse, MessageHeader};
 use super::message_filter;
+use super::signed_election_votes;
 use super::snapshot::SnapshotData;
-use super::step_down::UnappliedTail;
+use super::step_down::UnappliedLogEntries;
 use super::transport;
 use super::types::{Member, Vote};
-use super::vote_grants;
 
 /// Why no other member has taken the lead.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -84,7 +84,7 @@ impl Transfers {
     pub(super) fn shown(&self, term: u64, grants: Bytes) -> Bytes {
         match &*self.0.own.lock() {
             Some((of, transfer)) if *of == term => {
-                let list = if grants.is_empty() { &vote_grants::NONE[..] } else { &grants[..] };
+                let list = if grants.is_empty() { &signed_election_votes::NONE[..] } else { &grants[..] };
                 [list, transfer].concat().into()
             }
             _ => grants,
@@ -95,7 +95,7 @@ impl Transfers {
 /// The grants that are shown with a call, and the transfer behind them; each empty if there is none.
 pub(super) fn parted(shown: &Bytes) -> (Bytes, Bytes) {
     let mut reader = Reader::new(shown.clone());
-    match vote_grants::read_list(&mut reader) {
+    match signed_election_votes::read_list(&mut reader) {
         Ok(_) => (shown.slice(..reader.position()), reader.rest()),
         Err(_) => (shown.clone(), Bytes::new()),
     }
@@ -164,7 +164,7 @@ impl Handle {
     }
 
     async fn pass_on(&self, to: Option<u64>) -> Result<u64, TransferDeclined> {
-        let stopped = |refusal: Refusal| TransferDeclined::By(refusal.to_string());
+        let stopped = |refusal: PeerMessageError| TransferDeclined::By(refusal.to_string());
         let vote = self.followed_since().await.map_err(stopped)?.vote;
         if !vote.committed || vote.leader_id.node_id != self.id() {
             return Err(TransferDeclined::NotLeader);
@@ -256,22 +256,22 @@ impl Handle {
     /// # Errors
     ///
     /// If this node can't take it, or Raft has stopped.
-    pub async fn take_lead(&self, from: u64, request: Bytes) -> Result<Bytes, Refusal> {
+    pub async fn take_lead(&self, from: u64, request: Bytes) -> Result<Bytes, PeerMessageError> {
         let (front, request) = MessageHeader::split(request)?;
         let request: ElectionRequest = message::decode(request)?;
         message_filter::check_offer(from, &request)?;
         let (own, term) = (self.id(), request.vote.leader_id.term);
         if self.followed_since().await?.vote != request.vote {
-            return Err(Refusal::NoLead(
+            return Err(PeerMessageError::NoLead(
                 "the member chosen as the next leader does not follow the current leader".into(),
             ));
         }
         self.inner().grants.check_transfer(from, term, own, &front.shown)?;
-        if let Some(reason) = self.bars_from_lead(&mut UnappliedTail::default()) {
-            return Err(Refusal::NoLead(reason));
+        if let Some(reason) = self.bars_from_lead(&mut UnappliedLogEntries::default()) {
+            return Err(PeerMessageError::NoLead(reason));
         }
         if request.last_log_id > self.last_log_id() {
-            return Err(Refusal::NoLead(
+            return Err(PeerMessageError::NoLead(
                 "the member chosen as the next leader is missing Raft log entries".into(),
             ));
         }
@@ -279,7 +279,7 @@ impl Handle {
         *self.inner().transfers.0.own.lock() = Some((next, front.shown));
         info!(term = next, "the leader is transferring leadership to this server: starting an election");
         let called = self.raft().trigger().elect().await;
-        called.map_err(|error| Refusal::Fatal(error.to_string()))?;
+        called.map_err(|error| PeerMessageError::Fatal(error.to_string()))?;
         let answer = ElectionResponse { vote: Vote::new(next, own), vote_granted: true, last_log_id: None };
         self.answer(&answer, Bytes::new())
     }
@@ -301,12 +301,12 @@ impl Handle {
     }
 
     /// Has Raft follow the leader of `held` no more, which has named the candidate of this vote: within its lease Raft would vote for nobody.
-    pub(super) async fn release_leader(&self, held: &Vote, vote: Vote) -> Result<(), Refusal> {
+    pub(super) async fn release_leader(&self, held: &Vote, vote: Vote) -> Result<(), PeerMessageError> {
         self.inner().transfers.0.passed.lock().pass(held.leader_id.node_id, Instant::now());
         // openraft takes up the vote of whoever sends it a snapshot, and installs none that has nothing new.
         let nothing = Snapshot { meta: SnapshotMeta::default(), snapshot: Box::new(SnapshotData::Nothing) };
         let answer = Box::pin(self.raft().install_full_snapshot(vote, nothing)).await;
-        answer.map(drop).map_err(|error| Refusal::Fatal(error.to_string()))
+        answer.map(drop).map_err(|error| PeerMessageError::Fatal(error.to_string()))
     }
 }
 

@@ -12,9 +12,9 @@
 //! | `lost` | while a lost ledger is being restored: the last entry that this server had |
 //! | `forgotten` | present if this log replaced one that was lost |
 //! | `had` | the last entry before the log was truncated or purged beyond its end, as for a snapshot |
-//! | `era` | the start of the current era, after a log reset ([`log_reset_numbering`](super::log_reset_numbering)) |
+//! | `era` | the start of the current era, after a log reset ([`log_reset_term_encoding`](super::log_reset_term_encoding)) |
 //! | `next era` | the start of the next era, until the server restarts for it |
-//! | `back` | the plan for truncating a fork ([`crate::recovery::fork`]) |
+//! | `back` | the plan for truncating a fork ([`crate::recovery::log_fork`]) |
 //!
 //! Entries truncated from a fork move to the column `cut`. Entries and values are encoded as in
 //! [`codec`](super::codec).
@@ -53,8 +53,8 @@ use tracing::warn;
 pub(super) use self::truncation::contradict;
 use super::codec::{self, Encode, Reader};
 use super::log_size::{LogRetention, LogSize};
+use super::signed_election_votes::SignedVotesOfTerm;
 use super::types::{Entry, LogId, StorageError, StorageIOError, TypeConfig, Vote};
-use super::vote_grants::TermGrants;
 use crate::store::{self, ColumnFamilySpec, Database, Durability, Handle, Order, WriteOps};
 
 const ENTRIES: ColumnFamilySpec = ColumnFamilySpec::unfiltered("entries");
@@ -110,7 +110,7 @@ pub struct LogStore {
     extent: Arc<Mutex<LogSize>>,
     /// Up to where entries are committed; it is written with the next ones.
     committed: Arc<Mutex<Option<LogId>>>,
-    severed: Arc<RwLock<truncation::TruncatedHeaders>>,
+    severed: Arc<RwLock<truncation::TruncatedEntryHeaders>>,
     set_back: Arc<watch::Sender<bool>>,
 }
 
@@ -136,8 +136,10 @@ impl LogStore {
             let index = u64::decode(key).map_err(|source| damaged("an index", source))?;
             extent.add(index, bytes, seen(index, value)?);
         }
-        let (severed, extent) =
-            (Arc::new(RwLock::new(truncation::TruncatedHeaders::read(&db)?)), Arc::new(Mutex::new(extent)));
+        let (severed, extent) = (
+            Arc::new(RwLock::new(truncation::TruncatedEntryHeaders::read(&db)?)),
+            Arc::new(Mutex::new(extent)),
+        );
         let (committed, set_back) = (Arc::default(), Arc::default());
         let log = Self { db, writer, clock, extent, committed, severed, set_back };
         let committed = log.meta(COMMITTED)?;
@@ -282,13 +284,13 @@ impl LogStore {
     }
 
     /// What shows that this node was elected, if it was.
-    pub(super) fn grants(&self) -> Result<Option<TermGrants>, Error> {
+    pub(super) fn grants(&self) -> Result<Option<SignedVotesOfTerm>, Error> {
         self.meta(GRANTS)
     }
 
     /// Has what shows that this node was elected written, synced, and does not wait for that: openraft gives each vote little time. The vote that
     /// makes this node leader is written behind it.
-    pub(super) async fn put_grants(&self, held: &TermGrants) -> Result<(), Error> {
+    pub(super) async fn put_grants(&self, held: &SignedVotesOfTerm) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         ops.put(META, GRANTS, held.encode().map_err(|source| damaged(GRANTS, source))?);
         // A write that fails stops the node.

@@ -25,9 +25,9 @@ use openraft::raft::{
 };
 
 use super::codec::{Encode, Error, Reader, put_text};
+pub use super::signed_election_votes::write_list as write_grants;
 use super::types::SnapshotMeta;
 pub use super::types::{Entry, LogId, Membership, TypeConfig, Vote};
-pub use super::vote_grants::write_list as write_grants;
 pub use openraft::{CommittedLeaderId, EntryPayload};
 
 const VERSION: u8 = 1;

@@ -9,10 +9,11 @@
 //! - its entries are consecutive, follow the stated previous entry, and have no term above the leader's;
 //! - a snapshot has no term above the leader's either;
 //! - no term or index exceeds [`MAX_NUMBER`], because openraft would overflow when incrementing it;
-//! - a leader presents a majority's grants for its term, and no membership but the view's (`vote_grants`);
+//! - a leader presents a majority's grants for its term, and no membership but the view's (`signed_election_votes`);
 //! - no entry's timestamp is more than the skew ahead of the local clock, and a candidate's clock is within the skew
-//!   ([`clocks`](super::clocks));
-//! - each ledger entry is signed by the leader of its term (`vote_grants`), so nobody can frame another leader.
+//!   ([`clock_skew`](super::clock_skew));
+//! - each ledger entry is signed by the leader of its term (`signed_election_votes`), so nobody can frame another
+//!   leader.
 //!
 //! These rules need only the message. Others need local state:
 //!
@@ -297,8 +298,8 @@ pub(super) mod tests {
     use bytes::Bytes;
     use openraft::{CommittedLeaderId, EntryPayload};
 
+    use super::super::signed_election_votes::tests::key;
     use super::super::types::{Entry, Proposal, SnapshotMeta, StoredMembership};
-    use super::super::vote_grants::tests::key;
     use super::*;
 
     fn log_id(term: u64, index: u64) -> LogId {

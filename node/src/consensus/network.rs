@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::clocks::Clocks;
+use super::clock_skew::ClockSkewTracker;
 use super::codec::{self, Encode};
 use super::failure_detector::FailureDetector;
 use super::follower_acks::FollowerAcks;
@@ -37,10 +37,10 @@ use super::message::{
 };
 use super::message_filter::{self, Violation};
 use super::metrics;
+use super::signed_election_votes::ElectionVoteTracker;
 use super::snapshot::{self, SnapshotData};
 use super::transport::{Error, Transport};
 use super::types::{LogId, Member, TypeConfig, Vote};
-use super::vote_grants::VoteGrants;
 
 /// The largest chunk of a snapshot.
 pub const CHUNK_BYTES: usize = 1 << 20;
@@ -88,8 +88,8 @@ pub(super) struct Network<T> {
 /// What this node knows of the others.
 #[derive(Clone)]
 pub(super) struct PeerState {
-    pub(super) clocks: Clocks,
-    pub(super) grants: VoteGrants,
+    pub(super) clocks: ClockSkewTracker,
+    pub(super) grants: ElectionVoteTracker,
     pub(super) doubts: FailureDetector,
     pub(super) failures: PeerErrors,
     pub(super) transfers: Transfers,

@@ -10,18 +10,18 @@ use tracing::{error, info, warn};
 
 use super::apply_backlog::Backlog;
 use super::backoff::Backoff;
-use super::clocks::{Clocks, SkewPolicy};
+use super::clock_skew::{ClockSkewTracker, SkewPolicy};
 use super::failure_detector::FailureDetector;
 use super::follower_acks::FollowerAcks;
 use super::handle::{self, Error, Handle};
 use super::leader_transfer::Transfers;
 use super::log_store::LogStore;
 use super::network::{self, Network, OutgoingSnapshots, PeerErrors};
+use super::signed_election_votes::{ElectionVoteTracker, VoterSet};
 use super::state_machine::{self, StateMachine};
 use super::state_machine_trait::{ReplicatedStateMachine, SnapshotStager};
 use super::transport::Transport;
 use super::types::LogId;
-use super::vote_grants::{VoteGrants, VoterSet};
 use super::{elections, step_down};
 
 /// How this node takes part in Raft.
@@ -108,11 +108,11 @@ pub async fn start<M: ReplicatedStateMachine, T: Transport>(
         machine.applied().and_then(state_machine::position).map_err(|error| fatal(error.to_string()))?;
     let lost = log.settle(applied).await.map_err(|error| fatal(error.to_string()))?;
     let sending = OutgoingSnapshots::default();
-    let clocks = Clocks::new(log.clock(), options.agreement);
+    let clocks = ClockSkewTracker::new(log.clock(), options.agreement);
     let doubts =
         FailureDetector::new(options.id, electorate.clone(), options.election_min, options.election_max);
-    let grants =
-        VoteGrants::new(electorate.clone(), log.clone()).map_err(|error| fatal(error.to_string()))?;
+    let grants = ElectionVoteTracker::new(electorate.clone(), log.clone())
+        .map_err(|error| fatal(error.to_string()))?;
     let failures = PeerErrors::default();
     let known = network::PeerState {
         clocks: clocks.clone(),

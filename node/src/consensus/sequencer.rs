@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use ed25519_dalek::SigningKey;
 pub use fair_queue::QueuePermit;
-use fair_queue::{FairQueue, MemberQuotas, QueuedCall};
+use fair_queue::{FairQueue, MemberQuotas, QueuedCommandBatch};
 use fairpost_api::v1::{CommandResult, ForwardResponse};
 use fairpost_proto::cert_chain;
 use fairpost_proto::cluster_view::View;
@@ -86,13 +86,13 @@ pub struct Handle {
     raft: Raft,
     rooms: MemberQuotas,
     /// Bounded by the rooms.
-    queue: mpsc::UnboundedSender<QueuedCall>,
+    queue: mpsc::UnboundedSender<QueuedCommandBatch>,
     ordering: Arc<Mutex<()>>,
 }
 
 pub struct Service {
     options: Options,
-    queue: mpsc::UnboundedReceiver<QueuedCall>,
+    queue: mpsc::UnboundedReceiver<QueuedCommandBatch>,
     waiting: FairQueue,
     stamps: Stamps,
     /// Held while an entry is under way.
@@ -157,7 +157,7 @@ impl Service {
     }
 
     /// Answers the calls that nobody would vote for any more, and gives the others.
-    fn of_this_epoch(&self, mut calls: Vec<QueuedCall>) -> Vec<QueuedCall> {
+    fn of_this_epoch(&self, mut calls: Vec<QueuedCommandBatch>) -> Vec<QueuedCommandBatch> {
         let tenure = self.options.ledger.tenure();
         let is_late =
             |command: &Command| matches!(command, Command::Party(demand) if tenure.rejects(&demand.nro));
@@ -167,7 +167,7 @@ impl Service {
         calls
     }
 
-    async fn order(&mut self, calls: Vec<QueuedCall>) {
+    async fn order(&mut self, calls: Vec<QueuedCommandBatch>) {
         metrics::batch(calls.len());
         let batch: Vec<Command> = calls.iter().flat_map(|call| call.commands.iter().cloned()).collect();
         // Each of those who wait is shown the entry, and it ends for all of them at once.
@@ -278,7 +278,7 @@ impl Handle {
             return Err(Error::NotLeader { leader });
         }
         let (answer, receiver) = oneshot::channel();
-        let call = QueuedCall { room, commands, span: Span::current(), answer };
+        let call = QueuedCommandBatch { room, commands, span: Span::current(), answer };
         self.queue.send(call).map_err(|_| Error::Stopped)?;
         receiver.await.map_err(|_| Error::Stopped)?
     }

@@ -14,8 +14,8 @@
 //!
 //! # Guarantees
 //!
-//! - Neither side buffers more than a few records and chunks ([`chunks`], [`Unpacker`]).
-//! - The end is reported only after the checksum has been verified ([`Unpacker::next`]; test
+//! - Neither side buffers more than a few records and chunks ([`chunks`], [`SnapshotChunkDecoder`]).
+//! - The end is reported only after the checksum has been verified ([`SnapshotChunkDecoder::next`]; test
 //!   `a_damaged_snapshot_has_no_end`).
 //!
 //! # Transport
@@ -105,7 +105,7 @@ impl fmt::Debug for SnapshotData {
 pub(super) fn chunks(source: Arc<dyn SnapshotSource>, held: Bytes) -> BoxStream<'static, Bytes> {
     let (sender, receiver) = mpsc::channel(WAITING);
     let read = move || {
-        let mut packer = Packer::new(|chunk| sender.blocking_send(chunk).map_err(|_| gone()));
+        let mut packer = SnapshotChunkEncoder::new(|chunk| sender.blocking_send(chunk).map_err(|_| gone()));
         let read = source.read(&held, &mut |record| packer.add(record)).and_then(|()| packer.finish());
         match read {
             // A member can do that as often as it likes, and whoever sends says what came of it.
@@ -123,14 +123,14 @@ fn gone() -> state_machine_trait::Error {
 }
 
 /// Writes records down as chunks.
-pub(super) struct Packer<F> {
+pub(super) struct SnapshotChunkEncoder<F> {
     send: F,
     chunk: BytesMut,
     digest: Sha256,
     records: u64,
 }
 
-impl<F: FnMut(Bytes) -> Result<(), state_machine_trait::Error>> Packer<F> {
+impl<F: FnMut(Bytes) -> Result<(), state_machine_trait::Error>> SnapshotChunkEncoder<F> {
     pub(super) fn new(send: F) -> Self {
         Self { send, chunk: BytesMut::new(), digest: Sha256::new(), records: 0 }
     }
@@ -186,7 +186,7 @@ pub(super) enum SnapshotItem {
 
 /// Reads chunks, of which none need be kept by the caller.
 #[derive(Default)]
-pub(super) struct Unpacker {
+pub(super) struct SnapshotChunkDecoder {
     bytes: BytesMut,
     digest: Sha256,
     records: u64,
@@ -195,7 +195,7 @@ pub(super) struct Unpacker {
     ended: bool,
 }
 
-impl Unpacker {
+impl SnapshotChunkDecoder {
     pub(super) fn push(&mut self, chunk: &[u8]) {
         self.bytes.put_slice(chunk);
     }
@@ -289,7 +289,7 @@ pub(super) mod tests {
     /// The bytes of a snapshot with these records.
     pub(in crate::consensus) fn packed(records: &[&[u8]]) -> Vec<u8> {
         let mut bytes = Vec::new();
-        let mut packer = Packer::new(|chunk| {
+        let mut packer = SnapshotChunkEncoder::new(|chunk| {
             assert!(chunk.len() <= CHUNK_BYTES);
             bytes.extend_from_slice(&chunk);
             Ok(())
@@ -307,7 +307,7 @@ pub(super) mod tests {
         part: usize,
         mut take: impl FnMut(Bytes),
     ) -> Result<(), Error> {
-        let (mut unpacker, mut ended) = (Unpacker::default(), false);
+        let (mut unpacker, mut ended) = (SnapshotChunkDecoder::default(), false);
         for part in bytes.chunks(part) {
             unpacker.push(part);
             while let Some(piece) = unpacker.next()? {
@@ -363,7 +363,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_record_has_a_limit() {
-        let mut packer = Packer::new(|_| Ok(()));
+        let mut packer = SnapshotChunkEncoder::new(|_| Ok(()));
         let found = MAX_RECORD + 1;
         assert!(packer.add(&vec![0; found]).is_err());
         let head = [&[RECORD][..], &(found as u32).to_be_bytes()].concat();

@@ -14,11 +14,11 @@ use tokio::sync::{MutexGuard, watch};
 use tokio::time::timeout;
 use tracing::info;
 
-use super::handle::{Handle, Refusal, in_turn};
+use super::handle::{Handle, PeerMessageError, in_turn};
 use super::message::{self, InstallRequest, InstallResponse};
 use super::message_filter;
 use super::network::{self, CHUNK_BYTES};
-use super::snapshot::{SnapshotData, SnapshotItem, Unpacker};
+use super::snapshot::{SnapshotChunkDecoder, SnapshotData, SnapshotItem};
 use super::state_machine_trait::{self, RecordSender, SnapshotRecords, StagedSnapshot};
 use super::types::{LogId, Member, SnapshotMeta, Vote};
 use super::{metrics, state_machine};
@@ -40,16 +40,16 @@ impl Handle {
     ///
     /// If the snapshot is refused, damaged or not whole, or Raft has stopped. All but the last leave this node as it
     /// was.
-    pub async fn install_snapshot<S, E>(&self, from: u64, chunks: S) -> Result<Bytes, Refusal>
+    pub async fn install_snapshot<S, E>(&self, from: u64, chunks: S) -> Result<Bytes, PeerMessageError>
     where
         S: Stream<Item = Result<Bytes, E>> + Send,
         E: std::fmt::Display,
     {
-        let fatal = |error: Fatal<u64>| Refusal::Fatal(error.to_string());
+        let fatal = |error: Fatal<u64>| PeerMessageError::Fatal(error.to_string());
         let mut chunks = std::pin::pin!(chunks);
         let head = match chunks.next().await {
             Some(chunk) => small(chunk)?,
-            None => return Err(Refusal::BrokenOff("no snapshot data received".into())),
+            None => return Err(PeerMessageError::BrokenOff("no snapshot data received".into())),
         };
         let head: InstallRequest = message::decode(head)?;
         message_filter::check_install(from, &head).map_err(|broken| self.broken(&head.vote, broken, None))?;
@@ -71,7 +71,7 @@ impl Handle {
             // Raft answers for itself, and installs nothing.
             SnapshotData::Nothing
         } else {
-            let _taking = self.inner().taking.try_lock().map_err(|_| Refusal::Busy)?;
+            let _taking = self.inner().taking.try_lock().map_err(|_| PeerMessageError::Busy)?;
             let staged = self.stage(&meta, vote, chunks).await;
             if staged.is_err() {
                 let (held, _) = self.standing().await?;
@@ -98,7 +98,7 @@ impl Handle {
         &self,
         data: SnapshotData,
         end: Option<LogId>,
-    ) -> Result<(SnapshotData, Option<MutexGuard<'_, ()>>), Refusal> {
+    ) -> Result<(SnapshotData, Option<MutexGuard<'_, ()>>), PeerMessageError> {
         let staged = match data {
             SnapshotData::Staged(staged) => staged,
             other => return Ok((other, None)),
@@ -116,7 +116,7 @@ impl Handle {
         staged: Box<dyn StagedSnapshot>,
         end: Option<LogId>,
         patience: Duration,
-    ) -> Result<Box<dyn StagedSnapshot>, Refusal> {
+    ) -> Result<Box<dyn StagedSnapshot>, PeerMessageError> {
         if end <= self.settled(patience).await? {
             // Raft installs nothing.
             return Ok(staged);
@@ -125,18 +125,18 @@ impl Handle {
         let checked = tokio::task::spawn_blocking(move || staged.check().map(|()| staged)).await;
         let checked = checked
             .unwrap_or_else(|error| Err(state_machine_trait::Error::new("checking a snapshot", error)));
-        let checked = checked.map_err(|error| Refusal::NotTaken(error.to_string()));
+        let checked = checked.map_err(|error| PeerMessageError::NotTaken(error.to_string()));
         checked.inspect_err(|_| metrics::snapshot_refused())
     }
 
     /// Up to where everything is committed here, once all of that is applied, which may take so long.
-    async fn settled(&self, patience: Duration) -> Result<Option<LogId>, Refusal> {
+    async fn settled(&self, patience: Duration) -> Result<Option<LogId>, PeerMessageError> {
         // Raft answers behind all that it was sent before, also by calls that were given up.
         let (_, committed) = self.standing().await?;
         let wait = self.raft().wait(Some(patience));
         let applied =
             wait.metrics(|now| now.last_applied >= committed, "all committed entries to be applied").await;
-        let busy = |_| Refusal::NotTaken("earlier Raft log entries are not applied yet".into());
+        let busy = |_| PeerMessageError::NotTaken("earlier Raft log entries are not applied yet".into());
         applied.map(|_| committed).map_err(busy)
     }
 
@@ -146,7 +146,7 @@ impl Handle {
         meta: &SnapshotMeta,
         vote: Vote,
         chunks: Pin<&mut S>,
-    ) -> Result<Box<dyn StagedSnapshot>, Refusal>
+    ) -> Result<Box<dyn StagedSnapshot>, PeerMessageError>
     where
         S: Stream<Item = Result<Bytes, E>> + Send,
         E: std::fmt::Display,
@@ -162,7 +162,7 @@ impl Handle {
         let (fed, staged) = tokio::join!(unpack(chunks, feed, outvoted), staging);
         // A snapshot that is none says so itself; the machine only knows that it broke off.
         fed?;
-        staged.map_err(|error| Refusal::NotTaken(error.to_string()))
+        staged.map_err(|error| PeerMessageError::NotTaken(error.to_string()))
     }
 
     /// Whether this node has all that others may need of it to go on: its ledger was not lost, and it takes in no snapshot.
@@ -194,17 +194,17 @@ async fn unpack<S, E>(
     mut chunks: Pin<&mut S>,
     feed: RecordSender,
     outvoted: impl Future<Output = ()> + Send,
-) -> Result<(), Refusal>
+) -> Result<(), PeerMessageError>
 where
     S: Stream<Item = Result<Bytes, E>> + Send,
     E: std::fmt::Display,
 {
     let mut outvoted = std::pin::pin!(outvoted);
-    let (mut unpacker, began, mut bytes) = (Unpacker::default(), Instant::now(), 0);
+    let (mut unpacker, began, mut bytes) = (SnapshotChunkDecoder::default(), Instant::now(), 0);
     loop {
         let slow = || {
             let seconds = began.elapsed().as_secs();
-            Refusal::BrokenOff(format!(
+            PeerMessageError::BrokenOff(format!(
                 "the snapshot download timed out after receiving {bytes} bytes in {seconds} s"
             ))
         };
@@ -212,7 +212,7 @@ where
         let chunk = tokio::select! {
             chunk = timeout(patience, chunks.next()) => chunk,
             () = feed.closed() => return Ok(()),
-            () = outvoted.as_mut() => return Err(Refusal::BrokenOff("the leader has changed".into())),
+            () = outvoted.as_mut() => return Err(PeerMessageError::BrokenOff("the leader has changed".into())),
         };
         let Some(chunk) = chunk.map_err(|_| slow())? else { break };
         let chunk = small(chunk)?;
@@ -232,10 +232,14 @@ where
 }
 
 /// The chunk, if it came and is not too large.
-fn small<E: std::fmt::Display>(chunk: Result<Bytes, E>) -> Result<Bytes, Refusal> {
-    let chunk = chunk.map_err(|error| Refusal::BrokenOff(error.to_string()))?;
+fn small<E: std::fmt::Display>(chunk: Result<Bytes, E>) -> Result<Bytes, PeerMessageError> {
+    let chunk = chunk.map_err(|error| PeerMessageError::BrokenOff(error.to_string()))?;
     let found = chunk.len();
-    if found > CHUNK_BYTES { Err(Refusal::LargeChunk { expected: CHUNK_BYTES, found }) } else { Ok(chunk) }
+    if found > CHUNK_BYTES {
+        Err(PeerMessageError::LargeChunk { expected: CHUNK_BYTES, found })
+    } else {
+        Ok(chunk)
+    }
 }
 
 #[cfg(test)]

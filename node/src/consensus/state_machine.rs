@@ -61,9 +61,11 @@ impl AppliedPosition {
     }
 }
 
-pub(super) type Position = (Option<LogId>, StoredMembership);
+pub(super) type AppliedLogIdAndMembership = (Option<LogId>, StoredMembership);
 
-pub(super) fn position(applied: AppliedPosition) -> Result<Position, state_machine_trait::Error> {
+pub(super) fn position(
+    applied: AppliedPosition,
+) -> Result<AppliedLogIdAndMembership, state_machine_trait::Error> {
     let damaged =
         |source| state_machine_trait::Error::new("reading the state machine's applied index", source);
     let position = applied.position.map(LogId::decode).transpose().map_err(damaged)?;
@@ -92,7 +94,7 @@ fn reading(error: &state_machine_trait::Error) -> StorageError {
 impl<M: ReplicatedStateMachine> RaftStateMachine<TypeConfig> for StateMachine<M> {
     type SnapshotBuilder = Self;
 
-    async fn applied_state(&mut self) -> Result<Position, StorageError> {
+    async fn applied_state(&mut self) -> Result<AppliedLogIdAndMembership, StorageError> {
         self.machine.applied().and_then(position).map_err(|error| reading(&error))
     }
 

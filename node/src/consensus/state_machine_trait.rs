@@ -70,11 +70,11 @@ pub struct Snapshot {
 /// The records of a snapshot on their way in, in their order. Whoever sends them may lie.
 pub struct SnapshotRecords {
     records: mpsc::Receiver<Option<Bytes>>,
-    accepted: Arc<SnapshotAccepted>,
+    accepted: Arc<SnapshotStillNeededCheck>,
 }
 
 /// Tells of a snapshot that the machine has accepted whether it still lacks what is in it.
-pub(super) type SnapshotAccepted = OnceLock<Box<dyn Fn() -> bool + Send + Sync>>;
+pub(super) type SnapshotStillNeededCheck = OnceLock<Box<dyn Fn() -> bool + Send + Sync>>;
 
 /// The other end of [`SnapshotRecords`]: each record, and none once the end has come and the checksum was right.
 pub(crate) type RecordSender = mpsc::Sender<Option<Bytes>>;
@@ -96,7 +96,7 @@ impl SnapshotRecords {
     }
 
     /// What was said of it, from then on.
-    pub(super) fn accepted(&self) -> Arc<SnapshotAccepted> {
+    pub(super) fn accepted(&self) -> Arc<SnapshotStillNeededCheck> {
         Arc::clone(&self.accepted)
     }
 

@@ -12,7 +12,7 @@ use fairpost_proto::ids::Timestamp;
 use tokio::time::sleep_until;
 use tracing::{info, warn};
 
-use super::clocks::CannotLeadReason;
+use super::clock_skew::CannotLeadReason;
 use super::handle::Handle;
 use crate::host::ticker;
 
@@ -23,7 +23,7 @@ const REST: Duration = Duration::from_secs(1);
 pub(super) async fn watch(handle: Handle) {
     let (mut leader, mut set_back) = (handle.watch_leader(), handle.log().watch_rollback());
     let mut resting = handle.inner().resting.subscribe();
-    let mut tail = UnappliedTail::default();
+    let mut tail = UnappliedLogEntries::default();
     let mut held = false;
     loop {
         let follows = follows(&handle);
@@ -61,12 +61,12 @@ fn follows(handle: &Handle) -> bool {
 
 /// The end of the log that is not applied yet, read once.
 #[derive(Default)]
-pub(super) struct UnappliedTail {
+pub(super) struct UnappliedLogEntries {
     read: Option<(u64, Option<u64>, Option<u64>)>,
     latest: Option<Timestamp>,
 }
 
-impl UnappliedTail {
+impl UnappliedLogEntries {
     /// The latest time in it.
     pub(super) fn latest(&mut self, handle: &Handle) -> Option<Timestamp> {
         let (now, applied) = {

@@ -36,12 +36,12 @@ use crate::consensus::{self, Leader, sequencer};
 use crate::host::clock;
 use crate::host::drain::DrainState;
 use crate::host::trace_spans::step;
-use crate::ledger::{DecidedMailRecord, DecidedMails as _, HandoverStage, revoked};
+use crate::ledger::{DecidedMailRecord, EpochHandoverStage, MailOutcomeLookup as _, revoked};
 use crate::members::{MemberClients, error};
-use crate::recovery::fork::CommandResubmitter;
+use crate::recovery::log_fork::CommandResubmitter;
 use crate::recovery::log_reset::PendingCommandCount;
-use crate::signing::collect_shares::{self, SignatureShareCollector};
-use crate::signing::voting_rounds::{self, LeaderAccess};
+use crate::signing::collect_signature_shares::{self, SignatureShareCollector};
+use crate::signing::voting_rounds::{self, RaftLeaderInterface};
 use crate::store::{Ledger, VerifiedVerdictSignature};
 use crate::{disk_space, signing};
 
@@ -331,7 +331,7 @@ impl RequestCoordinator {
         let started = Instant::now();
         let mut missing = None;
         loop {
-            let frozen = self.ledger.tenure().reached(|stage| matches!(stage, HandoverStage::Frozen));
+            let frozen = self.ledger.tenure().reached(|stage| matches!(stage, EpochHandoverStage::Frozen));
             let token = tokio::select! {
                 token = self.collector.token_since(exchange, since) => token,
                 () = frozen => return Err(error::unavailable("a reconfiguration has moved this mail to the cluster's \
@@ -343,11 +343,11 @@ impl RequestCoordinator {
                     metrics::verdicts(exchange.leaf.verdict).increment(1);
                     return Ok((exchange, token));
                 }
-                Err(collect_shares::Error::TooFew { needed, found }) => {
+                Err(collect_signature_shares::Error::TooFew { needed, found }) => {
                     debug!(%exchange, needed, found, "too few members sent their share of the threshold signature; \
                         retrying");
                     self.rounds.stuck(*exchange);
-                    missing.get_or_insert_with(metrics::MissingSharesGuard::begin);
+                    missing.get_or_insert_with(metrics::AwaitingSignaturesGuard::begin);
                     tokio::time::sleep(RETRY).await;
                 }
                 Err(other) => return Err(error::internal(&other)),
@@ -356,7 +356,7 @@ impl RequestCoordinator {
     }
 }
 
-impl LeaderAccess for RequestCoordinator {
+impl RaftLeaderInterface for RequestCoordinator {
     fn entries(&self) -> Option<mpsc::Receiver<Bytes>> {
         Some(self.consensus.watch_entries())
     }
@@ -402,6 +402,6 @@ impl CommandResubmitter for RequestCoordinator {
     }
 
     fn order(&self, command: Command) -> BoxFuture<'static, Result<(), String>> {
-        LeaderAccess::order(self, command)
+        RaftLeaderInterface::order(self, command)
     }
 }

@@ -2,7 +2,7 @@
 
 use metrics::{Unit, describe_gauge, gauge};
 
-use super::{DiskSpace, Handle, WriteMode};
+use super::{DiskSpace, Handle, LowDiskWritePolicy};
 
 const FREE: &str = "fairpost_disk_free_bytes";
 const SIZE: &str = "fairpost_disk_size_bytes";
@@ -36,8 +36,8 @@ pub(super) fn sample(space: &Handle) {
     gauge!(SIZE).set(all as f64);
     gauge!(MARK).set((space.0.reserve.bytes() / 2) as f64);
     gauge!(FULL).set(match space.takes() {
-        WriteMode::All => 0.0,
-        WriteMode::NothingNew => 1.0,
-        WriteMode::Nothing => 2.0,
+        LowDiskWritePolicy::All => 0.0,
+        LowDiskWritePolicy::NothingNew => 1.0,
+        LowDiskWritePolicy::Nothing => 2.0,
     });
 }

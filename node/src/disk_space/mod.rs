@@ -7,9 +7,9 @@
 //!
 //! | free space | accepted writes |
 //! |---|---|
-//! | at least half | [all](WriteMode::All) |
-//! | less | [nothing new](WriteMode::NothingNew): no new exchanges, and another server leads if one has space |
-//! | less than a quarter | [nothing](WriteMode::Nothing): it stops replicating, and makes only essential writes |
+//! | at least half | [all](LowDiskWritePolicy::All) |
+//! | less | [nothing new](LowDiskWritePolicy::NothingNew): no new exchanges, and another server leads if one has space |
+//! | less than a quarter | [nothing](LowDiskWritePolicy::Nothing): it stops replicating, and makes only essential writes |
 //!
 //! In every mode it serves verdicts, proofs, evidence, signature shares and metrics, and it resumes when space is
 //! freed. Servers fill at the same rate, so all may reach this point together; then nothing new is decided, but no
@@ -44,7 +44,7 @@ use crate::host::drain::DrainState;
 use crate::host::shutdown::halted;
 use crate::host::ticker;
 use crate::members::error as refusal;
-use crate::store::{self, Database, DiskReserve, DiskSpace, Ledger, WriteMode};
+use crate::store::{self, Database, DiskReserve, DiskSpace, Ledger, LowDiskWritePolicy};
 use forecast::Forecast;
 
 /// How often it is looked.
@@ -57,24 +57,24 @@ const LEAST_KEPT: u64 = 8 << 20;
 const LEAST: Duration = Duration::from_secs(60);
 
 /// What a node takes in with so much room beside its reserve; before that it was this.
-const fn next(now: WriteMode, room: u64, reserve: u64) -> WriteMode {
+const fn next(now: LowDiskWritePolicy, room: u64, reserve: u64) -> LowDiskWritePolicy {
     let quarter = reserve / 4;
     let (all, some) = match now {
-        WriteMode::All => (2 * quarter, quarter),
-        WriteMode::NothingNew => (3 * quarter, quarter),
-        WriteMode::Nothing => (3 * quarter, 2 * quarter),
+        LowDiskWritePolicy::All => (2 * quarter, quarter),
+        LowDiskWritePolicy::NothingNew => (3 * quarter, quarter),
+        LowDiskWritePolicy::Nothing => (3 * quarter, 2 * quarter),
     };
     if room >= all {
-        WriteMode::All
+        LowDiskWritePolicy::All
     } else if room >= some {
-        WriteMode::NothingNew
+        LowDiskWritePolicy::NothingNew
     } else {
-        WriteMode::Nothing
+        LowDiskWritePolicy::Nothing
     }
 }
 
 struct Inner {
-    takes: watch::Sender<WriteMode>,
+    takes: watch::Sender<LowDiskWritePolicy>,
     reserve: DiskReserve,
     /// Whether the file system can't reserve room.
     without: AtomicBool,
@@ -106,14 +106,14 @@ impl Handle {
         self.look().map(drop)
     }
 
-    pub fn takes(&self) -> WriteMode {
+    pub fn takes(&self) -> LowDiskWritePolicy {
         *self.0.takes.borrow()
     }
 
     /// Refuses what would begin to be decided, if there is no room for it.
     pub fn check(&self) -> Result<(), Status> {
         match self.takes() {
-            WriteMode::All => Ok(()),
+            LowDiskWritePolicy::All => Ok(()),
             _ => Err(refusal::disk_full()),
         }
     }
@@ -121,7 +121,7 @@ impl Handle {
     /// Refuses what others have decided, if there is no room for that either.
     pub fn check_any(&self) -> Result<(), Status> {
         match self.takes() {
-            WriteMode::Nothing => Err(refusal::disk_full()),
+            LowDiskWritePolicy::Nothing => Err(refusal::disk_full()),
             _ => Ok(()),
         }
     }
@@ -129,7 +129,7 @@ impl Handle {
     /// In what time nothing new will be taken any more, as the disk has filled lately; zero if that is so now, and none if it does not fill.
     pub fn full_in(&self) -> Option<Duration> {
         match self.takes() {
-            WriteMode::All => self.0.forecast.lock().reaches(self.0.reserve.bytes() / 2),
+            LowDiskWritePolicy::All => self.0.forecast.lock().reaches(self.0.reserve.bytes() / 2),
             _ => Some(Duration::ZERO),
         }
     }
@@ -140,7 +140,7 @@ impl Handle {
     }
 
     /// Looks once more, and takes what is missing of the reserve; says what the node takes in now if that has changed.
-    fn look(&self) -> Result<Option<WriteMode>, store::Error> {
+    fn look(&self) -> Result<Option<LowDiskWritePolicy>, store::Error> {
         let (inner, before) = (&self.0, self.takes());
         if !inner.without.load(Ordering::Relaxed)
             && let Err(error) = inner.reserve.keep()
@@ -179,7 +179,7 @@ pub struct Service {
 
 impl Service {
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
-        if self.space.takes() != WriteMode::All {
+        if self.space.takes() != LowDiskWritePolicy::All {
             self.follow(self.space.takes());
         }
         loop {
@@ -202,7 +202,10 @@ impl Service {
 
     /// Has the node start again if there is room, and a database has met the lack of it.
     fn look_for_failures(&self) {
-        if self.space.takes() != WriteMode::All || self.started.elapsed() < LEAST || *self.fails.borrow() {
+        if self.space.takes() != LowDiskWritePolicy::All
+            || self.started.elapsed() < LEAST
+            || *self.fails.borrow()
+        {
             return;
         }
         let failures = self.databases.iter().map(Database::failures).fold(self.ledger.failures(), u64::max);
@@ -212,17 +215,17 @@ impl Service {
         }
     }
 
-    fn follow(&self, takes: WriteMode) {
+    fn follow(&self, takes: LowDiskWritePolicy) {
         let free_mib = self.space.0.space.lock().free >> 20;
         self.ledger.has_room(takes, free_mib);
         match takes {
-            WriteMode::All => {
+            LowDiskWritePolicy::All => {
                 if !self.drain.is_drained() {
                     self.consensus.allow_leadership();
                 }
                 info!(free_mib, "there is enough disk space: accepting new mails");
             }
-            WriteMode::NothingNew => {
+            LowDiskWritePolicy::NothingNew => {
                 self.consensus.rest(None);
                 error!(
                     free_mib,
@@ -230,7 +233,7 @@ impl Service {
                      automatically"
                 );
             }
-            WriteMode::Nothing => {
+            LowDiskWritePolicy::Nothing => {
                 self.consensus.rest(None);
                 error!(
                     free_mib,
@@ -246,8 +249,8 @@ mod tests {
     use super::*;
 
     /// What it takes as the room changes.
-    fn takes(free: &[u64]) -> Vec<WriteMode> {
-        let mut takes = WriteMode::All;
+    fn takes(free: &[u64]) -> Vec<LowDiskWritePolicy> {
+        let mut takes = LowDiskWritePolicy::All;
         let change = |free: &u64| {
             takes = next(takes, *free, 100);
             takes
@@ -257,7 +260,7 @@ mod tests {
 
     #[test]
     fn it_takes_less_and_less_and_all_again() {
-        use WriteMode::{All, Nothing, NothingNew};
+        use LowDiskWritePolicy::{All, Nothing, NothingNew};
         assert_eq!(takes(&[60, 50, 49, 25, 24, 0]), [All, All, NothingNew, NothingNew, Nothing, Nothing]);
         assert_eq!(takes(&[0, 49, 50, 74, 75]), [Nothing, Nothing, NothingNew, NothingNew, All]);
         assert_eq!(takes(&[0, 1000]), [Nothing, All]);
@@ -265,7 +268,7 @@ mod tests {
 
     #[test]
     fn it_does_not_waver() {
-        use WriteMode::{All, Nothing, NothingNew};
+        use LowDiskWritePolicy::{All, Nothing, NothingNew};
         assert_eq!(takes(&[49, 51, 49, 74]), [NothingNew; 4]);
         assert_eq!(takes(&[24, 26, 24, 49]), [Nothing; 4]);
         assert_eq!(takes(&[49, 75, 51, 74]), [NothingNew, All, All, All]);

@@ -17,11 +17,11 @@ use rand::rngs::OsRng;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
-use super::fetch_plan::Source;
+use super::fetch_plan::DownloadSourceMember;
 use super::{Error, Handle, Peer};
 use crate::host::{background_work, clock};
 use crate::members::calls::within;
-use crate::store::{self, AppendMode, EpochCompleteness, LoggedEntry};
+use crate::store::{self, ArchivedLogEntry, EpochImportStatus, LogExtensionPolicy};
 
 /// How long a source may take to answer, and how many bytes a second it must send beyond that.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -35,22 +35,22 @@ fn invalid(problem: impl ToString) -> Error {
 }
 
 /// One epoch from one member.
-pub(super) struct EpochFetch<'a> {
+pub(super) struct PastEpochDownload<'a> {
     pub(super) history: &'a Handle,
-    pub(super) store: store::History,
+    pub(super) store: store::PastEpochStore,
     pub(super) trust: Arc<Trust>,
     pub(super) view: &'a View,
     pub(super) peer: &'a Peer,
     pub(super) offer: &'a Holding,
-    pub(super) source: Source,
+    pub(super) source: DownloadSourceMember,
 }
 
-impl EpochFetch<'_> {
+impl PastEpochDownload<'_> {
     /// Succeeds only if this member then has all that the source has offered.
     pub(super) async fn run(&self) -> Result<(), Error> {
         let (epoch, own) = (self.view.epoch(), self.store.state(self.view.epoch()));
         if self.offer.has_log {
-            let resumes = self.source.may_append && own.completeness != EpochCompleteness::Complete;
+            let resumes = self.source.may_append && own.completeness != EpochImportStatus::Complete;
             if resumes {
                 self.log_from(own.sequence).await?;
             }
@@ -123,11 +123,15 @@ impl EpochFetch<'_> {
         Ok(is_same)
     }
 
-    async fn put(&self, origin: Option<String>, entries: Vec<LoggedEntry>) -> Result<bool, Error> {
+    async fn put(&self, origin: Option<String>, entries: Vec<ArchivedLogEntry>) -> Result<bool, Error> {
         self.history.check_room()?;
         let (store, view) = (self.store.clone(), self.view.clone());
         let put = move || {
-            store.put_entries(&view, origin.as_deref().map_or(AppendMode::No, AppendMode::From), entries)
+            store.put_entries(
+                &view,
+                origin.as_deref().map_or(LogExtensionPolicy::No, LogExtensionPolicy::From),
+                entries,
+            )
         };
         Ok(background_work::spawn_for(self.offer.verdicts, put).await??)
     }
@@ -258,7 +262,7 @@ impl Batches {
 }
 
 impl Batch {
-    fn verify(self, trust: &Trust) -> Result<Vec<LoggedEntry>, Error> {
+    fn verify(self, trust: &Trust) -> Result<Vec<ArchivedLogEntry>, Error> {
         let mut verifier = Verifier::new(self.header, trust, 0).map_err(invalid)?;
         let (mut tokens, mut entries) =
             (PendingSignatures::new(trust.cluster(), trust.public_key()), Vec::new());
@@ -275,7 +279,7 @@ impl Batch {
                 verifier.take(Record::Kept(leaf.clone()), &mut tokens);
                 kept.push(leaf.into());
             }
-            entries.push(LoggedEntry { entry, kept });
+            entries.push(ArchivedLogEntry { entry, kept });
         }
         for refused in tokens.verify(&mut OsRng) {
             verifier.refuse(&refused);

@@ -3,7 +3,7 @@
 use fairpost_api::v1::{Holding, HoldingState};
 use fairpost_proto::trust::Trust;
 
-use crate::store::{EpochCompleteness, EpochState};
+use crate::store::{ArchivedEpochMetadata, EpochImportStatus};
 
 /// For each of these members, whether it holds the epoch. A copy with fewer verdicts than more than `faults` others
 /// have is still catching up, and no single member can make the others look so.
@@ -16,22 +16,22 @@ pub fn holders(holdings: &[&Holding], faults: usize) -> impl Iterator<Item = boo
 }
 
 /// Whether a log of this size reaches as far as the next view says that the epoch had come.
-pub fn completeness(trust: &Trust, epoch: u32, log_size: u64) -> EpochCompleteness {
+pub fn completeness(trust: &Trust, epoch: u32, log_size: u64) -> EpochImportStatus {
     let next = trust.view_of(epoch.saturating_add(1)).and_then(|next| next.previous());
     if next.is_none_or(|next| log_size >= next.log_size) {
-        EpochCompleteness::Complete
+        EpochImportStatus::Complete
     } else {
-        EpochCompleteness::Partial
+        EpochImportStatus::Partial
     }
 }
 
 /// A member to fetch from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Source {
+pub(super) struct DownloadSourceMember {
     /// Its place among the offers.
     pub(super) place: usize,
     /// What this member has once it has everything from there.
-    pub(super) completeness: EpochCompleteness,
+    pub(super) completeness: EpochImportStatus,
     /// Whether its entries may extend the own log.
     pub(super) may_append: bool,
     /// Whether its log takes the place of the own one if the two differ.
@@ -39,7 +39,11 @@ pub(super) struct Source {
 }
 
 /// The offers that have more of the epoch than `own`, the best first. Each offer is of another member.
-pub(super) fn sources(trust: &Trust, own: &EpochState, offers: &[&Holding]) -> Vec<Source> {
+pub(super) fn sources(
+    trust: &Trust,
+    own: &ArchivedEpochMetadata,
+    offers: &[&Holding],
+) -> Vec<DownloadSourceMember> {
     let faults = trust.view().quorum().f();
     let archived = || offers.iter().filter(|offer| offer.state() == HoldingState::Archived);
     let log = |offer: &Holding| (offer.has_log, offer.sequence, offer.log_root.clone());
@@ -53,10 +57,10 @@ pub(super) fn sources(trust: &Trust, own: &EpochState, offers: &[&Holding]) -> V
         let is_agreed = is_agreed(&log(offer));
         let completeness = match offer.state() {
             HoldingState::Archived if is_agreed || !offer.has_log && offer.verdicts > 0 => {
-                EpochCompleteness::Complete
+                EpochImportStatus::Complete
             }
             HoldingState::Archived => completeness(trust, offer.epoch, offer.log_size),
-            HoldingState::Partial => EpochCompleteness::Partial,
+            HoldingState::Partial => EpochImportStatus::Partial,
             _ => continue,
         };
         let may_append = is_agreed || !has_agreed_log;
@@ -64,7 +68,12 @@ pub(super) fn sources(trust: &Trust, own: &EpochState, offers: &[&Holding]) -> V
         let brings_log = offer.has_log && own.origin.is_none();
         if has_more || may_append && (completeness > own.completeness || brings_log) {
             let completeness = if may_append { completeness } else { own.completeness };
-            let source = Source { place, completeness, may_append, may_replace: is_agreed && !is_own_agreed };
+            let source = DownloadSourceMember {
+                place,
+                completeness,
+                may_append,
+                may_replace: is_agreed && !is_own_agreed,
+            };
             sources.push(((is_agreed, offer.has_log, completeness, offer.verdicts, offer.proofs), source));
         }
     }
@@ -93,22 +102,26 @@ mod tests {
     #[test]
     fn an_agreed_log_precedes_a_larger_promise() {
         let (honest, boastful) = (offer(HoldingState::Archived, 1, 5), offer(HoldingState::Archived, 2, 99));
-        let found = sources(&World::new().trust(), &EpochState::default(), &[&boastful, &honest, &honest]);
+        let found =
+            sources(&World::new().trust(), &ArchivedEpochMetadata::default(), &[&boastful, &honest, &honest]);
         assert_eq!(found.iter().map(|source| source.place).collect::<Vec<_>>(), [1, 2, 0]);
         let lone = found[2];
-        assert!(!lone.may_append && !lone.may_replace && lone.completeness == EpochCompleteness::Unfinished);
+        assert!(!lone.may_append && !lone.may_replace && lone.completeness == EpochImportStatus::Unfinished);
     }
 
     #[test]
     fn the_last_copy_is_fetched_alone() {
-        let (trust, own) = (World::new().trust(), EpochState::default());
+        let (trust, own) = (World::new().trust(), ArchivedEpochMetadata::default());
         let (none, ledger) = (offer(HoldingState::Missing, 0, 0), offer(HoldingState::InLedger, 0, 0));
         for (state, completeness) in [
-            (HoldingState::Archived, EpochCompleteness::Complete),
-            (HoldingState::Partial, EpochCompleteness::Partial),
+            (HoldingState::Archived, EpochImportStatus::Complete),
+            (HoldingState::Partial, EpochImportStatus::Partial),
         ] {
             let found = sources(&trust, &own, &[&none, &ledger, &offer(state, 1, 5)]);
-            assert_eq!(found, [Source { place: 2, completeness, may_append: true, may_replace: false }]);
+            assert_eq!(
+                found,
+                [DownloadSourceMember { place: 2, completeness, may_append: true, may_replace: false }]
+            );
         }
     }
 

@@ -13,20 +13,20 @@ use tracing::{error, info};
 
 use super::{Error, Handle, fetch_plan};
 use crate::host::background_work;
-use crate::ledger::VerdictBlock;
+use crate::ledger::AppliedEntryRecord;
 use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::handover::EpochHandover;
 use crate::signing::vote_tally::Tally;
 use crate::signing::{self, verdict_signature_replication};
 use crate::store::{
-    self, AppendMode, EpochCompleteness, Ledger, LegacyArchive, LoggedEntry, StoredVerdictRecord,
+    self, ArchivedLogEntry, EpochImportStatus, Ledger, LegacyArchive, LogExtensionPolicy, StoredVerdictRecord,
 };
 
 /// How many entries, leaves or records are written at once, about.
 const BATCH: usize = 1024;
 
 /// An epoch whose engine runs here.
-pub struct RunningEpoch {
+pub struct RunningEpochStores {
     pub name: String,
     pub view: Arc<View>,
     pub ledger: Ledger,
@@ -38,7 +38,7 @@ pub struct RunningEpoch {
 
 /// The entry as an evidence log has it.
 pub(crate) fn entry_of(tally: &Tally) -> Entry {
-    let VerdictBlock { sequence, time, log_size, log_root, leaves, .. } = tally.block().clone();
+    let AppliedEntryRecord { sequence, time, log_size, log_root, leaves, .. } = tally.block().clone();
     let votes = tally
         .votes()
         .map(|counted| Ballot { vote: counted.vote.clone(), leaves: counted.leaves.as_bytes().to_vec() });
@@ -64,7 +64,7 @@ pub(crate) fn kept_of(
     }))
 }
 
-impl RunningEpoch {
+impl RunningEpochStores {
     /// Whether the epoch decides nothing any more.
     pub(super) fn is_over(&self) -> bool {
         self.files.is_settled() || self.files.is_retired()
@@ -90,7 +90,7 @@ impl RunningEpoch {
     }
 
     /// Entries from this one on, as many as make a batch.
-    fn read(&self, from: u64, until: u64) -> Result<Vec<LoggedEntry>, Error> {
+    fn read(&self, from: u64, until: u64) -> Result<Vec<ArchivedLogEntry>, Error> {
         let replaced = || {
             Error::Invalid(
                 "a snapshot replaced the ledger (state machine) while it was being archived".into(),
@@ -103,7 +103,7 @@ impl RunningEpoch {
             let kept = (0..entry.leaves.len())
                 .map(|place| kept_of(&self.ledger, &tally, place)?.ok_or_else(replaced));
             size += entry.leaves.len().max(1);
-            entries.push(LoggedEntry { kept: kept.collect::<Result<_, Error>>()?, entry });
+            entries.push(ArchivedLogEntry { kept: kept.collect::<Result<_, Error>>()?, entry });
             if size >= BATCH {
                 break;
             }
@@ -123,7 +123,7 @@ impl RunningEpoch {
 
 impl Handle {
     /// Copies what the store lacks of this ledger. Tokens and votes may still arrive, so it can be repeated.
-    pub(super) async fn copy_ledger(&self, local: &Arc<RunningEpoch>) -> Result<(), Error> {
+    pub(super) async fn copy_ledger(&self, local: &Arc<RunningEpochStores>) -> Result<(), Error> {
         let history = self.clone();
         let store = tokio::task::spawn_blocking(move || history.store_or_create())
             .await
@@ -141,7 +141,7 @@ impl Handle {
             let copied = background_work::spawn_for(size, move || {
                 let entries = local.read(next, last)?;
                 let count = entries.len() as u64;
-                store.put_entries(&local.view, AppendMode::From(&local.name), entries)?;
+                store.put_entries(&local.view, LogExtensionPolicy::From(&local.name), entries)?;
                 if next + count > last {
                     store.put_records(&local.view, local.handed_over()?)?;
                 }
@@ -152,8 +152,8 @@ impl Handle {
                 break;
             }
         }
-        if is_whole && (before.completeness != EpochCompleteness::Complete || !local.files.is_copied()) {
-            store.finish(epoch, EpochCompleteness::Complete)?;
+        if is_whole && (before.completeness != EpochImportStatus::Complete || !local.files.is_copied()) {
+            store.finish(epoch, EpochImportStatus::Complete)?;
             local.files.put_copied()?;
             info!(
                 epoch,
@@ -173,7 +173,7 @@ impl Handle {
                 files.put_before_retired()?;
             }
             let is_stored =
-                |(epoch, _): &(u32, u64)| self.state(*epoch).completeness != EpochCompleteness::Unfinished;
+                |(epoch, _): &(u32, u64)| self.state(*epoch).completeness != EpochImportStatus::Unfinished;
             if !files.has_imported(&epochs) || !epochs.iter().all(is_stored) {
                 self.0.archives.lock().insert(data.to_owned(), archive);
             }

@@ -1,4 +1,4 @@
-//! Replicates the verdicts of all past epochs to every member's [history store](store::History).
+//! Replicates the verdicts of all past epochs to every member's [history store](store::PastEpochStore).
 //!
 //! # Specification
 //!
@@ -49,9 +49,9 @@ use tokio::sync::watch;
 use tracing::{error, info};
 
 use crate::reconfiguration::directory_layout::remove;
-use crate::store::{self, EpochCompleteness, LegacyArchive, MemoryBudget};
+use crate::store::{self, EpochImportStatus, LegacyArchive, MemoryBudget};
 pub use fetch_plan::{completeness, holders};
-pub use import_local_epochs::RunningEpoch;
+pub use import_local_epochs::RunningEpochStores;
 pub(crate) use import_local_epochs::{entry_of, kept_of};
 pub use peers::Peer;
 
@@ -94,14 +94,14 @@ pub struct Handle(Arc<Inner>);
 struct Inner {
     options: Options,
     /// None until there is something to store.
-    store: OnceLock<store::History>,
+    store: OnceLock<store::PastEpochStore>,
     /// Held while the store is created. Requests read the store meanwhile, and must not wait for the disk.
     creating: Mutex<()>,
     is_damaged: AtomicBool,
     /// Archives of 0.1.0-2 that are not imported yet, by their data directory.
     archives: Mutex<BTreeMap<PathBuf, LegacyArchive>>,
     /// The epochs whose engines run here.
-    local: watch::Sender<BTreeMap<u32, Arc<RunningEpoch>>>,
+    local: watch::Sender<BTreeMap<u32, Arc<RunningEpochStores>>>,
     peers: watch::Sender<Vec<Peer>>,
     fetching: Mutex<Option<Progress>>,
     /// The epochs whose ledgers were copied after all conditions for retiring were met.
@@ -124,7 +124,8 @@ impl Handle {
         if data.join(DAMAGE_MARKER).exists() {
             set_aside(data)?;
         }
-        let opened = store::History::path(data).exists().then(|| store::History::open(data, memory));
+        let opened =
+            store::PastEpochStore::path(data).exists().then(|| store::PastEpochStore::open(data, memory));
         let store = match opened.transpose() {
             Err(problem @ (store::Error::Corrupt { .. } | store::Error::Failed { .. })) => {
                 error!(%problem, "the history store (archive of past mails) is damaged; fetching it again \
@@ -152,25 +153,25 @@ impl Handle {
         Arc::clone(&self.0.options.newest.borrow())
     }
 
-    pub fn store(&self) -> Option<store::History> {
+    pub fn store(&self) -> Option<store::PastEpochStore> {
         self.0.store.get().cloned()
     }
 
-    fn store_or_create(&self) -> Result<store::History, store::Error> {
+    fn store_or_create(&self) -> Result<store::PastEpochStore, store::Error> {
         let _creating = self.0.creating.lock();
         if let Some(store) = self.store() {
             return Ok(store);
         }
-        let store = store::History::open(&self.0.options.data, &self.0.options.memory)?;
+        let store = store::PastEpochStore::open(&self.0.options.data, &self.0.options.memory)?;
         Ok(self.0.store.get_or_init(|| store).clone())
     }
 
-    pub fn state(&self, epoch: u32) -> store::EpochState {
+    pub fn state(&self, epoch: u32) -> store::ArchivedEpochMetadata {
         self.store().map(|store| store.state(epoch)).unwrap_or_default()
     }
 
     /// An engine has started.
-    pub fn add_engine(&self, local: RunningEpoch) {
+    pub fn add_engine(&self, local: RunningEpochStores) {
         self.0.local.send_modify(|all| drop(all.insert(local.view.epoch(), Arc::new(local))));
     }
 
@@ -178,12 +179,12 @@ impl Handle {
         self.0.local.send_modify(|all| drop(all.remove(&epoch)));
     }
 
-    fn engine(&self, epoch: u32) -> Option<Arc<RunningEpoch>> {
+    fn engine(&self, epoch: u32) -> Option<Arc<RunningEpochStores>> {
         self.0.local.borrow().get(&epoch).cloned()
     }
 
     /// The engine of the newest view; none if this member has left, or has not joined yet.
-    fn current_engine(&self) -> Option<Arc<RunningEpoch>> {
+    fn current_engine(&self) -> Option<Arc<RunningEpochStores>> {
         self.engine(self.trust().view().epoch())
     }
 
@@ -250,7 +251,7 @@ impl Handle {
 
     /// Whoever reads the store reports its errors here.
     pub fn note_failure(&self, error: &store::Error) {
-        let own = store::History::path(&self.0.options.data);
+        let own = store::PastEpochStore::path(&self.0.options.data);
         if matches!(error, store::Error::Corrupt { path, .. } if path.starts_with(&own))
             && !self.0.is_damaged.swap(true, Ordering::Relaxed)
         {
@@ -274,14 +275,14 @@ impl Handle {
         let (stored, engine) = (self.state(epoch), self.engine(epoch));
         let fetching = self.0.fetching.lock().filter(|progress| progress.epoch == epoch);
         let state = match (stored.completeness, &engine) {
-            (EpochCompleteness::Complete, _) if !self.0.is_damaged.load(Ordering::Relaxed) => {
+            (EpochImportStatus::Complete, _) if !self.0.is_damaged.load(Ordering::Relaxed) => {
                 HoldingState::Archived
             }
             (_, Some(engine)) if !engine.is_over() => HoldingState::HandingOver,
             (_, Some(engine)) if engine.has_whole_ledger() => HoldingState::InLedger,
             _ if fetching.is_some() => HoldingState::Fetching,
-            (EpochCompleteness::Unfinished, _) if self.is_in_archive(epoch) => HoldingState::InLedger,
-            (EpochCompleteness::Unfinished, _) => HoldingState::Missing,
+            (EpochImportStatus::Unfinished, _) if self.is_in_archive(epoch) => HoldingState::InLedger,
+            (EpochImportStatus::Unfinished, _) => HoldingState::Missing,
             _ => HoldingState::Partial,
         };
         let seconds_left = fetching.and_then(|progress| {
@@ -369,7 +370,7 @@ impl Handle {
 }
 
 fn set_aside(data: &Path) -> io::Result<()> {
-    let (store, aside) = (store::History::path(data), data.join(DAMAGED_STORE));
+    let (store, aside) = (store::PastEpochStore::path(data), data.join(DAMAGED_STORE));
     if store.exists() {
         remove(&aside)?;
         fs::rename(&store, &aside)?;

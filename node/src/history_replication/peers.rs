@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 
 use super::Handle;
 use crate::members::calls::{answered, connect};
-use crate::store::{self, EpochCompleteness};
+use crate::store::{self, EpochImportStatus};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -86,7 +86,7 @@ impl Handle {
         let trust = self.trust();
         let (newest, is_member) = (trust.view().epoch(), self.current_engine().is_some());
         let incomplete =
-            (0..newest).find(|epoch| self.state(*epoch).completeness != EpochCompleteness::Complete);
+            (0..newest).find(|epoch| self.state(*epoch).completeness != EpochImportStatus::Complete);
         let unerased = newest.checked_sub(1).and_then(|before| trust.view_of(before));
         let unerased = unerased.filter(|view| self.state(view.epoch()).erased.len() < view.members().len());
         let oldest = incomplete.or(unerased.map(View::epoch)).unwrap_or(newest);

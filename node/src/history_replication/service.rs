@@ -11,11 +11,11 @@ use metrics::counter;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::fetch::EpochFetch;
+use super::fetch::PastEpochDownload;
 use super::{DAMAGE_MARKER, DAMAGED_STORE, Error, Handle, Peer, Progress, fetch_plan, remove};
 use crate::host::background_work;
 use crate::keys::non_secret_file;
-use crate::store::{DiskSpace, EpochCompleteness};
+use crate::store::{DiskSpace, EpochImportStatus};
 
 /// Members are asked after a fiftieth of the time since the last news, within these bounds.
 const POLL_SOONEST: Duration = Duration::from_millis(200);
@@ -143,7 +143,7 @@ impl Handle {
         let Some(local) = self.engine(epoch).filter(|local| local.is_over()) else { return };
         let (stored, is_last) = (self.state(epoch), self.is_replicated(epoch));
         let may_lack =
-            stored.completeness != EpochCompleteness::Complete || stored.proved_until < local.ledger.last();
+            stored.completeness != EpochImportStatus::Complete || stored.proved_until < local.ledger.last();
         let is_owed = is_last && !self.0.copied_last.lock().contains(&epoch);
         if !is_owed && !(backoff.is_due(&epoch) && (may_lack || !local.files.is_copied())) {
             return;
@@ -168,7 +168,7 @@ impl Handle {
         let sources =
             fetch_plan::sources(&trust, &own, &offers.iter().map(|(_, offer)| *offer).collect::<Vec<_>>());
         let key = |peer: &Peer| (epoch, peer.member.key_id());
-        let is_due = |source: &fetch_plan::Source| {
+        let is_due = |source: &fetch_plan::DownloadSourceMember| {
             offers.get(source.place).is_some_and(|(peer, _)| backoff.is_due(&key(peer)))
         };
         let Some(source) = sources.into_iter().find(is_due) else { return false };
@@ -184,7 +184,7 @@ impl Handle {
             Some(Progress { epoch, started, verdicts_before: own.verdicts, expected: offer.verdicts });
         let fetched = async {
             let store = self.store_or_create()?;
-            EpochFetch { history: self, store, trust, view, peer, offer, source }.run().await
+            PastEpochDownload { history: self, store, trust, view, peer, offer, source }.run().await
         };
         match fetched.await {
             Ok(()) => info!(

@@ -18,7 +18,7 @@ use tracing::{info, warn};
 use super::state_machine::State;
 use super::{Error, Paths, state_file};
 use crate::config::Config;
-use crate::keys::{ShareFile, non_secret_file, read_passphrase};
+use crate::keys::{KeyShareFile, non_secret_file, read_passphrase};
 use crate::store::DatabaseKind;
 
 /// Writes it all, and gives the trust. Fails if the ceremony of this state is not finished, or another cluster's trust file is in
@@ -44,10 +44,10 @@ pub fn finish(
     // What was kept may be of an attempt or a log that others have not finished.
     match kept.and_then(MemberSecrets::share).filter(|share| own == Some(share.public_share())) {
         Some(share) => {
-            ShareFile::create(&config.share, view, &config.name, &share)?;
+            KeyShareFile::create(&config.share, view, &config.name, &share)?;
             if let Some(path) = &config.passphrase {
                 let encrypted = read_passphrase(path).and_then(|passphrase| {
-                    ShareFile::encrypt(&config.share, view, &config.name, &passphrase)
+                    KeyShareFile::encrypt(&config.share, view, &config.name, &passphrase)
                 });
                 if let Err(problem) = encrypted {
                     warn!(%problem, "the key share is not encrypted on disk: encrypt it with `fairpostctl \
@@ -154,7 +154,7 @@ mod tests {
         let text = fs::read_to_string(&config.trust).unwrap();
         let written = Trust::parse(&armor::decode(armor::TRUST, &text).unwrap()).unwrap();
         assert_eq!(written.cluster(), trust.cluster());
-        ShareFile::open(&config.share, trust.view(), "n1").unwrap();
+        KeyShareFile::open(&config.share, trust.view(), "n1").unwrap();
         remove_log(&paths).unwrap();
         assert!(!paths.log.exists());
         remove_log(&paths).unwrap();
@@ -184,7 +184,7 @@ mod tests {
         write_private(&passphrase, "right").unwrap();
         let config = Config { passphrase: Some(passphrase.clone()), ..config };
         let trust = finish(&config, &paths, &state, Some(&kept[0])).unwrap();
-        let encrypted = || ShareFile::is_encrypted(&config.share, trust.view(), "n1").unwrap();
+        let encrypted = || KeyShareFile::is_encrypted(&config.share, trust.view(), "n1").unwrap();
         assert!(encrypted());
         // Without it the node has its share all the same.
         fs::remove_file(&passphrase).unwrap();

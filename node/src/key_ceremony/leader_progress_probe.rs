@@ -30,13 +30,13 @@ use tracing::debug;
 
 use super::leader_timeout::{self, LONGEST, RETRY, measure};
 use super::service::MessageProposer;
-use super::state_machine::CeremonyMachine;
+use super::state_machine::KeyCeremonyStateMachine;
 
 /// How many trials may be under way for each that asks.
 const EACH: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ProbeRequester {
+pub enum ProbeOrigin {
     Own,
     /// What operators gave this node.
     Operators,
@@ -44,13 +44,13 @@ pub enum ProbeRequester {
     Member(u16),
 }
 
-impl ProbeRequester {
+impl ProbeOrigin {
     const fn is_member(self) -> bool {
         matches!(self, Self::Member(_))
     }
 }
 
-pub type LeaderProbes = leader_timeout::LeaderProbeLimits<ProbeRequester, Key, EACH>;
+pub type LeaderProbes = leader_timeout::LeaderProbeLimits<ProbeOrigin, Key, EACH>;
 
 /// What a trial is about, and whether a member asked for it: that does not stand in for one which asks the others.
 type Key = (Digest, bool);
@@ -62,7 +62,7 @@ impl LeaderProbes {
     }
 
     /// Begins a trial of a message if it counts, unless there is one, or no place for it.
-    pub(super) fn begin(&self, orderer: &MessageProposer, account: ProbeRequester, bytes: Vec<u8>) {
+    pub(super) fn begin(&self, orderer: &MessageProposer, account: ProbeOrigin, bytes: Vec<u8>) {
         let Some(place) = self.places.take(account) else { return };
         let key = (Digest::of(&bytes), account.is_member());
         let Some(running) = self.running.take(key) else { return };
@@ -79,7 +79,7 @@ impl LeaderProbes {
     }
 }
 
-async fn run(orderer: &MessageProposer, account: ProbeRequester, message: &Message) {
+async fn run(orderer: &MessageProposer, account: ProbeOrigin, message: &Message) {
     let (consensus, mut waited) = (&orderer.consensus, Duration::ZERO);
     if !account.is_member() {
         let (followed, half) = (consensus.followed(), consensus.progress_timeout() / 2);
@@ -119,7 +119,7 @@ async fn run(orderer: &MessageProposer, account: ProbeRequester, message: &Messa
 }
 
 /// Waits until the message would not count any more: most of all because it is there.
-async fn settled(log: &CeremonyMachine, message: &Message) {
+async fn settled(log: &KeyCeremonyStateMachine, message: &Message) {
     let mut changes = log.watch();
     loop {
         changes.borrow_and_update();

@@ -25,10 +25,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 use tracing::{debug, error, info, warn};
 
-use super::leader_progress_probe::ProbeRequester;
+use super::leader_progress_probe::ProbeOrigin;
 use super::peers::Peers;
 use super::service::MessageProposer;
-use super::state_machine::{CeremonyMachine, State};
+use super::state_machine::{KeyCeremonyStateMachine, State};
 use super::{Error, state_file};
 
 /// How long to wait before a message that was not ordered is sent again: nothing tells when somebody leads.
@@ -39,7 +39,7 @@ const POLL: Duration = Duration::from_secs(1);
 pub struct Options {
     pub index: u16,
     pub identity: Arc<SigningKey>,
-    pub log: CeremonyMachine,
+    pub log: KeyCeremonyStateMachine,
     pub kept: state_file::StateFile,
     pub orderer: MessageProposer,
     pub peers: Arc<Peers>,
@@ -98,7 +98,7 @@ async fn act(options: Options) -> Result<CeremonyResult, Error> {
                 Action::Send(message) => {
                     let digest = Digest::of(&message);
                     if sent.insert(digest) {
-                        orderer.order_with_retry(ProbeRequester::Own, message.clone());
+                        orderer.order_with_retry(ProbeOrigin::Own, message.clone());
                         under_way.push(send(orderer.clone(), digest, message));
                     }
                 }
@@ -132,7 +132,7 @@ fn keep(file: &state_file::StateFile, kept: Option<&MemberSecrets>) -> Result<()
 
 /// Sends a message once, and comes back when it was ordered, or when it is time to try again.
 async fn send(orderer: MessageProposer, digest: Digest, message: Vec<u8>) -> Digest {
-    match orderer.submit(ProbeRequester::Own, message, false).await {
+    match orderer.submit(ProbeOrigin::Own, message, false).await {
         Ok(refusal) if refusal.is_empty() => {}
         Ok(refusal) => {
             // The log of whoever leads may be ahead of this node's; then this is not said again.
@@ -149,7 +149,11 @@ async fn send(orderer: MessageProposer, digest: Digest, message: Vec<u8>) -> Dig
 
 /// Asks the others in turn whether they have finished without this node, and takes the first transcript that holds. Nobody waits for one
 /// that does not come to its end.
-async fn catch_up<T>(log: &CeremonyMachine, others: &[u16], transcript: impl Fn(u16) -> T) -> Infallible
+async fn catch_up<T>(
+    log: &KeyCeremonyStateMachine,
+    others: &[u16],
+    transcript: impl Fn(u16) -> T,
+) -> Infallible
 where
     T: Future<Output = Result<Option<Transcript>, String>>,
 {
@@ -165,7 +169,7 @@ where
 }
 
 async fn ask<T>(
-    log: &CeremonyMachine,
+    log: &KeyCeremonyStateMachine,
     other: u16,
     mut turns: Interval,
     transcript: &impl Fn(u16) -> T,
@@ -261,7 +265,7 @@ mod tests {
         begin(&mut made, &world);
         finish(&mut made, &world);
         let proposal = made.ceremony.proposal();
-        let log = CeremonyMachine::new(proposal, ApprovedProposal::new(proposal.clone()));
+        let log = KeyCeremonyStateMachine::new(proposal, ApprovedProposal::new(proposal.clone()));
         let transcript = |other: u16| {
             let transcript = made.transcript.clone();
             async move {

@@ -12,7 +12,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 use tracing::debug;
 
-use super::service::PeerLinks;
+use super::service::PeerTransport;
 use crate::members::calls::{Error, answered, connect, describe, timed, within};
 
 /// How long a call may take: an order waits for a majority's disks.
@@ -66,7 +66,7 @@ impl Peers {
     }
 }
 
-impl PeerLinks for Peers {
+impl PeerTransport for Peers {
     fn submit(&self, member: u16, message: Vec<u8>) -> BoxFuture<'static, Result<String, String>> {
         let client = self.client(member);
         Box::pin(async move {

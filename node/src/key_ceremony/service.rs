@@ -18,15 +18,15 @@ use futures::stream::BoxStream;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use super::leader_progress_probe::{LeaderProbes, ProbeRequester};
+use super::leader_progress_probe::{LeaderProbes, ProbeOrigin};
 use super::leader_timeout;
-use super::state_machine::CeremonyMachine;
+use super::state_machine::KeyCeremonyStateMachine;
 use super::transcript::{TranscriptSource, TranscriptStreams};
 use crate::consensus::{self, MAX_SUSPICIONS};
 use crate::host::fair_queue::{ActiveAndTotalLimits, QueueLimits};
 use crate::host::fair_semaphore::{FairSemaphore, off_thread};
 use crate::members::auth::Authenticator;
-use crate::members::error::Answer;
+use crate::members::error::GrpcResult;
 
 /// How many messages may wait to be read on one account.
 const WAITING: usize = 64;
@@ -35,16 +35,16 @@ const WAITING: usize = 64;
 #[derive(Clone)]
 pub struct MessageProposer {
     pub consensus: consensus::Handle,
-    pub log: CeremonyMachine,
-    pub peers: Arc<dyn PeerLinks>,
+    pub log: KeyCeremonyStateMachine,
+    pub peers: Arc<dyn PeerTransport>,
     pub(crate) trials: LeaderProbes,
     /// Whose messages are read: of each account one at a time, since that takes a thread its time, and there may come any number.
-    reading: FairSemaphore<ProbeRequester, ()>,
+    reading: FairSemaphore<ProbeOrigin, ()>,
     /// The most bytes that a message has.
     most: usize,
 }
 
-pub trait PeerLinks: Send + Sync + 'static {
+pub trait PeerTransport: Send + Sync + 'static {
     /// Has a member order a message, which it does only if it leads. Gives why the message does not count, or nothing; the error says
     /// why it was not ordered.
     fn submit(&self, member: u16, message: Vec<u8>) -> BoxFuture<'static, Result<String, String>>;
@@ -55,7 +55,11 @@ pub trait PeerLinks: Send + Sync + 'static {
 
 impl MessageProposer {
     /// This node's part in the log, the log's state, and the way to the others.
-    pub fn new(consensus: consensus::Handle, log: CeremonyMachine, peers: Arc<dyn PeerLinks>) -> Self {
+    pub fn new(
+        consensus: consensus::Handle,
+        log: KeyCeremonyStateMachine,
+        peers: Arc<dyn PeerTransport>,
+    ) -> Self {
         let quorum = log.ceremony().proposal().quorum();
         let one = ActiveAndTotalLimits { working: 1, held: WAITING };
         let cores = available_parallelism().map_or(1, usize::from);
@@ -73,7 +77,7 @@ impl MessageProposer {
     /// Does what takes its time with a message, when it is this account's turn. Fails if too many wait on it.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
-        account: ProbeRequester,
+        account: ProbeOrigin,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, String> {
         let turn =
@@ -82,7 +86,7 @@ impl MessageProposer {
     }
 
     /// Sees to it that a message that counts is ordered, whoever leads.
-    pub fn order_with_retry(&self, account: ProbeRequester, message: Vec<u8>) {
+    pub fn order_with_retry(&self, account: ProbeOrigin, message: Vec<u8>) {
         self.trials.begin(self, account, message);
     }
 
@@ -95,7 +99,7 @@ impl MessageProposer {
     ) -> Result<(), leader_suspicion::Error> {
         self.consensus.hear_suspicions(suspicions)?;
         if !message.is_empty() {
-            self.order_with_retry(ProbeRequester::Member(member), message);
+            self.order_with_retry(ProbeOrigin::Member(member), message);
         }
         Ok(())
     }
@@ -112,7 +116,7 @@ impl MessageProposer {
     /// leads, or who does gave no answer.
     pub async fn submit(
         &self,
-        account: ProbeRequester,
+        account: ProbeOrigin,
         message: Vec<u8>,
         passed_on: bool,
     ) -> Result<String, String> {
@@ -127,7 +131,7 @@ impl MessageProposer {
         self.peers.submit(leader, message).await
     }
 
-    async fn order(&self, account: ProbeRequester, bytes: Vec<u8>) -> Result<String, String> {
+    async fn order(&self, account: ProbeOrigin, bytes: Vec<u8>) -> Result<String, String> {
         let log = self.log.clone();
         // What does not count is not worth a place in the log.
         let judged = self.read(account, move || match Message::parse(&bytes) {
@@ -182,8 +186,8 @@ impl CeremonyService {
 impl Service for CeremonyService {
     type GetTranscriptStream = BoxStream<'static, Result<TranscriptPart, Status>>;
 
-    async fn submit(&self, request: Request<SubmitRequest>) -> Answer<SubmitResponse> {
-        let account = self.gate.operator(&request)?.map_or(ProbeRequester::Operators, ProbeRequester::Member);
+    async fn submit(&self, request: Request<SubmitRequest>) -> GrpcResult<SubmitResponse> {
+        let account = self.gate.operator(&request)?.map_or(ProbeOrigin::Operators, ProbeOrigin::Member);
         let SubmitRequest { message, passed_on } = request.into_inner();
         let Stage::Running { orderer, .. } = &self.stage else { return Err(is_over()) };
         let (found, most) = (message.len(), orderer.most);
@@ -196,12 +200,12 @@ impl Service for CeremonyService {
             orderer.order_with_retry(account, message.clone());
         }
         // What a member sends is not passed on unread: it would be read on this node's account.
-        let passed_on = passed_on || account != ProbeRequester::Operators;
+        let passed_on = passed_on || account != ProbeOrigin::Operators;
         let refusal = orderer.submit(account, message, passed_on).await.map_err(Status::unavailable)?;
         Ok(Response::new(SubmitResponse { refusal }))
     }
 
-    async fn suspect(&self, request: Request<CeremonySuspectRequest>) -> Answer<CeremonySuspectResponse> {
+    async fn suspect(&self, request: Request<CeremonySuspectRequest>) -> GrpcResult<CeremonySuspectResponse> {
         let member = self.gate.member(&request)?;
         let CeremonySuspectRequest { suspicions, message } = request.into_inner();
         let Stage::Running { orderer, .. } = &self.stage else { return Err(is_over()) };
@@ -219,7 +223,7 @@ impl Service for CeremonyService {
         Ok(Response::new(CeremonySuspectResponse {}))
     }
 
-    async fn get_progress(&self, request: Request<GetProgressRequest>) -> Answer<CeremonyProgress> {
+    async fn get_progress(&self, request: Request<GetProgressRequest>) -> GrpcResult<CeremonyProgress> {
         self.gate.operator(&request)?;
         let node = self.name.clone();
         Ok(Response::new(match &self.stage {
@@ -245,7 +249,7 @@ impl Service for CeremonyService {
     async fn get_transcript(
         &self,
         request: Request<GetTranscriptRequest>,
-    ) -> Answer<Self::GetTranscriptStream> {
+    ) -> GrpcResult<Self::GetTranscriptStream> {
         let caller = self.gate.caller(&request)?;
         self.transcripts.give(caller).await.map(Response::new)
     }
@@ -255,7 +259,7 @@ fn is_over() -> Status {
     Status::failed_precondition("the key ceremony is over: this cluster has its key")
 }
 
-fn progress(log: &CeremonyMachine) -> CeremonyProgress {
+fn progress(log: &KeyCeremonyStateMachine) -> CeremonyProgress {
     let ceremony = log.ceremony();
     let (proposal, progress) = (ceremony.proposal(), ceremony.progress());
     let name = |index: &u16| name(proposal, *index);

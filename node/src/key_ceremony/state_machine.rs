@@ -34,9 +34,9 @@ struct Inner {
 
 /// The machine. Clones are the same.
 #[derive(Clone)]
-pub struct CeremonyMachine(Arc<Inner>);
+pub struct KeyCeremonyStateMachine(Arc<Inner>);
 
-impl CeremonyMachine {
+impl KeyCeremonyStateMachine {
     /// Before the first message, for a proposal that was agreed to.
     pub fn new(proposal: &Proposal, approved: ApprovedProposal) -> Self {
         let state =
@@ -107,7 +107,7 @@ fn author(proposal: &Proposal, message: &Message) -> String {
     member.map_or_else(|| message.author().to_string(), |(member, _)| member.name.clone())
 }
 
-impl ReplicatedStateMachine for CeremonyMachine {
+impl ReplicatedStateMachine for KeyCeremonyStateMachine {
     async fn apply(&self, entries: Vec<CommittedEntry>) -> Result<Vec<Bytes>, Error> {
         let this = self.clone();
         // Commitments and signatures are checked: not on the threads that keep the network going.
@@ -150,7 +150,7 @@ impl SnapshotSource for Nothing {
     }
 }
 
-impl SnapshotStager for CeremonyMachine {
+impl SnapshotStager for KeyCeremonyStateMachine {
     fn stage(
         &self,
         _: AppliedPosition,

@@ -21,7 +21,7 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::task::spawn_blocking;
 use tonic::Status;
 
-use super::state_machine::CeremonyMachine;
+use super::state_machine::KeyCeremonyStateMachine;
 use crate::members::error;
 
 /// A part of a transcript has so many bytes.
@@ -36,7 +36,7 @@ const RETRY: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub(super) enum TranscriptSource {
     /// The ceremony goes on.
-    Log(CeremonyMachine),
+    Log(KeyCeremonyStateMachine),
     /// It is over.
     File(PathBuf),
 }
@@ -163,7 +163,7 @@ mod tests {
     async fn while_the_ceremony_goes_on_few_have_its_transcript_in_memory() {
         let state = state(&World::new(), "ours");
         let proposal = state.ceremony.proposal();
-        let log = CeremonyMachine::new(proposal, ApprovedProposal::new(proposal.clone()));
+        let log = KeyCeremonyStateMachine::new(proposal, ApprovedProposal::new(proposal.clone()));
         let transcripts = TranscriptStreams::new(TranscriptSource::Log(log));
         let mut held = given(&transcripts, |call| KeyId::new([call; 32])).await;
         assert_eq!(held.len(), IN_MEMORY);

@@ -1,6 +1,6 @@
 //! Refuses to start if a key share has been used, but its databases are missing.
 
-use super::{Error, KeySource};
+use super::{Error, KeyShareProvider};
 use crate::config::Config;
 use crate::store::DataDir;
 
@@ -8,7 +8,7 @@ use crate::store::DataDir;
 /// without them has forgotten what it signed, for good.
 ///
 /// A folder from which somebody has taken a part is no such case: a ledger that was removed comes back.
-pub fn expect_data(config: &Config, share: &(impl KeySource + ?Sized)) -> Result<(), Error> {
+pub fn expect_data(config: &Config, share: &(impl KeyShareProvider + ?Sized)) -> Result<(), Error> {
     let is_bound = share.witness().is_some();
     if is_bound && !DataDir::is_known(&config.data) {
         return Err(Error::NoData { data: config.data.clone(), share: config.share.clone() });
@@ -21,7 +21,7 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::keys::ShareFile;
+    use crate::keys::KeyShareFile;
     use crate::store::DatabaseKind;
     use crate::testing::World;
 
@@ -31,8 +31,8 @@ mod tests {
         let config: Config = toml::from_str("name = 'n1'\nlisten = '127.0.0.1:1'").unwrap();
         let file = |name: &str| folder.path().join(name);
         let config = Config { data: file("data"), share: file("share.toml"), ..config };
-        ShareFile::create(&config.share, &world.view, "n1", &world.shares[0]).unwrap();
-        let mut share = ShareFile::open(&config.share, &world.view, "n1").unwrap();
+        KeyShareFile::create(&config.share, &world.view, "n1", &world.shares[0]).unwrap();
+        let mut share = KeyShareFile::open(&config.share, &world.view, "n1").unwrap();
         expect_data(&config, &share).expect("the first start");
 
         share.bind([7; 16]).unwrap();

@@ -1,14 +1,14 @@
 //! A server's keys: its share of the cluster's key, passphrases, and its TLS key.
 //!
 //! The first share comes from a key [`key_ceremony`](crate::key_ceremony), later ones from resharing. Other modules see
-//! only a [`KeySource`].
+//! only a [`KeyShareProvider`].
 
+pub mod key_share_backup;
+mod key_share_file;
 mod missing_database_check;
 pub mod non_secret_file;
 mod passphrase;
 pub(crate) mod secret_file;
-pub mod share_backup;
-mod share_file;
 mod tls_file;
 
 use std::sync::Arc;
@@ -16,18 +16,18 @@ use std::sync::Arc;
 use fairpost_proto::threshold_signing::{KeyShare, PolynomialCommitment};
 
 pub use crate::messages::signer;
+pub use key_share_backup::{BackupKey, EncryptedKeyShareBackup};
+pub use key_share_file::{Error, KeyShareFile};
 pub use missing_database_check::expect_data;
 pub(crate) use passphrase::Error as PassphraseError;
 pub use passphrase::Passphrase;
 pub use secret_file::{read_passphrase, read_private, write_private};
-pub use share_backup::{BackupKey, ShareBackup};
-pub use share_file::{Error, ShareFile};
 pub(crate) use tls_file::load_credentials;
 pub use tls_file::{TlsError, TlsFile};
 
 /// Whether a member has its share at hand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ShareAvailability {
+pub enum KeyShareAvailability {
     Nothing,
     /// It is encrypted, and was not opened.
     Locked,
@@ -36,9 +36,9 @@ pub enum ShareAvailability {
 }
 
 /// What a key ceremony leaves with a member.
-pub trait KeySource: Send {
+pub trait KeyShareProvider: Send {
     fn commitment(&self) -> &PolynomialCommitment;
-    fn held(&self) -> ShareAvailability;
+    fn held(&self) -> KeyShareAvailability;
     /// What is wrong with this member's share, if it has none because that is damaged.
     fn damage(&self) -> Option<&str> {
         None
@@ -68,13 +68,13 @@ pub struct MissingKeyShare {
     pub damage: Option<String>,
 }
 
-impl KeySource for MissingKeyShare {
+impl KeyShareProvider for MissingKeyShare {
     fn commitment(&self) -> &PolynomialCommitment {
         &self.commitment
     }
 
-    fn held(&self) -> ShareAvailability {
-        ShareAvailability::Nothing
+    fn held(&self) -> KeyShareAvailability {
+        KeyShareAvailability::Nothing
     }
 
     fn damage(&self) -> Option<&str> {

@@ -12,15 +12,15 @@ use fairpost_proto::upgrade::{self, ApprovedUpgrade};
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 use super::revocation_check::revoked;
-use super::{DecidedMailRecord, Decision, LedgerState, VerdictBlock, decide, voting_round};
+use super::{AppliedEntryRecord, CommandEffect, DecidedMailRecord, LedgerState, decide, voting_round};
 use crate::messages::signer::{SignerError, signed_by};
 
 /// The exchanges decided so far.
-pub trait DecidedMails {
+pub trait MailOutcomeLookup {
     type Error;
 
     /// How an exchange stands, if it was decided.
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailStatus>, Self::Error>;
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<RecordedMailOutcome>, Self::Error>;
 
     /// Whether any certificate was revoked.
     fn has_revocations(&self) -> bool {
@@ -35,7 +35,7 @@ pub trait DecidedMails {
 
 /// How a decided exchange stands: what its last round says, without the evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DecidedMailStatus {
+pub struct RecordedMailOutcome {
     pub exchange: ExchangeId,
     /// The verdict, provisional until it has a token.
     pub verdict: Verdict,
@@ -46,7 +46,7 @@ pub struct DecidedMailStatus {
     pub round: VotingRound,
 }
 
-impl From<&DecidedMailRecord> for DecidedMailStatus {
+impl From<&DecidedMailRecord> for RecordedMailOutcome {
     fn from(decided: &DecidedMailRecord) -> Self {
         let Leaf { exchange, verdict, round, .. } = decided.leaf;
         Self { exchange, verdict, sequence: decided.sequence, place: decided.place, round }
@@ -55,7 +55,7 @@ impl From<&DecidedMailRecord> for DecidedMailStatus {
 
 /// What became of a command.
 #[derive(Debug)]
-pub enum Outcome {
+pub enum CommandOutcome {
     /// The exchange has this verdict, by this entry or an earlier one.
     Decided {
         verdict: Verdict,
@@ -103,8 +103,8 @@ pub enum InvalidEntry {
 pub struct AppliedEntry {
     pub state: LedgerState,
     /// What became of each command, in order.
-    pub outcomes: Vec<Outcome>,
-    pub block: VerdictBlock,
+    pub outcomes: Vec<CommandOutcome>,
+    pub block: AppliedEntryRecord,
     /// The exchanges that it decided, in the order of the leaves.
     pub exchanges: Vec<DecidedMailRecord>,
     /// The evidence log's nodes that it completed: level, index, hash.
@@ -114,7 +114,7 @@ pub struct AppliedEntry {
 /// Applies `entry`, at `index` of Raft's log, to the ledger at `state`. [`InvalidEntry`] means that it changes nothing;
 /// the outer error,
 /// that the exchanges can't be read, and nothing is known.
-pub fn apply<E: DecidedMails>(
+pub fn apply<E: MailOutcomeLookup>(
     view: &View,
     state: &LedgerState,
     entry: &Entry,
@@ -156,7 +156,7 @@ struct Batch<'a, E> {
     level: FeatureLevel,
     state: LedgerState,
     /// What the entry has decided so far.
-    fresh: HashMap<ExchangeId, DecidedMailStatus>,
+    fresh: HashMap<ExchangeId, RecordedMailOutcome>,
     decided: Vec<DecidedMailRecord>,
     nodes: Vec<(u8, u64, Digest)>,
     /// The certificates that the entry has revoked so far, and how.
@@ -164,13 +164,13 @@ struct Batch<'a, E> {
     revocations: Vec<Vec<u8>>,
 }
 
-impl<E: DecidedMails> Batch<'_, E> {
-    fn decide(&mut self, demand: &ClientCommand) -> Result<Outcome, E::Error> {
+impl<E: MailOutcomeLookup> Batch<'_, E> {
+    fn decide(&mut self, demand: &ClientCommand) -> Result<CommandOutcome, E::Error> {
         let time = self.state.time;
         let (nro, evidence) = (&demand.nro, demand.evidence.as_deref());
         let checked = match evidence::check_at(self.level, self.view, demand.verdict, nro, evidence, time) {
             Ok(checked) => checked,
-            Err(error) => return Ok(Outcome::Invalid(error)),
+            Err(error) => return Ok(CommandOutcome::Invalid(error)),
         };
         let standing = match self.fresh.get(&checked.exchange) {
             Some(standing) => Some(*standing),
@@ -181,65 +181,65 @@ impl<E: DecidedMails> Batch<'_, E> {
             && let Some(certificate) =
                 revoked(self.exchanges, &self.revoked, demand.verdict, &checked.nro, evidence)?
         {
-            return Ok(Outcome::UnderRevoked(certificate));
+            return Ok(CommandOutcome::UnderRevoked(certificate));
         }
         Ok(match decide(self.view.parameters(), verdict, &checked, time) {
-            Decision::Decided(leaf) => self.add(leaf, &demand.nro, demand.evidence.as_deref()),
-            Decision::Stands(verdict) => {
+            CommandEffect::Decided(leaf) => self.add(leaf, &demand.nro, demand.evidence.as_deref()),
+            CommandEffect::Stands(verdict) => {
                 let sequence = standing.map_or(self.state.sequence, |standing| standing.sequence);
-                Outcome::Decided { verdict, sequence }
+                CommandOutcome::Decided { verdict, sequence }
             }
-            Decision::TooLate { .. } => Outcome::TooLate { time },
-            Decision::TooEarly { .. } => Outcome::TooEarly { time },
+            CommandEffect::TooLate { .. } => CommandOutcome::TooLate { time },
+            CommandEffect::TooEarly { .. } => CommandOutcome::TooEarly { time },
         })
     }
 
-    fn open(&mut self, opening: &NewRoundJustification) -> Result<Outcome, E::Error> {
+    fn open(&mut self, opening: &NewRoundJustification) -> Result<CommandOutcome, E::Error> {
         let nro = match voting_round::nro(opening) {
             Ok(nro) => nro,
-            Err(error) => return Ok(Outcome::NotOpened(error)),
+            Err(error) => return Ok(CommandOutcome::NotOpened(error)),
         };
         let exchange = nro.payload().terms.exchange();
         if self.fresh.contains_key(&exchange) {
-            return Ok(Outcome::NotOpened(voting_round::Error::SameEntry(exchange)));
+            return Ok(CommandOutcome::NotOpened(voting_round::Error::SameEntry(exchange)));
         }
         let Some(standing) = self.exchanges.standing(&exchange)? else {
-            return Ok(Outcome::NotOpened(voting_round::Error::NoFirst(exchange)));
+            return Ok(CommandOutcome::NotOpened(voting_round::Error::NoFirst(exchange)));
         };
         let level = self.level;
         Ok(match voting_round::open(level, self.view, &nro, standing.round, opening, self.state.time) {
             Ok(leaf) => self.add(leaf, &opening.nro, opening.evidence(leaf.verdict)),
-            Err(error) => Outcome::NotOpened(error),
+            Err(error) => CommandOutcome::NotOpened(error),
         })
     }
 
-    fn upgrade(&mut self, approved: &[u8]) -> Outcome {
+    fn upgrade(&mut self, approved: &[u8]) -> CommandOutcome {
         match ApprovedUpgrade::parse(approved).and_then(|approved| approved.agreed(self.view)) {
             Ok(level) => {
                 let standing = self.state.level(self.view);
                 if level > standing {
                     self.state.raised = Some(level);
                 }
-                Outcome::Upgraded(level.max(standing))
+                CommandOutcome::Upgraded(level.max(standing))
             }
-            Err(error) => Outcome::NotUpgraded(error),
+            Err(error) => CommandOutcome::NotUpgraded(error),
         }
     }
 
-    fn revoke(&mut self, approved: &[u8]) -> Result<Outcome, E::Error> {
+    fn revoke(&mut self, approved: &[u8]) -> Result<CommandOutcome, E::Error> {
         let agreed = ApprovedRevocation::parse(approved).and_then(|approved| approved.agreed(self.view));
         let certificate = match agreed {
             Ok(revocation) => revocation.certificate,
-            Err(error) => return Ok(Outcome::NotRevoked(error)),
+            Err(error) => return Ok(CommandOutcome::NotRevoked(error)),
         };
         if !self.revoked.contains(&certificate) && !self.exchanges.is_revoked(&certificate)? {
             self.revoked.push(certificate);
             self.revocations.push(approved.to_vec());
         }
-        Ok(Outcome::Revoked(certificate))
+        Ok(CommandOutcome::Revoked(certificate))
     }
 
-    fn add(&mut self, leaf: Leaf, nro: &[u8], evidence: Option<&[u8]>) -> Outcome {
+    fn add(&mut self, leaf: Leaf, nro: &[u8], evidence: Option<&[u8]>) -> CommandOutcome {
         let (verdict, sequence) = (leaf.verdict, self.state.sequence);
         self.nodes.extend(self.state.log.push(leaf.hash()));
         let decided = DecidedMailRecord {
@@ -250,9 +250,9 @@ impl<E: DecidedMails> Batch<'_, E> {
             evidence: evidence.map(<[u8]>::to_vec),
             dropped: None,
         };
-        self.fresh.insert(leaf.exchange, DecidedMailStatus::from(&decided));
+        self.fresh.insert(leaf.exchange, RecordedMailOutcome::from(&decided));
         self.decided.push(decided);
-        Outcome::Decided { verdict, sequence }
+        CommandOutcome::Decided { verdict, sequence }
     }
 }
 

@@ -7,7 +7,7 @@ use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 /// What a command does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Decision {
+pub enum CommandEffect {
     /// The exchange gets its verdict: this leaf.
     Decided(Leaf),
     /// It has one already, which stands.
@@ -27,16 +27,16 @@ pub fn decide(
     standing: Option<Verdict>,
     command: &VerifiedEvidence,
     time: Timestamp,
-) -> Decision {
+) -> CommandEffect {
     if let Some(verdict) = standing {
-        return Decision::Stands(verdict);
+        return CommandEffect::Stands(verdict);
     }
     let expires = command.terms().expires;
     let due = expires.plus(parameters.grace);
     match command.verdict {
-        Verdict::Released if time >= expires => Decision::TooLate { expires },
-        Verdict::Expired if time < due => Decision::TooEarly { due },
-        verdict => Decision::Decided(Leaf {
+        Verdict::Released if time >= expires => CommandEffect::TooLate { expires },
+        Verdict::Expired if time < due => CommandEffect::TooEarly { due },
+        verdict => CommandEffect::Decided(Leaf {
             exchange: command.exchange,
             round: VotingRound::FIRST,
             verdict,

@@ -2,7 +2,7 @@
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
-use super::{LedgerState, Outcome};
+use super::{CommandOutcome, LedgerState};
 
 /// What may become of a command: the values of the label `outcome`.
 const OUTCOMES: [&str; 7] =
@@ -21,19 +21,19 @@ pub fn describe() {
 }
 
 /// Counts what became of an entry's commands.
-pub fn decided(outcomes: &[Outcome]) {
+pub fn decided(outcomes: &[CommandOutcome]) {
     for outcome in outcomes {
         let outcome = match outcome {
-            Outcome::Decided { .. } => "decided",
-            Outcome::TooLate { .. } => "too_late",
-            Outcome::TooEarly { .. } => "too_early",
-            Outcome::Invalid(_) => "invalid",
-            Outcome::NotOpened(_) => "not_opened",
-            Outcome::Upgraded(_) => "upgraded",
-            Outcome::NotUpgraded(_) => "not_upgraded",
-            Outcome::Revoked(_) => "revoked",
-            Outcome::NotRevoked(_) => "not_revoked",
-            Outcome::UnderRevoked(_) => "under_revoked",
+            CommandOutcome::Decided { .. } => "decided",
+            CommandOutcome::TooLate { .. } => "too_late",
+            CommandOutcome::TooEarly { .. } => "too_early",
+            CommandOutcome::Invalid(_) => "invalid",
+            CommandOutcome::NotOpened(_) => "not_opened",
+            CommandOutcome::Upgraded(_) => "upgraded",
+            CommandOutcome::NotUpgraded(_) => "not_upgraded",
+            CommandOutcome::Revoked(_) => "revoked",
+            CommandOutcome::NotRevoked(_) => "not_revoked",
+            CommandOutcome::UnderRevoked(_) => "under_revoked",
         };
         counter!("fairpost_decisions_total", "outcome" => outcome).increment(1);
     }

@@ -28,7 +28,7 @@
 
 mod apply;
 mod decide;
-pub mod epoch_ownership;
+pub mod mail_to_epoch_assignment;
 pub mod metrics;
 mod record;
 mod revocation_check;
@@ -40,15 +40,17 @@ pub(crate) mod tests;
 pub mod votes_at_epoch_end;
 pub mod voting_round;
 
-pub use apply::{AppliedEntry, DecidedMailStatus, DecidedMails, InvalidEntry, Outcome, apply};
-pub use decide::{Decision, decide};
-pub use epoch_ownership::{
-    DecidingEpoch, EpochEnd, EpochOwnership, HandoverStage, Ownership, PreviousEpochState, created,
+pub use apply::{AppliedEntry, CommandOutcome, InvalidEntry, MailOutcomeLookup, RecordedMailOutcome, apply};
+pub use decide::{CommandEffect, decide};
+pub use mail_to_epoch_assignment::{
+    EpochEndTime, EpochHandoverStage, EpochMailScope, EpochResponsibleForMail, OwningEpochOfOlderMail,
+    PreviousEpochState, created,
 };
-pub use record::{DecidedMailRecord, Error, LedgerState, VerdictBlock};
+pub use record::{AppliedEntryRecord, DecidedMailRecord, Error, LedgerState};
 pub(crate) use record::{read_place, read_time};
 pub use revocation_check::revoked;
 pub use snapshot_rebuild::{
-    LedgerPosition, LedgerRebuilder, MerkleRootAtEntry, Progress, UnverifiedSnapshotPosition, VerifiedBlock,
+    LedgerPosition, LedgerRebuilder, MerkleRootAtEntry, Progress, UnverifiedSnapshotPosition,
+    VerifiedEntryRecord,
 };
-pub use votes_at_epoch_end::VotedMails;
+pub use votes_at_epoch_end::VotedMailIdFile;

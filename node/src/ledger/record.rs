@@ -28,7 +28,7 @@ pub struct LedgerState {
     pub sequence: u64,
     /// Digest of its head; zeros before the first.
     pub head: Digest,
-    /// All that led there, as [`VerdictBlock::history`] has it; zeros before the first.
+    /// All that led there, as [`AppliedEntryRecord::history`] has it; zeros before the first.
     pub history: Digest,
     pub time: Timestamp,
     /// The evidence log's right edge.
@@ -52,13 +52,18 @@ impl LedgerState {
 
     /// The block of the entry after which the ledger stands here, at `index` of Raft's log and with these leaves. Until now the history is that of
     /// the block before; it goes on to this one's.
-    pub fn close(&mut self, index: u64, leaves: Vec<Leaf>) -> VerdictBlock {
+    pub fn close(&mut self, index: u64, leaves: Vec<Leaf>) -> AppliedEntryRecord {
         self.close_with(index, leaves, Vec::new())
     }
 
     /// The same for an entry that revoked certificates.
-    pub fn close_with(&mut self, index: u64, leaves: Vec<Leaf>, revocations: Vec<Vec<u8>>) -> VerdictBlock {
-        let mut block = VerdictBlock {
+    pub fn close_with(
+        &mut self,
+        index: u64,
+        leaves: Vec<Leaf>,
+        revocations: Vec<Vec<u8>>,
+    ) -> AppliedEntryRecord {
+        let mut block = AppliedEntryRecord {
             sequence: self.sequence,
             index,
             time: self.time,
@@ -109,7 +114,7 @@ impl LedgerState {
 
 /// What one entry added: its leaves, and the evidence log after them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct VerdictBlock {
+pub struct AppliedEntryRecord {
     pub sequence: u64,
     /// Its index in Raft's log, by which its first-seen time is found.
     pub index: u64,
@@ -127,7 +132,7 @@ pub struct VerdictBlock {
     pub revocations: Vec<Vec<u8>>,
 }
 
-impl VerdictBlock {
+impl AppliedEntryRecord {
     /// The history with this block, behind one with the history `before`, or zeros: SHA-256 over that and the CBOR array of sequence, time, log
     /// size, log root, head and leaves, the level if it was ever raised, and revocations if there are any.
     ///

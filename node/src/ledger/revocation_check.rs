@@ -5,13 +5,13 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Digest, Verdict};
 
-use super::DecidedMails;
+use super::MailOutcomeLookup;
 
 /// The first certificate that is revoked, of those under which this verdict was asked for. An expiry needs nobody's word but the clock's: so an exchange of
 /// somebody who lost a key comes to its end.
 ///
 /// `also` are those that are revoked beside the ones in the ledger.
-pub fn revoked<E: DecidedMails + ?Sized>(
+pub fn revoked<E: MailOutcomeLookup + ?Sized>(
     exchanges: &E,
     also: &[Digest],
     verdict: Verdict,

@@ -83,9 +83,12 @@ fn what_the_clocks_do_not_decide_expires_by_the_time_of_the_entry() {
     });
     let opening = Command::Round(world.opening(1, &said, &[Verdict::Refused]));
     let early = ledger.order(&world, after(due - 1), std::slice::from_ref(&opening));
-    assert!(matches!(early[..], [Outcome::NotOpened(Error::Nothing { .. })]), "{early:?}");
+    assert!(matches!(early[..], [CommandOutcome::NotOpened(Error::Nothing { .. })]), "{early:?}");
     let outcomes = ledger.order(&world, after(due + 5), &[opening]);
-    assert!(matches!(outcomes[..], [Outcome::Decided { verdict: Verdict::Expired, .. }]), "{outcomes:?}");
+    assert!(
+        matches!(outcomes[..], [CommandOutcome::Decided { verdict: Verdict::Expired, .. }]),
+        "{outcomes:?}"
+    );
     let expired = ledger.blocks[2].leaves[0];
     assert_eq!((expired.round, expired.time), (second(), after(due)), "whenever it is ordered");
 }
@@ -251,11 +254,14 @@ fn rounds_follow_one_another() {
         Command::Round(world.opening(number, &[0, 1, 2].map(statement), &[Verdict::Refused]))
     };
     let outcomes = ledger.order(&world, after(30), &[opening(1, 2)]);
-    assert!(matches!(outcomes[..], [Outcome::NotOpened(Error::NoFirst(_))]), "{outcomes:?}");
+    assert!(matches!(outcomes[..], [CommandOutcome::NotOpened(Error::NoFirst(_))]), "{outcomes:?}");
     let both = [world.command(1, Verdict::Released).into(), opening(1, 2)];
     let outcomes = ledger.order(&world, after(30), &both);
     assert!(
-        matches!(outcomes[..], [Outcome::Decided { .. }, Outcome::NotOpened(Error::SameEntry(_))]),
+        matches!(
+            outcomes[..],
+            [CommandOutcome::Decided { .. }, CommandOutcome::NotOpened(Error::SameEntry(_))]
+        ),
         "{outcomes:?}"
     );
     let commands = [opening(1, 3), opening(1, 2), world.command(1, Verdict::Withdrawn).into(), opening(1, 3)];
@@ -264,10 +270,10 @@ fn rounds_follow_one_another() {
         matches!(
             outcomes[..],
             [
-                Outcome::NotOpened(Error::Round { .. }),
-                Outcome::Decided { verdict: Verdict::Refused, sequence: 3 },
-                Outcome::Decided { verdict: Verdict::Refused, sequence: 3 },
-                Outcome::NotOpened(Error::SameEntry(_))
+                CommandOutcome::NotOpened(Error::Round { .. }),
+                CommandOutcome::Decided { verdict: Verdict::Refused, sequence: 3 },
+                CommandOutcome::Decided { verdict: Verdict::Refused, sequence: 3 },
+                CommandOutcome::NotOpened(Error::SameEntry(_))
             ]
         ),
         "{outcomes:?}"
@@ -277,8 +283,8 @@ fn rounds_follow_one_another() {
         matches!(
             outcomes[..],
             [
-                Outcome::NotOpened(Error::Round { .. }),
-                Outcome::Decided { verdict: Verdict::Refused, sequence: 4 }
+                CommandOutcome::NotOpened(Error::Round { .. }),
+                CommandOutcome::Decided { verdict: Verdict::Refused, sequence: 4 }
             ]
         ),
         "{outcomes:?}"
@@ -287,7 +293,7 @@ fn rounds_follow_one_another() {
     assert_eq!(leaves.iter().map(|leaf| leaf.round.get()).collect::<Vec<_>>(), [1, 2, 3]);
     assert_eq!((ledger.state.log.size(), leaves[1].time), (3, after(40)));
     let outcomes = ledger.order(&world, after(50), &[opening(2, 2)]);
-    assert!(matches!(outcomes[..], [Outcome::NotOpened(Error::NoFirst(_))]), "{outcomes:?}");
+    assert!(matches!(outcomes[..], [CommandOutcome::NotOpened(Error::NoFirst(_))]), "{outcomes:?}");
 }
 
 proptest! {

@@ -5,7 +5,7 @@
 //!
 //! # Specification
 //!
-//! The target [`LedgerState`] comes first. Then each entry's [`VerdictBlock`] follows, and directly after it its
+//! The target [`LedgerState`] comes first. Then each entry's [`AppliedEntryRecord`] follows, and directly after it its
 //! exchanges in leaf order. An exchange may lack its signed evidence if the retention period is over, by the state's
 //! time or by that of a later entry that the sender already had.
 //!
@@ -36,7 +36,7 @@ use fairpost_proto::ids::{Digest, Span, Timestamp};
 use fairpost_proto::merkle::MerkleFrontier;
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
-use super::{DecidedMailRecord, Error, LedgerState, VerdictBlock, read_place};
+use super::{AppliedEntryRecord, DecidedMailRecord, Error, LedgerState, read_place};
 
 /// A log as it stood after an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,8 +46,8 @@ pub struct MerkleRootAtEntry {
     pub root: Digest,
 }
 
-impl From<&VerdictBlock> for MerkleRootAtEntry {
-    fn from(block: &VerdictBlock) -> Self {
+impl From<&AppliedEntryRecord> for MerkleRootAtEntry {
+    fn from(block: &AppliedEntryRecord) -> Self {
         Self { sequence: block.sequence, size: block.log_size, root: block.log_root }
     }
 }
@@ -57,7 +57,7 @@ impl From<&VerdictBlock> for MerkleRootAtEntry {
 pub struct LedgerPosition {
     /// The last entry that is there,
     pub sequence: u64,
-    /// its history ([`VerdictBlock::history`]),
+    /// its history ([`AppliedEntryRecord::history`]),
     pub history: Digest,
     /// and how many of its exchanges.
     pub exchanges: u32,
@@ -95,7 +95,7 @@ pub struct UnverifiedSnapshotPosition {
     pub position: Bytes,
     /// this was the last entry,
     pub sequence: u64,
-    /// and this its history ([`VerdictBlock::history`]).
+    /// and this its history ([`AppliedEntryRecord::history`]).
     pub history: Digest,
 }
 
@@ -115,7 +115,7 @@ pub struct Progress {
 
 impl Progress {
     /// Behind the entry of this block, after which the ledger stood so.
-    pub fn behind(state: LedgerState, last: &VerdictBlock) -> Self {
+    pub fn behind(state: LedgerState, last: &AppliedEntryRecord) -> Self {
         let place = u32::try_from(last.leaves.len()).unwrap_or(u32::MAX);
         let (led, last) = ((last.head, last.history), (last.sequence, last.index, last.time));
         Self { log: state.log, last, led, raised: state.raised, awaited: VecDeque::new(), place }
@@ -136,8 +136,8 @@ pub struct LedgerRebuilder {
 }
 
 /// A block that holds so far.
-pub struct VerifiedBlock {
-    pub block: VerdictBlock,
+pub struct VerifiedEntryRecord {
+    pub block: AppliedEntryRecord,
     /// The evidence log's nodes that it completed.
     pub nodes: Vec<(u8, u64, Digest)>,
 }
@@ -189,8 +189,8 @@ impl LedgerRebuilder {
     /// # Errors
     ///
     /// If it does not follow, or is not what it says.
-    pub fn block(&mut self, bytes: &[u8]) -> Result<VerifiedBlock, Error> {
-        let block = VerdictBlock::parse(bytes)?;
+    pub fn block(&mut self, bytes: &[u8]) -> Result<VerifiedEntryRecord, Error> {
+        let block = AppliedEntryRecord::parse(bytes)?;
         let (sequence, index, time) = self.progress.last;
         self.complete()?;
         if block.sequence != sequence.saturating_add(1) {
@@ -247,7 +247,7 @@ impl LedgerRebuilder {
         (self.progress.led, self.progress.raised) = ((block.head, history), block.raised);
         self.progress.awaited = block.leaves.iter().copied().collect();
         self.progress.place = 0;
-        Ok(VerifiedBlock { block, nodes })
+        Ok(VerifiedEntryRecord { block, nodes })
     }
 
     /// Takes the next exchange of the last block.

@@ -18,13 +18,13 @@ use crate::testing::{LIFETIME, World, after};
 #[derive(Clone)]
 pub(crate) struct Memory {
     pub(crate) state: LedgerState,
-    pub(crate) blocks: Vec<VerdictBlock>,
+    pub(crate) blocks: Vec<AppliedEntryRecord>,
     pub(crate) exchanges: HashMap<ExchangeId, DecidedMailRecord>,
     /// Exchanges as earlier rounds had them.
     pub(crate) earlier: Vec<DecidedMailRecord>,
 }
 
-impl DecidedMails for Memory {
+impl MailOutcomeLookup for Memory {
     type Error = Infallible;
 
     fn has_revocations(&self) -> bool {
@@ -38,8 +38,8 @@ impl DecidedMails for Memory {
         }))
     }
 
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailStatus>, Infallible> {
-        Ok(self.exchanges.get(exchange).map(DecidedMailStatus::from))
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<RecordedMailOutcome>, Infallible> {
+        Ok(self.exchanges.get(exchange).map(RecordedMailOutcome::from))
     }
 }
 
@@ -49,7 +49,7 @@ impl Memory {
     }
 
     /// Applies an entry's bytes.
-    pub(crate) fn apply(&mut self, world: &World, entry: &[u8]) -> Result<Vec<Outcome>, InvalidEntry> {
+    pub(crate) fn apply(&mut self, world: &World, entry: &[u8]) -> Result<Vec<CommandOutcome>, InvalidEntry> {
         let entry = Entry::parse(entry).unwrap();
         let Ok(applied) = apply(&world.view, &self.state, &entry, self.blocks.len() as u64 + 1, self);
         let applied = applied?;
@@ -72,15 +72,15 @@ impl Memory {
         world: &World,
         time: Timestamp,
         commands: &[impl Clone + Into<Command>],
-    ) -> Vec<Outcome> {
+    ) -> Vec<CommandOutcome> {
         let entry = world.entry(0, &self.state, time, commands);
         self.apply(world, &entry).unwrap()
     }
 }
 
-fn decided(outcome: &Outcome) -> Option<Verdict> {
+fn decided(outcome: &CommandOutcome) -> Option<Verdict> {
     match outcome {
-        Outcome::Decided { verdict, .. } => Some(*verdict),
+        CommandOutcome::Decided { verdict, .. } => Some(*verdict),
         _ => None,
     }
 }
@@ -110,7 +110,7 @@ fn the_first_verdict_stands_and_later_requests_learn_of_it() {
     let outcomes = ledger.order(&world, after(10), &all);
     assert!(outcomes.iter().all(|outcome| decided(outcome) == Some(Verdict::Refused)));
     let later = ledger.order(&world, after(5000), &[world.command(1, Verdict::Expired)]);
-    assert!(matches!(later[..], [Outcome::Decided { verdict: Verdict::Refused, sequence: 1 }]));
+    assert!(matches!(later[..], [CommandOutcome::Decided { verdict: Verdict::Refused, sequence: 1 }]));
     assert_eq!(ledger.state.log.size(), 1);
 }
 
@@ -120,8 +120,8 @@ fn a_receipt_counts_before_the_deadline_and_an_expiry_after_the_grace() {
     let outcome = |time, verdict| Memory::new().order(&world, time, &[world.command(1, verdict)]).remove(0);
     let millisecond_before = Timestamp::from_millis(after(LIFETIME).millis() - 1).unwrap();
     assert_eq!(decided(&outcome(millisecond_before, Verdict::Released)), Some(Verdict::Released));
-    assert!(matches!(outcome(after(LIFETIME), Verdict::Released), Outcome::TooLate { .. }));
-    assert!(matches!(outcome(after(LIFETIME + 29), Verdict::Expired), Outcome::TooEarly { .. }));
+    assert!(matches!(outcome(after(LIFETIME), Verdict::Released), CommandOutcome::TooLate { .. }));
+    assert!(matches!(outcome(after(LIFETIME + 29), Verdict::Expired), CommandOutcome::TooEarly { .. }));
     assert_eq!(decided(&outcome(after(LIFETIME + 30), Verdict::Expired)), Some(Verdict::Expired));
     assert_eq!(decided(&outcome(after(LIFETIME + 9), Verdict::Refused)), Some(Verdict::Refused));
 }
@@ -146,7 +146,7 @@ fn forged_commands_change_nothing() {
         let mut ledger = Memory::new();
         let root = ledger.state.log.root();
         let outcomes = ledger.order(&world, after(10), &[bad]);
-        assert!(matches!(outcomes[..], [Outcome::Invalid(_)]), "{outcomes:?}");
+        assert!(matches!(outcomes[..], [CommandOutcome::Invalid(_)]), "{outcomes:?}");
         assert_eq!((ledger.state.log.root(), ledger.exchanges.len()), (root, 0));
     }
 }
@@ -158,17 +158,20 @@ fn an_upgrade_counts_from_the_next_entry_on() {
     let mut ledger = Memory::new();
     let receipt: Command = world.command(1, Verdict::Released).into();
     let outcomes = ledger.order(&world, after(10), &[world.upgrade(2, 2), receipt.clone()]);
-    assert!(matches!(outcomes[..], [Outcome::NotUpgraded(_), Outcome::Invalid(_)]), "{outcomes:?}");
+    assert!(
+        matches!(outcomes[..], [CommandOutcome::NotUpgraded(_), CommandOutcome::Invalid(_)]),
+        "{outcomes:?}"
+    );
     assert_eq!((ledger.state.raised, ledger.state.level(&world.view)), (None, FeatureLevel::FIRST));
 
     let outcomes = ledger.order(&world, after(11), &[world.upgrade(2, 3), receipt.clone()]);
     assert!(
-        matches!(outcomes[..], [Outcome::Upgraded(FeatureLevel::SECOND), Outcome::Invalid(_)]),
+        matches!(outcomes[..], [CommandOutcome::Upgraded(FeatureLevel::SECOND), CommandOutcome::Invalid(_)]),
         "{outcomes:?}"
     );
     let outcomes = ledger.order(&world, after(12), &[receipt, world.upgrade(1, 3)]);
     assert_eq!(decided(&outcomes[0]), Some(Verdict::Released));
-    assert!(matches!(outcomes[1], Outcome::Upgraded(FeatureLevel::SECOND)), "no cluster goes back");
+    assert!(matches!(outcomes[1], CommandOutcome::Upgraded(FeatureLevel::SECOND)), "no cluster goes back");
     assert_eq!(
         ledger.blocks.iter().map(|block| block.raised).collect::<Vec<_>>()[1..],
         [Some(FeatureLevel::SECOND); 2]
@@ -213,7 +216,7 @@ fn records_come_back_as_they_were_written() {
         &[world.command(1, Verdict::Released), world.command(2, Verdict::Refused)],
     );
     for block in &ledger.blocks {
-        assert_eq!(VerdictBlock::parse(&block.to_bytes()).unwrap(), *block);
+        assert_eq!(AppliedEntryRecord::parse(&block.to_bytes()).unwrap(), *block);
     }
     for exchange in ledger.exchanges.values() {
         assert_eq!(DecidedMailRecord::parse(&exchange.to_bytes()).unwrap(), *exchange);
@@ -229,7 +232,7 @@ fn records_come_back_as_they_were_written() {
 #[derive(Clone)]
 struct Told {
     state: LedgerState,
-    blocks: Vec<(VerdictBlock, Vec<DecidedMailRecord>)>,
+    blocks: Vec<(AppliedEntryRecord, Vec<DecidedMailRecord>)>,
 }
 
 impl Memory {
@@ -364,7 +367,7 @@ fn a_history_is_a_digest_that_others_can_compute() {
     let (exchange, round, verdict) = (ExchangeId::new([1; 32]), VotingRound::FIRST, Verdict::Released);
     let leaf = Leaf { exchange, round, verdict, time, nro: digest(2), evidence: Some(digest(3)) };
     let (log_root, head, leaves, history) = (digest(4), digest(5), vec![leaf], digest(0));
-    let block = VerdictBlock {
+    let block = AppliedEntryRecord {
         sequence: 2,
         index: 9,
         time,
@@ -455,29 +458,38 @@ fn nothing_is_recorded_under_a_revoked_certificate() {
     let of = |number, verdict| Command::Party(world.command(number, verdict));
     let commands = [of(1, Verdict::Released), world.revocation(&world.recipient, 2)];
     let outcomes = ledger.order(&world, after(1), &commands);
-    assert!(matches!(outcomes[..], [Outcome::Decided { .. }, Outcome::NotRevoked(_)]), "{outcomes:?}");
+    assert!(
+        matches!(outcomes[..], [CommandOutcome::Decided { .. }, CommandOutcome::NotRevoked(_)]),
+        "{outcomes:?}"
+    );
 
     let commands =
         [world.revocation(&world.recipient, 3), of(2, Verdict::Released), of(3, Verdict::Withdrawn)];
     let outcomes = ledger.order(&world, after(2), &commands);
     // What the sender alone signs still counts, and what is on record stands.
     assert!(
-        matches!(outcomes[..], [Outcome::Revoked(_), Outcome::UnderRevoked(_), Outcome::Decided { .. }]),
+        matches!(
+            outcomes[..],
+            [CommandOutcome::Revoked(_), CommandOutcome::UnderRevoked(_), CommandOutcome::Decided { .. }]
+        ),
         "{outcomes:?}"
     );
     let again = [world.revocation(&world.recipient, 3), of(1, Verdict::Released), of(2, Verdict::Refused)];
     let outcomes = ledger.order(&world, after(3), &again);
     assert!(
-        matches!(outcomes[..], [Outcome::Revoked(_), Outcome::Decided { .. }, Outcome::UnderRevoked(_)]),
+        matches!(
+            outcomes[..],
+            [CommandOutcome::Revoked(_), CommandOutcome::Decided { .. }, CommandOutcome::UnderRevoked(_)]
+        ),
         "{outcomes:?}"
     );
     let revocations: Vec<_> = ledger.blocks.iter().map(|block| block.revocations.len()).collect();
     assert_eq!(revocations, [0, 1, 0], "once is enough");
     for block in &ledger.blocks {
-        assert_eq!(VerdictBlock::parse(&block.to_bytes()).unwrap(), *block);
+        assert_eq!(AppliedEntryRecord::parse(&block.to_bytes()).unwrap(), *block);
     }
     // An exchange of whoever lost a key comes to its end.
     ledger.order(&world, after(4), &[world.revocation(&world.sender, 3)]);
     let outcomes = ledger.order(&world, after(LIFETIME + 3600), &[of(2, Verdict::Expired)]);
-    assert!(matches!(outcomes[..], [Outcome::Decided { .. }]), "{outcomes:?}");
+    assert!(matches!(outcomes[..], [CommandOutcome::Decided { .. }]), "{outcomes:?}");
 }

@@ -29,7 +29,7 @@ const RECORD: u64 = 32;
 const TOGETHER: u64 = 2048;
 
 #[derive(Debug)]
-pub struct VotedMails {
+pub struct VotedMailIdFile {
     file: File,
     since: Timestamp,
     count: u64,
@@ -44,7 +44,7 @@ fn damaged(problem: &str) -> io::Error {
     )
 }
 
-impl VotedMails {
+impl VotedMailIdFile {
     /// Writes the file for these exchanges, which ascend, of all that were created after `since`.
     ///
     /// # Errors
@@ -192,21 +192,21 @@ pub fn merge(mut lists: Vec<SortedIds<'_>>, least: usize) -> SortedIds<'_> {
 }
 
 /// What earlier epochs have kept: of all that was created after `since`, the exchanges that no quorum leaves.
-pub struct MailsKeptByEarlierEpochs {
+pub struct MailsOwnedByEarlierEpochs {
     pub since: Timestamp,
-    claims: Vec<Arc<VotedMails>>,
+    claims: Vec<Arc<VotedMailIdFile>>,
     /// By so many of them an exchange is kept.
     least: usize,
 }
 
-impl MailsKeptByEarlierEpochs {
+impl MailsOwnedByEarlierEpochs {
     /// Everything that was created until then, and nothing else.
     pub const fn until(since: Timestamp) -> Self {
         Self { since, claims: Vec::new(), least: 1 }
     }
 
     /// What these members' claims amount to; none if they are too few.
-    pub fn by(mut claims: Vec<Arc<VotedMails>>, quorum: usize) -> Option<Self> {
+    pub fn by(mut claims: Vec<Arc<VotedMailIdFile>>, quorum: usize) -> Option<Self> {
         claims.sort_by_key(|claims| claims.since);
         let since = claims.get(quorum.checked_sub(1)?)?.since;
         claims.retain(|claims| claims.since <= since);
@@ -240,14 +240,14 @@ pub(crate) mod tests {
     use super::*;
     use crate::testing::after;
 
-    pub(crate) fn read(bytes: &[u8]) -> io::Result<VotedMails> {
+    pub(crate) fn read(bytes: &[u8]) -> io::Result<VotedMailIdFile> {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         file.write_all(bytes).unwrap();
-        VotedMails::open(file.path())
+        VotedMailIdFile::open(file.path())
     }
 
-    pub(crate) fn claims(since: Timestamp, exchanges: &[ExchangeId]) -> VotedMails {
-        read(&VotedMails::encode(since, exchanges.to_vec())).unwrap()
+    pub(crate) fn claims(since: Timestamp, exchanges: &[ExchangeId]) -> VotedMailIdFile {
+        read(&VotedMailIdFile::encode(since, exchanges.to_vec())).unwrap()
     }
 
     fn id(number: u16) -> ExchangeId {
@@ -266,7 +266,7 @@ pub(crate) mod tests {
                     let shown: Vec<String> = found.iter().map(|id| hex::encode(id.as_bytes())).collect();
                     assert_eq!(vector["exchanges"], serde_json::json!(shown));
                     assert_eq!(vector["since"], claims.since.millis());
-                    assert_eq!(VotedMails::encode(claims.since, found), bytes);
+                    assert_eq!(VotedMailIdFile::encode(claims.since, found), bytes);
                 }
                 Err(error) => {
                     assert!(error.to_string().contains(vector["error"].as_str().unwrap()), "{error}")
@@ -296,7 +296,7 @@ pub(crate) mod tests {
         };
         for times in [&[0, 0, 0, 0][..], &[0, 0, 0], &[0, 0, 9, 0], &[0, 5, 9, 0]] {
             let all: Vec<_> = (0..).zip(times).map(|(member, since)| of(member, *since)).collect();
-            let kept = MailsKeptByEarlierEpochs::by(all.clone(), 3).unwrap();
+            let kept = MailsOwnedByEarlierEpochs::by(all.clone(), 3).unwrap();
             let from = |first| kept.exchanges(&first).unwrap().map(Result::unwrap).collect::<Vec<_>>();
             let listed = from(ExchangeId::new([0; 32]));
             let first = kept.since.plus(fairpost_proto::ids::Span::from_seconds(1));
@@ -307,7 +307,7 @@ pub(crate) mod tests {
             }
             assert_eq!(from(listed[2]), listed[2..]);
         }
-        assert!(MailsKeptByEarlierEpochs::by(vec![of(0, 0), of(1, 0)], 3).is_none());
+        assert!(MailsOwnedByEarlierEpochs::by(vec![of(0, 0), of(1, 0)], 3).is_none());
     }
 
     #[test]

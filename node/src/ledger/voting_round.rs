@@ -161,7 +161,7 @@ pub fn open(
             .map_err(|source| Error::Evidence { verdict: leaf.verdict, time: leaf.time, source })
     };
     let time = match choose(&known, expires, view.quorum().f()) {
-        RoundDecision::Certified(certified) => {
+        OutcomeForNewRound::Certified(certified) => {
             let handed_in = leaf(certified.verdict, certified.time);
             let (expected, found) =
                 ((certified.nro, certified.evidence), (handed_in.nro, handed_in.evidence));
@@ -171,12 +171,12 @@ pub fn open(
             check(&handed_in)?;
             return Ok(handed_in);
         }
-        RoundDecision::Released(time) => {
+        OutcomeForNewRound::Released(time) => {
             let released = leaf(Verdict::Released, time);
             check(&released)?;
             return Ok(released);
         }
-        RoundDecision::Unreleased(time) => time,
+        OutcomeForNewRound::Unreleased(time) => time,
     };
     for verdict in [Verdict::Withdrawn, Verdict::Refused] {
         let leaf = leaf(verdict, time);
@@ -196,7 +196,7 @@ pub fn open(
 
 /// What a statement says, without its signatures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RoundChangeContent {
+pub struct MemberRoundReport {
     /// The leaf of the highest certificate that its author holds.
     pub certified: Option<Leaf>,
     /// The same, if that certificate is of an earlier epoch. It counts as its author's word and no more, since the
@@ -207,7 +207,7 @@ pub struct RoundChangeContent {
     pub clock: Timestamp,
 }
 
-impl RoundChangeContent {
+impl MemberRoundReport {
     pub fn of(view: &View, statement: &RoundChangeStatement) -> Self {
         let RoundChangeStatement { certificate, receipt, clock, .. } = statement;
         let is_inherited = |certificate: &&QuorumCertificate| {
@@ -221,7 +221,7 @@ impl RoundChangeContent {
 
 /// What the statements of a quorum decide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RoundDecision {
+pub enum OutcomeForNewRound {
     /// The leaf of the highest certificate, with another round.
     Certified(Leaf),
     Released(Timestamp),
@@ -230,17 +230,17 @@ pub enum RoundDecision {
 }
 
 /// The choice that is in the statements of a quorum, for terms that expire at `expires`.
-pub fn choose(stated: &[RoundChangeContent], expires: Timestamp, f: usize) -> RoundDecision {
+pub fn choose(stated: &[MemberRoundReport], expires: Timestamp, f: usize) -> OutcomeForNewRound {
     // Two certificates of one round have one leaf: any two quorums share an honest member.
     let highest = stated.iter().filter_map(|stated| stated.certified).max_by_key(|leaf| leaf.round);
     if let Some(certified) = highest {
-        return RoundDecision::Certified(certified);
+        return OutcomeForNewRound::Certified(certified);
     }
     // If an earlier epoch can have made a token, every honest member has inherited its leaf.
     let inherited =
         || stated.iter().filter_map(|it| it.inherited).map(|leaf| Leaf { round: VotingRound::FIRST, ..leaf });
     if let Some(leaf) = inherited().find(|leaf| inherited().filter(|other| other == leaf).count() > f) {
-        return RoundDecision::Certified(leaf);
+        return OutcomeForNewRound::Certified(leaf);
     }
     let earliest = |times: Vec<Timestamp>| {
         let mut times = times;
@@ -249,10 +249,10 @@ pub fn choose(stated: &[RoundChangeContent], expires: Timestamp, f: usize) -> Ro
     };
     let in_time = stated.iter().filter_map(|stated| stated.receipt).filter(|seen| *seen < expires);
     if let Some(time) = earliest(in_time.collect()) {
-        return RoundDecision::Released(time);
+        return OutcomeForNewRound::Released(time);
     }
     // A quorum has more than f members.
-    RoundDecision::Unreleased(
+    OutcomeForNewRound::Unreleased(
         earliest(stated.iter().map(|stated| stated.clock).collect()).unwrap_or(Timestamp::EPOCH),
     )
 }
@@ -263,12 +263,12 @@ fn statements(
     exchange: ExchangeId,
     round: VotingRound,
     statements: &[Vec<u8>],
-) -> Result<Vec<RoundChangeContent>, Error> {
+) -> Result<Vec<MemberRoundReport>, Error> {
     let (needed, found) = (view.quorum().q(), statements.len());
     if needed != found {
         return Err(Error::Count { needed, found });
     }
-    let (mut before, mut stated): (Option<KeyId>, Vec<RoundChangeContent>) =
+    let (mut before, mut stated): (Option<KeyId>, Vec<MemberRoundReport>) =
         (None, Vec::with_capacity(needed));
     for (place, bytes) in statements.iter().enumerate() {
         let signed = Signed::<RoundChangeStatement>::parse(bytes)
@@ -289,7 +289,7 @@ fn statement(
     round: VotingRound,
     place: usize,
     signed: &Signed<RoundChangeStatement>,
-) -> Result<RoundChangeContent, Error> {
+) -> Result<MemberRoundReport, Error> {
     let statement = signed.payload();
     signed_by(view, signed).map_err(|source| Error::Signer { place, source })?;
     let (expected, found) = (exchange, statement.exchange);
@@ -300,7 +300,7 @@ fn statement(
     if expected != found {
         return Err(Error::Round { place, expected, found });
     }
-    let known = RoundChangeContent::of(view, statement);
+    let known = MemberRoundReport::of(view, statement);
     if let Some(certificate) = statement.certificate.as_ref().filter(|_| known.certified.is_some()) {
         certificate.check(view).map_err(|source| Error::Certificate { place, source })?;
     }

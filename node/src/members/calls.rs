@@ -32,13 +32,13 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use tracing::debug;
 
-use super::queues::{self, ForwardedCommand, OutgoingVote, ShareQuery};
+use super::queues::{self, ForwardedCommand, OutgoingVote, SignatureShareRequest};
 use super::{CallFuture, LogResetStatus, Members, VoteReceiver, wire};
 use crate::host::trace_spans::RemoteSpanContext;
 use crate::ledger::UnverifiedSnapshotPosition;
 use crate::messages::{
-    EVIDENCE, QuorumCertificateBundle, ReceivedVote, ReplicatedVerdictSignature, RoundChangeReply,
-    ShareReply, ShareRequestError, TOKENS,
+    EVIDENCE, NewVotingRoundReply, QuorumCertificateBundle, ReceivedVote, ReplicatedVerdictSignature,
+    SignatureShareReply, SignatureShareRequestError, TOKENS,
 };
 
 /// How long a call to a member may take.
@@ -65,7 +65,7 @@ struct Member {
     commands: mpsc::Sender<ForwardedCommand>,
     votes: mpsc::Sender<OutgoingVote>,
     sequences: mpsc::Sender<u64>,
-    shares: mpsc::Sender<ShareQuery>,
+    shares: mpsc::Sender<SignatureShareRequest>,
 }
 
 pub struct MemberClients {
@@ -294,7 +294,7 @@ impl Members for MemberClients {
         member: u16,
         exchange: ExchangeId,
         round: VotingRound,
-    ) -> CallFuture<RoundChangeReply> {
+    ) -> CallFuture<NewVotingRoundReply> {
         let client = self.of(member, |member| &member.peer);
         Box::pin(async move {
             let (exchange, round) = (exchange.as_bytes().to_vec(), round.get());
@@ -307,30 +307,35 @@ impl Members for MemberClients {
                     Ok(Command::Party(demand)) => Some(demand),
                     _ => None,
                 });
-            Ok(RoundChangeReply { statement, evidence: evidence.collect() })
+            Ok(NewVotingRoundReply { statement, evidence: evidence.collect() })
         })
     }
 
-    fn share(&self, member: u16, exchange: ExchangeId) -> BoxFuture<'static, ShareReply> {
+    fn share(&self, member: u16, exchange: ExchangeId) -> BoxFuture<'static, SignatureShareReply> {
         let (answer, receiver) = oneshot::channel();
-        let ask = ShareQuery { exchange, parent: RemoteSpanContext::current(), answer };
+        let ask = SignatureShareRequest { exchange, parent: RemoteSpanContext::current(), answer };
         let queue = self.of(member, |member| &member.shares);
         Box::pin(async move {
-            let none = |problem: &str| ShareRequestError::None(problem.to_owned());
+            let none = |problem: &str| SignatureShareRequestError::None(problem.to_owned());
             queue
-                .map_err(ShareRequestError::None)?
+                .map_err(SignatureShareRequestError::None)?
                 .try_send(ask)
                 .map_err(|_| none("too many requests are queued for this member"))?;
             receiver.await.map_err(|_| none("the call to the member ended without an answer"))?
         })
     }
 
-    fn hand_over(&self, member: u16, handed: QuorumCertificateBundle) -> BoxFuture<'static, ShareReply> {
+    fn hand_over(
+        &self,
+        member: u16,
+        handed: QuorumCertificateBundle,
+    ) -> BoxFuture<'static, SignatureShareReply> {
         let client = self.of(member, |member| &member.peer);
         let request = timed(TIMEOUT, wire::hand_over(&handed));
         Box::pin(async move {
-            let answer = answered(TIMEOUT, client.map_err(ShareRequestError::None)?.hand_over(request)).await;
-            queues::read_share(&answer.map_err(ShareRequestError::None)?.share.unwrap_or_default())
+            let answer =
+                answered(TIMEOUT, client.map_err(SignatureShareRequestError::None)?.hand_over(request)).await;
+            queues::read_share(&answer.map_err(SignatureShareRequestError::None)?.share.unwrap_or_default())
         })
     }
 

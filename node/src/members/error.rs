@@ -10,7 +10,7 @@ use tonic::{Code, Response, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 /// What a service answers.
-pub type Answer<T> = Result<Response<T>, Status>;
+pub type GrpcResult<T> = Result<Response<T>, Status>;
 
 const DOMAIN: &str = "fairpost";
 

@@ -22,8 +22,8 @@ use futures::future::BoxFuture;
 pub use self::calls::{EpochChannel, Error, MemberClients, for_epoch};
 use crate::ledger::UnverifiedSnapshotPosition;
 use crate::messages::{
-    QuorumCertificateBundle, ReceivedVote, ReplicatedVerdictSignature, RoundChangeReply, ShareReply,
-    ShareRequestError,
+    NewVotingRoundReply, QuorumCertificateBundle, ReceivedVote, ReplicatedVerdictSignature,
+    SignatureShareReply, SignatureShareRequestError,
 };
 
 /// Whoever takes in what members say of entries.
@@ -85,20 +85,24 @@ pub trait Members: Send + Sync + 'static {
         member: u16,
         exchange: ExchangeId,
         round: VotingRound,
-    ) -> CallFuture<RoundChangeReply> {
+    ) -> CallFuture<NewVotingRoundReply> {
         let _ = (member, exchange, round);
         unreached()
     }
 
-    fn share(&self, member: u16, exchange: ExchangeId) -> BoxFuture<'static, ShareReply> {
+    fn share(&self, member: u16, exchange: ExchangeId) -> BoxFuture<'static, SignatureShareReply> {
         let _ = (member, exchange);
-        Box::pin(ready(Err(ShareRequestError::None(UNREACHED.to_owned()))))
+        Box::pin(ready(Err(SignatureShareRequestError::None(UNREACHED.to_owned()))))
     }
 
     /// Hands a member what it lacks for its share; gives that.
-    fn hand_over(&self, member: u16, bundle: QuorumCertificateBundle) -> BoxFuture<'static, ShareReply> {
+    fn hand_over(
+        &self,
+        member: u16,
+        bundle: QuorumCertificateBundle,
+    ) -> BoxFuture<'static, SignatureShareReply> {
         let _ = (member, bundle);
-        Box::pin(ready(Err(ShareRequestError::None(UNREACHED.to_owned()))))
+        Box::pin(ready(Err(SignatureShareRequestError::None(UNREACHED.to_owned()))))
     }
 
     fn send_tokens(&self, member: u16, copies: Vec<ReplicatedVerdictSignature>) -> CallFuture<()> {
@@ -141,7 +145,7 @@ fn unreached<T: Send + 'static>() -> CallFuture<T> {
 }
 
 #[cfg(test)]
-pub(crate) struct NoMembers;
+pub(crate) struct NoOpMembers;
 
 #[cfg(test)]
-impl Members for NoMembers {}
+impl Members for NoOpMembers {}

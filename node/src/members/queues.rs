@@ -24,7 +24,9 @@ use super::calls::EpochChannel;
 use super::calls::{TIMEOUT, answered, describe, timed, within};
 use super::{VoteReceiver, wire};
 use crate::host::trace_spans::{self, RemoteSpanContext};
-use crate::messages::{PartialOrFullSignature, ReceivedVote, ShareReply, ShareRequestError};
+use crate::messages::{
+    PartialOrFullSignature, ReceivedVote, SignatureShareReply, SignatureShareRequestError,
+};
 
 /// How many votes go in one message.
 const VOTES: usize = 1024;
@@ -41,10 +43,10 @@ const ORDERING: Duration = Duration::from_secs(4);
 /// How long shares may come that were asked for with one call: a member that signs many has a queue.
 const ALL_SHARES: Duration = Duration::from_secs(6);
 
-pub(super) struct ShareQuery {
+pub(super) struct SignatureShareRequest {
     pub(super) exchange: ExchangeId,
     pub(super) parent: Option<RemoteSpanContext>,
-    pub(super) answer: oneshot::Sender<ShareReply>,
+    pub(super) answer: oneshot::Sender<SignatureShareReply>,
 }
 
 pub(super) enum OutgoingVote {
@@ -208,7 +210,10 @@ async fn forward_batch(mut client: PeerClient<EpochChannel>, batch: Vec<Forwarde
     }
 }
 
-pub(super) async fn collect(client: PeerClient<EpochChannel>, mut queue: mpsc::Receiver<ShareQuery>) {
+pub(super) async fn collect(
+    client: PeerClient<EpochChannel>,
+    mut queue: mpsc::Receiver<SignatureShareRequest>,
+) {
     loop {
         let asks = gather(&mut queue, BATCH).await;
         if asks.is_empty() {
@@ -219,9 +224,9 @@ pub(super) async fn collect(client: PeerClient<EpochChannel>, mut queue: mpsc::R
     }
 }
 
-async fn collect_batch(client: PeerClient<EpochChannel>, asks: Vec<ShareQuery>) {
+async fn collect_batch(client: PeerClient<EpochChannel>, asks: Vec<SignatureShareRequest>) {
     // Several may ask for the same share.
-    let mut waiting: HashMap<Vec<u8>, Vec<ShareQuery>> = HashMap::new();
+    let mut waiting: HashMap<Vec<u8>, Vec<SignatureShareRequest>> = HashMap::new();
     for ask in asks {
         waiting.entry(ask.exchange.as_bytes().to_vec()).or_default().push(ask);
     }
@@ -230,14 +235,14 @@ async fn collect_batch(client: PeerClient<EpochChannel>, asks: Vec<ShareQuery>) 
         Err(status) => describe(&status),
     };
     for ask in waiting.into_values().flatten() {
-        let _ = ask.answer.send(Err(ShareRequestError::None(problem.clone())));
+        let _ = ask.answer.send(Err(SignatureShareRequestError::None(problem.clone())));
     }
 }
 
 /// Answers asks as their shares come; what is left has no answer.
 async fn collect_shares(
     mut client: PeerClient<EpochChannel>,
-    waiting: &mut HashMap<Vec<u8>, Vec<ShareQuery>>,
+    waiting: &mut HashMap<Vec<u8>, Vec<SignatureShareRequest>>,
 ) -> Result<(), Status> {
     let exchanges = waiting.keys().cloned().collect();
     let parents = waiting.values().flatten().filter_map(|ask| ask.parent.clone());
@@ -256,14 +261,14 @@ async fn collect_shares(
 }
 
 /// What a member gives, as it comes in.
-pub(super) fn read_share(result: &ShareResult) -> ShareReply {
+pub(super) fn read_share(result: &ShareResult) -> SignatureShareReply {
     let bytes = if result.token.is_empty() { &result.share } else { &result.token };
     if bytes.is_empty() {
-        return Err(ShareRequestError::Nothing);
+        return Err(SignatureShareRequestError::Nothing);
     }
     let verdict = u8::try_from(result.verdict).ok().and_then(Verdict::from_code);
     let other = || {
-        ShareRequestError::None(format!(
+        SignatureShareRequestError::None(format!(
             "the member sent the unknown verdict code {}, expected 1 to 4",
             result.verdict
         ))
@@ -274,7 +279,7 @@ pub(super) fn read_share(result: &ShareResult) -> ShareReply {
     } else {
         Token::parse(bytes).map(PartialOrFullSignature::Token)
     };
-    let malformed = |error: threshold_signing::Error| ShareRequestError::Malformed {
+    let malformed = |error: threshold_signing::Error| SignatureShareRequestError::Malformed {
         bytes: bytes.clone(),
         problem: error.to_string(),
     };
@@ -334,7 +339,7 @@ mod tests {
         let forward =
             forward_batch(client.clone(), vec![ForwardedCommand { command: vec![], parent: None, answer }]);
         let (answer, share) = oneshot::channel();
-        let ask = ShareQuery { exchange: ExchangeId::new([1; 32]), parent: None, answer };
+        let ask = SignatureShareRequest { exchange: ExchangeId::new([1; 32]), parent: None, answer };
         let both = async { tokio::join!(forward, collect_batch(client, vec![ask])) };
         timeout(3 * ALL_SHARES, both).await.expect("they end in time");
         // gRPC's own limit ends a call whose answer begins too late, as on a busy machine.

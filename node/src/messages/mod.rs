@@ -26,7 +26,7 @@ pub struct ReceivedVote {
 }
 
 /// What a member gives of its share of a token, and for which verdict.
-pub type ShareReply = Result<(Verdict, PartialOrFullSignature), ShareRequestError>;
+pub type SignatureShareReply = Result<(Verdict, PartialOrFullSignature), SignatureShareRequestError>;
 
 #[derive(Clone, Copy, Debug)]
 pub enum PartialOrFullSignature {
@@ -36,7 +36,7 @@ pub enum PartialOrFullSignature {
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum ShareRequestError {
+pub enum SignatureShareRequestError {
     #[error("{0}")]
     None(String),
     #[error(
@@ -58,7 +58,7 @@ pub struct ReplicatedVerdictSignature {
 
 /// A member's statement for a round, and the evidence that it has.
 #[derive(Clone, Debug)]
-pub struct RoundChangeReply {
+pub struct NewVotingRoundReply {
     pub statement: Signed<RoundChangeStatement>,
     pub evidence: Vec<ClientCommand>,
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::trash;
+use super::gradual_file_deletion;
 use crate::keys::non_secret_file;
 
 pub(super) const EPOCHS: &str = "epochs";
@@ -55,10 +55,11 @@ pub fn has_databases(data: &Path) -> bool {
     databases(data).next().is_some()
 }
 
-/// Deletes the databases in an epoch's `data` directory. Their large files go to the [`trash`] in the member's `first`.
+/// Deletes the databases in an epoch's `data` directory. Their large files go to the [trash](gradual_file_deletion) in
+/// the member's `first`.
 pub fn delete_databases(data: &Path, first: &Path) -> io::Result<()> {
     databases(data).try_for_each(|path| {
-        trash::take_large_files(&path, first);
+        gradual_file_deletion::take_large_files(&path, first);
         remove(&path)
     })
 }

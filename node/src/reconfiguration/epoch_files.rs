@@ -15,7 +15,7 @@ use fairpost_proto::trust::{self, Trust};
 use prost::Message as _;
 
 use crate::keys::non_secret_file;
-use crate::ledger::VotedMails;
+use crate::ledger::VotedMailIdFile;
 use crate::ledger::votes_at_epoch_end::SortedIds;
 
 /// Why one of its files is not used.
@@ -36,14 +36,14 @@ pub struct SignedNextConfig {
 
 /// A view that has its token, and when it begins.
 #[derive(Clone)]
-pub struct ConfirmedConfig {
+pub struct ClusterSignedConfig {
     pub trust: Trust,
     /// What says when: the words of a quorum, or after a loss the approved change.
     pub starts: Vec<u8>,
     pub from: Timestamp,
 }
 
-impl ConfirmedConfig {
+impl ClusterSignedConfig {
     /// The newest view of this trust, if this says when it begins.
     ///
     /// # Errors
@@ -185,16 +185,16 @@ impl EpochFilePaths {
     }
 
     /// This server's claims, once it has closed.
-    pub fn claims(&self) -> Result<Option<VotedMails>, Error> {
+    pub fn claims(&self) -> Result<Option<VotedMailIdFile>, Error> {
         claims(&self.claims)
     }
 
     /// Keeps, synced, what this server claims.
-    pub fn put_claims(&self, since: Timestamp, exchanges: SortedIds<'_>) -> Result<VotedMails, Error> {
+    pub fn put_claims(&self, since: Timestamp, exchanges: SortedIds<'_>) -> Result<VotedMailIdFile, Error> {
         let written =
-            non_secret_file::write_with(&self.claims, |file| VotedMails::write(file, since, exchanges));
+            non_secret_file::write_with(&self.claims, |file| VotedMailIdFile::write(file, since, exchanges));
         written
-            .and_then(|()| VotedMails::open(&self.claims))
+            .and_then(|()| VotedMailIdFile::open(&self.claims))
             .map_err(|source| Error::Io { path: self.claims.clone(), source })
     }
 
@@ -204,7 +204,7 @@ impl EpochFilePaths {
     }
 
     /// Those claims, once they are fetched.
-    pub fn claims_before(&self, member: u16) -> Result<Option<VotedMails>, Error> {
+    pub fn claims_before(&self, member: u16) -> Result<Option<VotedMailIdFile>, Error> {
         claims(&self.path_of_claims_before(member))
     }
 
@@ -227,16 +227,16 @@ impl EpochFilePaths {
     }
 
     /// The epoch after this one, once it has begun. The views that `known` has are not verified again.
-    pub fn next(&self, known: &Trust) -> Result<Option<ConfirmedConfig>, Error> {
+    pub fn next(&self, known: &Trust) -> Result<Option<ClusterSignedConfig>, Error> {
         begun(&self.next, |bytes| Trust::parse_after(bytes, known))
     }
 
-    pub fn put_next(&self, next: &ConfirmedConfig) -> Result<(), Error> {
+    pub fn put_next(&self, next: &ClusterSignedConfig) -> Result<(), Error> {
         write(&self.next, &next.trust.to_bytes(), &next.starts)
     }
 
     /// How this server's own epoch has begun; none if it is the first. `known` is as for [`Self::next`].
-    pub fn own(&self, known: &Trust) -> Result<Option<ConfirmedConfig>, Error> {
+    pub fn own(&self, known: &Trust) -> Result<Option<ClusterSignedConfig>, Error> {
         begun(&self.begins, |bytes| Trust::parse_after(bytes, known))
     }
 
@@ -245,7 +245,7 @@ impl EpochFilePaths {
         Ok(begun(&self.begins, Trust::parse)?.map_or(0, |own| own.trust.view().epoch()))
     }
 
-    pub fn put_own(&self, own: &ConfirmedConfig) -> Result<(), Error> {
+    pub fn put_own(&self, own: &ClusterSignedConfig) -> Result<(), Error> {
         write(&self.begins, &own.trust.to_bytes(), &own.starts)
     }
 
@@ -303,8 +303,8 @@ impl EpochFilePaths {
     }
 }
 
-fn claims(path: &Path) -> Result<Option<VotedMails>, Error> {
-    match VotedMails::open(path) {
+fn claims(path: &Path) -> Result<Option<VotedMailIdFile>, Error> {
+    match VotedMailIdFile::open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         opened => opened.map(Some).map_err(|source| Error::Io { path: path.to_owned(), source }),
     }
@@ -313,11 +313,11 @@ fn claims(path: &Path) -> Result<Option<VotedMails>, Error> {
 fn begun(
     path: &Path,
     parse: impl FnOnce(&[u8]) -> Result<Trust, trust::Error>,
-) -> Result<Option<ConfirmedConfig>, Error> {
+) -> Result<Option<ClusterSignedConfig>, Error> {
     let Some((trust, starts)) = read(path)? else { return Ok(None) };
     let damaged = |problem: String| Error::Damaged { path: path.to_owned(), problem };
     let trust = parse(&trust).map_err(|error| damaged(error.to_string()))?;
-    ConfirmedConfig::new(trust, starts).map(Some).map_err(|error| damaged(error.to_string()))
+    ClusterSignedConfig::new(trust, starts).map(Some).map_err(|error| damaged(error.to_string()))
 }
 
 /// What is in a file; none if there is no such file.

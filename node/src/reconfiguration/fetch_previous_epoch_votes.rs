@@ -29,10 +29,10 @@ use tonic::transport::Channel;
 use tracing::{debug, info, warn};
 
 use super::backoff::Backoff;
-use super::change_driver::timed;
+use super::driver::timed;
 use super::epoch_files::EpochFilePaths;
 use crate::keys::secret_file::sync_names;
-use crate::ledger::{EpochOwnership, VotedMails};
+use crate::ledger::{EpochMailScope, VotedMailIdFile};
 use crate::members::calls::connect;
 
 /// How many bytes of a member's claims come with one call.
@@ -58,15 +58,15 @@ fn is_plausible(size: u64, sizes: &Sizes, faults: usize) -> bool {
     sizes.values().filter(|other| size <= other.saturating_mul(2).saturating_add(PIECE)).count() > faults
 }
 
-pub(super) struct ClaimFetcher<'a> {
+pub(super) struct PreviousEpochVoteFetcher<'a> {
     pub(super) before: &'a View,
     pub(super) own: &'a View,
     pub(super) files: &'a EpochFilePaths,
-    pub(super) tenure: &'a EpochOwnership,
+    pub(super) tenure: &'a EpochMailScope,
     pub(super) credentials: &'a Credentials,
 }
 
-impl ClaimFetcher<'_> {
+impl PreviousEpochVoteFetcher<'_> {
     /// Fetches until the claims of all members are here: one more than a quorum outweighs what a liar claims.
     pub(super) async fn run(&self) {
         let members = || (0..).zip(self.before.members());
@@ -110,7 +110,7 @@ impl ClaimFetcher<'_> {
         place: u16,
         server: EpochsClient<Channel>,
         sizes: &watch::Sender<Sizes>,
-    ) -> Result<VotedMails, Error> {
+    ) -> Result<VotedMailIdFile, Error> {
         let size = self.ask(&server, u64::MAX).await?.0;
         sizes.send_modify(|sizes| {
             sizes.insert(place, size);
@@ -124,7 +124,8 @@ impl ClaimFetcher<'_> {
             return Err(error);
         }
         let kept = spawn_blocking(move || {
-            let claims = VotedMails::open(&partial).inspect_err(|_| drop(std::fs::remove_file(&partial)))?;
+            let claims =
+                VotedMailIdFile::open(&partial).inspect_err(|_| drop(std::fs::remove_file(&partial)))?;
             std::fs::rename(&partial, &path)?;
             sync_names(&path).map(|()| claims)
         });

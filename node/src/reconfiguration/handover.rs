@@ -27,13 +27,13 @@ use tonic::Status;
 use tracing::{info, warn};
 
 use super::backoff::{self, Backoff, persist};
-use super::epoch_files::{self, ConfirmedConfig, EpochFilePaths};
+use super::epoch_files::{self, ClusterSignedConfig, EpochFilePaths};
 use super::revocations;
 use super::state_transfer::{StateExporter, StateImporter};
 use crate::consensus::{self, sequencer};
 use crate::history_replication;
 use crate::host::shutdown::halted;
-use crate::ledger::HandoverStage;
+use crate::ledger::EpochHandoverStage;
 use crate::members::{MemberClients, error};
 use crate::signing::{self, verdict_signature_replication};
 use crate::store::{self, Ledger};
@@ -74,7 +74,7 @@ pub struct Options {
     pub peers: Arc<MemberClients>,
     pub credentials: Credentials,
     /// How this epoch has begun; none if it is the first.
-    pub begun: Option<ConfirmedConfig>,
+    pub begun: Option<ClusterSignedConfig>,
     /// The newest trust that this server knows.
     pub newest: watch::Receiver<Arc<Trust>>,
 }
@@ -105,7 +105,7 @@ impl EpochHandover {
         tenure.ends().map(|end| NextEpoch {
             from_millis: end.with.millis(),
             is_agreed: end.is_agreed,
-            has_stopped: !matches!(tenure.stage(), HandoverStage::Deciding),
+            has_stopped: !matches!(tenure.stage(), EpochHandoverStage::Deciding),
             is_settled: self.is_settled.load(Ordering::Relaxed),
             is_share_erased: self.own.witness.is_share_erased(),
         })
@@ -128,7 +128,7 @@ impl EpochHandover {
             .begun
             .as_ref()
             .filter(|begun| !begun.is_after_loss())
-            .map(ConfirmedConfig::last_deadline_before)
+            .map(ClusterSignedConfig::last_deadline_before)
     }
 
     /// Whether nothing is to be expected from the epoch before: it is lost, was retired by hand, or its last
@@ -241,7 +241,7 @@ impl EpochHandover {
         }
         let drain = async {
             let ordering = sequencer.pause().await;
-            ledger.tenure().reach(HandoverStage::Stopped);
+            ledger.tenure().reach(EpochHandoverStage::Stopped);
             drop(ordering);
             self.catch_up().await;
             let pauses = Backoff::new();
@@ -250,14 +250,14 @@ impl EpochHandover {
             }
         };
         let _ = timeout(DRAIN, Box::pin(drain)).await;
-        ledger.tenure().reach(HandoverStage::Stopped);
+        ledger.tenure().reach(EpochHandoverStage::Stopped);
         let pauses = Backoff::new();
         // Only a server that may sign knows all that it has signed.
         while !witness.may_sign() {
             pauses.pause().await;
         }
         let voting = witness.pause_voting().await;
-        ledger.tenure().reach(HandoverStage::Frozen);
+        ledger.tenure().reach(EpochHandoverStage::Frozen);
         drop(voting);
         let files = files.clone();
         persist("recording that voting has ended under the old cluster configuration", move || {

@@ -25,14 +25,15 @@ use parking_lot::Mutex;
 use rand::rngs::OsRng;
 use tracing::{info, warn};
 
-use super::epoch_files::{self, ConfirmedConfig, EpochFilePaths};
-use super::resharing_files;
-use crate::config::{Config, JoinFiles};
+use super::epoch_files::{self, ClusterSignedConfig, EpochFilePaths};
+use super::key_resharing_state_files;
+use crate::config::{ClusterJoinFiles, Config};
 use crate::host::clock;
 use crate::key_ceremony::{self, state_file};
 use crate::keys::secret_file::destroy;
 use crate::keys::{
-    self, KeySource as _, Passphrase, ShareAvailability, ShareFile, non_secret_file, read_passphrase,
+    self, KeyShareAvailability, KeyShareFile, KeyShareProvider as _, Passphrase, non_secret_file,
+    read_passphrase,
 };
 
 /// Why a server can't join.
@@ -100,7 +101,7 @@ impl JoinStage {
 ///
 /// If its change was not agreed to, or a file is not there.
 pub fn due(config: &Config) -> Result<JoinStage, Error> {
-    let Some(JoinFiles { change: own, trust: before, .. }) = &config.joins else {
+    let Some(ClusterJoinFiles { change: own, trust: before, .. }) = &config.joins else {
         return Ok(JoinStage::Nothing);
     };
     let fetched = brought(config).with_file_name(FETCHED_TRUST);
@@ -188,7 +189,7 @@ struct Inner {
     change: ApprovedChange,
     identity: Arc<SigningKey>,
     /// Its share in the epoch that ends, and what opens it.
-    share: Option<ShareFile>,
+    share: Option<KeyShareFile>,
     passphrase: Mutex<Option<Passphrase>>,
     file: state_file::StateFile,
     kept: Mutex<Option<MemberSecrets>>,
@@ -199,7 +200,7 @@ struct Inner {
 }
 
 /// What a member says next, or why it can't go on.
-pub struct ResharingReply {
+pub struct KeyResharingReply {
     pub messages: Vec<Vec<u8>>,
     pub lost: Option<String>,
 }
@@ -227,7 +228,7 @@ impl JoiningServer {
         }
         std::fs::create_dir_all(&config.data)
             .map_err(|source| Error::Io { path: config.data.clone(), source })?;
-        let file = resharing_files::of(&config.data, change.change().digest());
+        let file = key_resharing_state_files::of(&config.data, change.change().digest());
         let kept = Mutex::new(if file.is_encrypted() { None } else { file.get()? });
         let config = config.clone();
         let passphrase = config.passphrase.as_deref().map(read_passphrase).transpose()?;
@@ -267,7 +268,8 @@ impl JoiningServer {
 
     /// Whether nothing can go on until somebody gives the passphrase.
     fn is_locked(&self) -> bool {
-        let is_locked = self.0.share.as_ref().is_some_and(|share| share.held() == ShareAvailability::Locked);
+        let is_locked =
+            self.0.share.as_ref().is_some_and(|share| share.held() == KeyShareAvailability::Locked);
         self.0.passphrase.lock().is_none() && (is_locked || self.0.file.is_encrypted())
     }
 
@@ -313,7 +315,7 @@ impl JoiningServer {
     /// # Errors
     ///
     /// If the log does not hold, or the disk fails.
-    pub fn reshare(&self, transcript: &[u8]) -> Result<ResharingReply, Error> {
+    pub fn reshare(&self, transcript: &[u8]) -> Result<KeyResharingReply, Error> {
         let transcript = ResharingTranscript::parse(transcript)?;
         if transcript.change().change().digest() != self.0.change.change().digest() {
             return Err(Error::OtherChange);
@@ -322,13 +324,13 @@ impl JoiningServer {
         let resharing = self.replay(transcript)?;
         // Without its share this member would say that it has lost it.
         if self.is_locked() {
-            return Ok(ResharingReply { messages: Vec::new(), lost: Some(Error::Locked.to_string()) });
+            return Ok(KeyResharingReply { messages: Vec::new(), lost: Some(Error::Locked.to_string()) });
         }
         let (mut kept, share) = (self.0.kept.lock(), self.0.share.as_ref().and_then(|share| share.share()));
         let turn = resharing.next(&self.0.identity, share.as_deref(), kept.as_ref(), &mut OsRng);
         let actions = match turn {
             Ok(actions) => actions,
-            Err(lost) => return Ok(ResharingReply { messages: Vec::new(), lost: Some(lost.to_string()) }),
+            Err(lost) => return Ok(KeyResharingReply { messages: Vec::new(), lost: Some(lost.to_string()) }),
         };
         let mut messages = Vec::new();
         for action in actions {
@@ -344,7 +346,7 @@ impl JoiningServer {
                 Action::Send(message) => messages.push(message),
             }
         }
-        Ok(ResharingReply { messages, lost: None })
+        Ok(KeyResharingReply { messages, lost: None })
     }
 
     fn replay(&self, transcript: ResharingTranscript) -> Result<Resharing, TranscriptError> {
@@ -379,7 +381,7 @@ impl JoiningServer {
     /// # Errors
     ///
     /// If this is not the epoch that the change leads to, or the disk fails.
-    pub fn begin(&self, begun: &ConfirmedConfig) -> Result<(), Error> {
+    pub fn begin(&self, begun: &ClusterSignedConfig) -> Result<(), Error> {
         let (config, view) = (&self.0.config, begun.trust.view());
         let expected = self.0.change.change().epoch();
         if begun.trust.cluster() != self.0.trust.cluster() || view.epoch() != expected {
@@ -408,16 +410,16 @@ impl JoiningServer {
         let passphrase = self.0.passphrase.lock();
         // Another change to the same members may have come between this one's shares and its view.
         let mut share = kept.as_ref().and_then(|kept| kept.new_share(&begun.trust));
-        for file in resharing_files::all(&config.data)? {
+        for file in key_resharing_state_files::all(&config.data)? {
             if share.is_none() {
                 share = file.get_with(passphrase.as_ref())?.and_then(|kept| kept.new_share(&begun.trust));
             }
         }
         match (share, passphrase.as_ref()) {
             (Some(share), Some(passphrase)) => {
-                ShareFile::create_encrypted(&config.share, view, &config.name, &share, passphrase)?;
+                KeyShareFile::create_encrypted(&config.share, view, &config.name, &share, passphrase)?;
             }
-            (Some(share), None) => ShareFile::create(&config.share, view, &config.name, &share)?,
+            (Some(share), None) => KeyShareFile::create(&config.share, view, &config.name, &share)?,
             (None, _) => {
                 warn!("the key resharing finished without this server: it has no key share and cannot sign")
             }
@@ -425,7 +427,7 @@ impl JoiningServer {
         let text = armor::encode(armor::TRUST, &begun.trust.to_bytes());
         non_secret_file::write(&config.trust, text.as_bytes())
             .map_err(|source| Error::Io { path: config.trust.clone(), source })?;
-        resharing_files::erase(&config.data)?;
+        key_resharing_state_files::erase(&config.data)?;
         *kept = None;
         self.destroy_copied_share()?;
         info!(epoch = view.epoch(), from = %begun.from, "reconfiguration complete: starting this server with the new \
@@ -435,7 +437,9 @@ impl JoiningServer {
 
     /// The share of before goes if it came from a copy: then it lies beside the trust file of before. Else it is the one of the server that still runs.
     fn destroy_copied_share(&self) -> Result<(), Error> {
-        let Some(JoinFiles { trust, share: Some(share), .. }) = &self.0.config.joins else { return Ok(()) };
+        let Some(ClusterJoinFiles { trust, share: Some(share), .. }) = &self.0.config.joins else {
+            return Ok(());
+        };
         if trust.parent() != share.parent() {
             return Ok(());
         }
@@ -444,8 +448,8 @@ impl JoiningServer {
 }
 
 /// The share that this member had in the epoch before; none if it was no member then.
-fn old_share(path: &Path, trust: &Trust, identity: &SigningKey) -> Result<Option<ShareFile>, Error> {
+fn old_share(path: &Path, trust: &Trust, identity: &SigningKey) -> Result<Option<KeyShareFile>, Error> {
     let key = fairpost_proto::cert_chain::key_id(&identity.verifying_key());
     let Some((_, member)) = trust.view().member_by_key(key) else { return Ok(None) };
-    Ok(Some(ShareFile::open(path, trust.view(), &member.name)?))
+    Ok(Some(KeyShareFile::open(path, trust.view(), &member.name)?))
 }

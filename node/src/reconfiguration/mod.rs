@@ -7,7 +7,7 @@
 //! 1. A continuing member prepares a directory for the next epoch ([`next_epoch`], [`directory_layout`]).
 //! 2. The next epoch's members get their key shares ([`joining`]).
 //! 3. `q` members of this epoch sign the next view and its start time ([`sign_next_config`]). An operator's command
-//!    initiates this; once a member has signed, the members complete it themselves ([`change_driver`]).
+//!    initiates this; once a member has signed, the members complete it themselves ([`driver`]).
 //! 4. The old epoch passes its undecided exchanges to the new one, and erases its key shares ([`handover`]). It uses
 //!    [state transfer](state_transfer), or claims below level 4 ([`fetch_previous_epoch_votes`]).
 //! 5. Its verdicts are copied to every member's [history](crate::history_replication), and its engine retires.
@@ -16,19 +16,19 @@
 //!
 //! - A member signs only one next view, and honours the earliest start time that it has signed
 //!   ([`sign_next_config::NextConfigSigner::end`]; test `members_change_again_and_again`).
-//! - It never votes on an exchange that belongs to another epoch ([`crate::ledger::epoch_ownership`]).
+//! - It never votes on an exchange that belongs to another epoch ([`crate::ledger::mail_to_epoch_assignment`]).
 
 mod backoff;
-pub mod change_driver;
 pub mod directory_layout;
+pub mod driver;
 pub mod epoch_files;
 pub mod fetch_previous_epoch_votes;
+pub mod gradual_file_deletion;
 pub mod handover;
 pub mod joining;
+pub mod key_resharing_state_files;
 pub mod next_config_signatures;
 pub mod next_epoch;
-pub mod resharing_files;
 pub(crate) mod revocations;
 pub mod sign_next_config;
 pub mod state_transfer;
-pub mod trash;

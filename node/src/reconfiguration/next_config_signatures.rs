@@ -10,7 +10,7 @@ use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::threshold_signing::{self, SignatureShare, combine};
 use fairpost_proto::trust::{self, Trust};
 
-use super::epoch_files::ConfirmedConfig;
+use super::epoch_files::ClusterSignedConfig;
 
 /// Why that is no word, or nothing comes of them.
 #[derive(Debug, thiserror::Error)]
@@ -55,7 +55,7 @@ impl ConfigSignature {
 /// # Errors
 ///
 /// If what they say does not follow.
-pub fn agreed(trust: &Trust, words: &[ConfigSignature]) -> Result<Option<ConfirmedConfig>, Error> {
+pub fn agreed(trust: &Trust, words: &[ConfigSignature]) -> Result<Option<ClusterSignedConfig>, Error> {
     let needed = trust.view().quorum().q();
     let mut alike: BTreeMap<(Digest, Timestamp), Vec<&ConfigSignature>> = BTreeMap::new();
     for word in words {
@@ -67,5 +67,5 @@ pub fn agreed(trust: &Trust, words: &[ConfigSignature]) -> Result<Option<Confirm
     let mut trust = trust.clone();
     trust.extend(first.view.clone(), combine(needed, &shares)?)?;
     let starts: Vec<_> = words.iter().map(|word| word.start.clone()).collect();
-    Ok(Some(ConfirmedConfig::new(trust, write_starts(&starts))?))
+    Ok(Some(ClusterSignedConfig::new(trust, write_starts(&starts))?))
 }

@@ -3,11 +3,11 @@
 //!
 //! # Specification
 //!
-//! 1. An operator requests the member's card for the next epoch ([`NextEpoch::card`]). From level 3 on it has the
-//!    member's original address. Below that it has another port, since version 0.1.0-2 runs one process per epoch.
+//! 1. An operator requests the member's card for the next epoch ([`NextEpochPreparer::card`]). From level 3 on it has
+//!    the member's original address. Below that it has another port, since version 0.1.0-2 runs one process per epoch.
 //! 2. An approved change with that card creates the epoch's [directory](super::directory_layout)
-//!    ([`NextEpoch::prepare`]).
-//! 3. The host is notified, and starts an engine there ([`SharedEpochState::changed`]).
+//!    ([`NextEpochPreparer::prepare`]).
+//! 3. The host is notified, and starts an engine there ([`StateSharedAcrossEpochs::changed`]).
 //!
 //! # Guarantees
 //!
@@ -38,7 +38,7 @@ use tracing::{info, warn};
 use super::directory_layout::{self, CONFIG, EPOCHS};
 use super::epoch_files::{self, EpochFilePaths};
 use super::joining::JoiningServer;
-use crate::config::{Config, JoinFiles};
+use crate::config::{ClusterJoinFiles, Config};
 use crate::keys::non_secret_file;
 
 /// Below level 3 a port is chosen that differs from the member's in the last digit but one, so that several members
@@ -72,7 +72,7 @@ pub enum Error {
 }
 
 /// What a member's epochs have in common.
-pub struct SharedEpochState {
+pub struct StateSharedAcrossEpochs {
     /// The member's configuration, which is that of its first epoch.
     pub config: Config,
     pub identity: Arc<SigningKey>,
@@ -85,7 +85,7 @@ pub struct SharedEpochState {
     writing: Mutex<()>,
 }
 
-impl SharedEpochState {
+impl StateSharedAcrossEpochs {
     pub fn new(config: Config, identity: Arc<SigningKey>) -> Self {
         let (changed, ports, joining, writing) = Default::default();
         Self { config, identity, changed, ports, joining, writing }
@@ -132,7 +132,7 @@ impl SharedEpochState {
                 read outdated settings");
         }
         let inside = |path: &Path| directory.join(path);
-        let joins = config.joins.map(|joins| JoinFiles {
+        let joins = config.joins.map(|joins| ClusterJoinFiles {
             change: inside(&joins.change),
             trust: inside(&joins.trust),
             ..joins
@@ -166,7 +166,7 @@ impl SharedEpochState {
             identity: absolute(&own.identity)?,
             tls: absolute(&own.tls)?,
             passphrase: own.passphrase.as_deref().map(absolute).transpose()?,
-            joins: Some(JoinFiles {
+            joins: Some(ClusterJoinFiles {
                 change: CHANGE.into(),
                 trust: "before.trust".into(),
                 share: Some(absolute(share_before)?),
@@ -178,14 +178,14 @@ impl SharedEpochState {
 
 /// The epoch after that of one engine.
 #[derive(Clone)]
-pub struct NextEpoch {
-    pub succession: Arc<SharedEpochState>,
+pub struct NextEpochPreparer {
+    pub succession: Arc<StateSharedAcrossEpochs>,
     /// The engine's configuration and trust.
     pub config: Config,
     pub trust: Arc<Trust>,
 }
 
-impl NextEpoch {
+impl NextEpochPreparer {
     fn directory(&self, level: FeatureLevel) -> PathBuf {
         let name = Path::new(EPOCHS).join(self.trust.view().epoch().saturating_add(1).to_string());
         let nested = self.config.data.join(&name);
@@ -354,10 +354,10 @@ mod tests {
     use super::*;
     use crate::testing::World;
 
-    fn successor(world: &World, config: Config) -> NextEpoch {
+    fn successor(world: &World, config: Config) -> NextEpochPreparer {
         let succession =
-            Arc::new(SharedEpochState::new(config.clone(), Arc::new(world.identities[0].clone())));
-        NextEpoch { succession, config, trust: Arc::new(world.trust()) }
+            Arc::new(StateSharedAcrossEpochs::new(config.clone(), Arc::new(world.identities[0].clone())));
+        NextEpochPreparer { succession, config, trust: Arc::new(world.trust()) }
     }
 
     fn config(directory: &Path) -> Config {

@@ -14,8 +14,8 @@ use tokio::time::sleep;
 use tracing::{debug, warn};
 
 use super::backoff::{Backoff, persist};
-use super::change_driver::timed;
-use crate::ledger::DecidedMails as _;
+use super::driver::timed;
+use crate::ledger::MailOutcomeLookup as _;
 use crate::members::calls::{connect, for_epoch};
 use crate::store::{self, Ledger};
 

@@ -28,7 +28,7 @@ use tracing::warn;
 
 use super::epoch_files::{self, EpochFilePaths, SignedNextConfig};
 use crate::host::clock;
-use crate::ledger::EpochEnd;
+use crate::ledger::EpochEndTime;
 use crate::signing;
 use crate::store::Ledger;
 
@@ -84,7 +84,7 @@ fn earliest(now: Timestamp, skew: Span) -> Timestamp {
 
 /// Who asks a server to end its epoch.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum EndEpochRequester {
+pub enum ReconfigurationInitiator {
     Operator,
     Member,
 }
@@ -148,7 +148,7 @@ impl NextConfigSigner {
     pub fn end(
         &self,
         request: &EndEpochRequest,
-        caller: EndEpochRequester,
+        caller: ReconfigurationInitiator,
     ) -> Result<ConfigSignatureShare, Error> {
         let _writing = self.writing.lock();
         let (successor, is_new) = match self.files.successor(&self.trust)? {
@@ -195,7 +195,7 @@ impl NextConfigSigner {
             if self.ledger.tenure().ends().is_some_and(|end| end.is_agreed) {
                 return Ok(SignedNextConfig { from: signed.from, ..moved });
             }
-            self.ledger.tenure().end(EpochEnd { with: from, is_agreed: false });
+            self.ledger.tenure().end(EpochEndTime { with: from, is_agreed: false });
             self.files.put_successor(&moved)?;
         }
         Ok(moved)
@@ -219,7 +219,7 @@ impl NextConfigSigner {
     fn choose(
         &self,
         request: &EndEpochRequest,
-        caller: EndEpochRequester,
+        caller: ReconfigurationInitiator,
     ) -> Result<SignedNextConfig, Error> {
         let asked = SigningRequest::read(request)?;
         let change = asked.change.agreed(&self.trust)?;
@@ -231,7 +231,7 @@ impl NextConfigSigner {
         let (log_size, log_root) = asked.log;
         let view = change.view(&self.trust, asked.shares.commitment().clone(), log_size, log_root)?;
         // A change leaves parts of the view open, and members that sign different views never make a quorum.
-        if caller == EndEpochRequester::Member
+        if caller == ReconfigurationInitiator::Member
             && view.level() >= FeatureLevel::FOURTH
             && !self.is_requested(&view, request)
         {
@@ -271,7 +271,7 @@ impl NextConfigSigner {
         if found > until || has_voted()? {
             return Err(wrong);
         }
-        tenure.end(EpochEnd { with: found, is_agreed: false });
+        tenure.end(EpochEndTime { with: found, is_agreed: false });
         // What was voted for just before is in the ledger by now.
         if has_voted()? {
             tenure.cancel_end();

@@ -6,10 +6,10 @@
 //! before Raft starts:
 //!
 //! 1. It finds the last landmark that both ledgers share, and undoes everything after it. As when
-//!    [truncating a fork](super::fork), blocks and evidence move to the witness store and are resubmitted.
-//! 2. Its Raft log restarts empty, with [terms and indexes](crate::consensus::log_reset_numbering) above all earlier
-//!    ones. A server that has the era's starting entry can be elected. One that lacks it gets a snapshot, which it can
-//!    verify because the era's start names its history.
+//!    [truncating a fork](super::log_fork), blocks and evidence move to the witness store and are resubmitted.
+//! 2. Its Raft log restarts empty, with [terms and indexes](crate::consensus::log_reset_term_encoding) above all
+//!    earlier ones. A server that has the era's starting entry can be elected. One that lacks it gets a snapshot, which
+//!    it can verify because the era's start names its history.
 //!
 //! # Guarantees
 //!
@@ -24,8 +24,8 @@ use fairpost_proto::ids::Digest;
 use fairpost_proto::log_reset::{self, LedgerPoint, ResetStartingPoint};
 use tracing::warn;
 
-use super::fork;
-use crate::consensus::log_reset_numbering::PositionAfterLogReset;
+use super::log_fork;
+use crate::consensus::log_reset_term_encoding::PositionAfterLogReset;
 use crate::consensus::{CodecError, LogStore, Member};
 use crate::ledger::{LedgerState, UnverifiedSnapshotPosition};
 use crate::signing::store::Store;
@@ -36,7 +36,7 @@ pub enum Error {
     #[error(transparent)]
     Start(#[from] log_reset::Error),
     #[error(transparent)]
-    Back(#[from] fork::Error),
+    Back(#[from] log_fork::Error),
     #[error(transparent)]
     Position(#[from] CodecError),
 }
@@ -60,7 +60,7 @@ impl From<fairpost_proto::cose::Error> for Error {
 }
 
 /// What a node has on disk, and who its fellows are.
-pub struct ResetContext<'a> {
+pub struct LogResetContext<'a> {
     pub view: &'a View,
     pub ledger: &'a Ledger,
     pub log: &'a LogStore,
@@ -73,14 +73,14 @@ pub struct ResetContext<'a> {
 /// # Errors
 ///
 /// If the disk fails, or what it says is damaged.
-pub async fn resume(parts: &ResetContext<'_>) -> Result<Option<ResetStartingPoint>, Error> {
-    resume_by(fork::STEP, parts).await
+pub async fn resume(parts: &LogResetContext<'_>) -> Result<Option<ResetStartingPoint>, Error> {
+    resume_by(log_fork::STEP, parts).await
 }
 
 /// The same, undoing about `most` bytes at a time.
 pub(crate) async fn resume_by(
     most: usize,
-    parts: &ResetContext<'_>,
+    parts: &LogResetContext<'_>,
 ) -> Result<Option<ResetStartingPoint>, Error> {
     if let Some(start) = parts.log.planned_era()? {
         let beginning = read(parts.view, &start)?;
@@ -97,9 +97,9 @@ async fn begin(
     most: usize,
     start: Vec<u8>,
     beginning: &ResetStartingPoint,
-    parts: &ResetContext<'_>,
+    parts: &LogResetContext<'_>,
 ) -> Result<(), Error> {
-    let ResetContext { view, ledger, log, witness, voters } = parts;
+    let LogResetContext { view, ledger, log, witness, voters } = parts;
     let (number, first) = (beginning.era, first(beginning));
     let to = common(ledger, beginning)?;
     let is_whole = to == first.sequence;
@@ -112,8 +112,8 @@ async fn begin(
         "the members have reset the Raft log: continuing from the last common entry"
     );
     loop {
-        let held = |sequence| fork::held(to, sequence, view, ledger, log).map(|(left, _)| left);
-        let (last, left) = fork::newest(to, most, ledger, held)?;
+        let held = |sequence| log_fork::held(to, sequence, view, ledger, log).map(|(left, _)| left);
+        let (last, left) = log_fork::newest(to, most, ledger, held)?;
         witness.leave(&left).await?;
         ledger.undo_into(last, &footing).await?;
         if last == to {
@@ -132,7 +132,7 @@ async fn begin(
 }
 
 /// Whether the log is vouched for beyond where its era began.
-pub(super) fn progressed_since_reset(parts: &ResetContext<'_>) -> Result<bool, Error> {
+pub(super) fn progressed_since_reset(parts: &LogResetContext<'_>) -> Result<bool, Error> {
     let Some(start) = parts.log.era_start()? else { return Ok(true) };
     Ok(parts.witness.checkpoint() > first(&read(parts.view, &start)?).sequence)
 }

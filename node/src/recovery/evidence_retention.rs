@@ -31,9 +31,9 @@ use tracing::{info, warn};
 
 use crate::host::shutdown::halted;
 use crate::host::{clock, ticker};
-use crate::ledger::{DecidedMailStatus, DecidedMails as _};
+use crate::ledger::{MailOutcomeLookup as _, RecordedMailOutcome};
 use crate::signing;
-use crate::store::{CompletedErasure, Ledger};
+use crate::store::{LastSecureDeletion, Ledger};
 
 /// How often it is looked whether something is due.
 const EVERY: Duration = Duration::from_secs(1);
@@ -104,7 +104,7 @@ impl Service {
             return Ok(false);
         }
         self.witness.erase_dropped(&mut self.ledger.pace()).await?;
-        self.ledger.put_erasure(CompletedErasure { began: now, kept_from }).await?;
+        self.ledger.put_erasure(LastSecureDeletion { began: now, kept_from }).await?;
         info!("erased deleted evidence from the database files");
         Ok(true)
     }
@@ -158,7 +158,7 @@ impl Service {
                     let (mut due, kept) = (Vec::new(), ledger.kept_from()?);
                     for (exchange, deadline) in deadlines.found {
                         // What came after the ledger had dropped its own is not come by again above.
-                        let is_over = |last: &DecidedMailStatus| last.sequence < kept;
+                        let is_over = |last: &RecordedMailOutcome| last.sequence < kept;
                         if deadline.plus(retention) <= now
                             && ledger.standing(&exchange)?.as_ref().is_none_or(is_over)
                         {
@@ -172,7 +172,7 @@ impl Service {
                 let (due, after) = looked?;
                 if !due.is_empty() {
                     self.ledger
-                        .put_erasure(CompletedErasure { kept_from: 0, ..self.ledger.erasure()? })
+                        .put_erasure(LastSecureDeletion { kept_from: 0, ..self.ledger.erasure()? })
                         .await?;
                     self.witness.drop_signed(&due, self.witness.kept_from()?).await?;
                 }

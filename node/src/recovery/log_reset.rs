@@ -3,8 +3,8 @@
 //! # Specification
 //!
 //! A Byzantine leader can leave honest members with incompatible logs, even after each has truncated as far as it may
-//! ([`super::fork`]). So when work is pending and a quorum is reachable but nothing progresses, they begin a new era
-//! ([`fairpost_proto::log_reset`]):
+//! ([`super::log_fork`]). So when work is pending and a quorum is reachable but nothing progresses, they begin a new
+//! era ([`fairpost_proto::log_reset`]):
 //!
 //! 1. A member **stalls** while a command is pending or the log has grown, and no quorum signs a longer log. That time
 //!    counts only while this member is healthy, and a quorum of healthy members answers promptly. It votes for the next
@@ -50,7 +50,7 @@ use tokio::time::{sleep_until, timeout};
 use tracing::{debug, error, info, warn};
 
 use super::apply_log_reset::{first, history};
-use super::stall_detection::{ClusterObservation, ResetVotes, StallDetector, StallTimer};
+use super::stall_detection::{ClusterObservation, LogResetVotes, StallDetector, StallTimer};
 use crate::consensus::{self, LogStore};
 use crate::host::shutdown::halted;
 use crate::host::{clock, ticker};
@@ -76,18 +76,18 @@ const AGAIN: Duration = Duration::from_secs(15);
 pub struct PendingCommandCount(Arc<AtomicUsize>);
 
 /// One that waits, until this is dropped.
-pub struct PendingGuard(PendingCommandCount);
+pub struct PendingCommandGuard(PendingCommandCount);
 
-impl Drop for PendingGuard {
+impl Drop for PendingCommandGuard {
     fn drop(&mut self) {
         self.0.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 impl PendingCommandCount {
-    pub fn enter(&self) -> PendingGuard {
+    pub fn enter(&self) -> PendingCommandGuard {
         self.0.fetch_add(1, Ordering::Relaxed);
-        PendingGuard(self.clone())
+        PendingCommandGuard(self.clone())
     }
 
     fn is_any(&self) -> bool {
@@ -115,7 +115,7 @@ pub struct Options {
 
 struct Inner {
     options: Options,
-    calls: Mutex<ResetVotes>,
+    calls: Mutex<LogResetVotes>,
     /// This member's call, and when it was signed.
     own: Mutex<Option<(Signed<ResetVote>, Instant)>>,
     /// When this member last found itself healthy.
@@ -135,7 +135,7 @@ impl Handle {
     pub fn new(options: Options) -> Self {
         let running = options.beginning.as_ref().map_or(0, |beginning| beginning.era);
         gauge!("fairpost_era").set(f64::from(running));
-        let calls = Mutex::new(ResetVotes::new(Arc::clone(&options.view), options.index, running));
+        let calls = Mutex::new(LogResetVotes::new(Arc::clone(&options.view), options.index, running));
         let (own, healthy_at, was_asked) = Default::default();
         Self(Arc::new(Inner { options, calls, own, healthy_at, was_asked }))
     }

@@ -2,6 +2,6 @@
 
 pub mod apply_log_reset;
 pub mod evidence_retention;
-pub mod fork;
+pub mod log_fork;
 pub mod log_reset;
 mod stall_detection;

@@ -110,7 +110,7 @@ struct Heard {
 }
 
 /// What the other members call for.
-pub(super) struct ResetVotes {
+pub(super) struct LogResetVotes {
     view: Arc<View>,
     own: u16,
     /// The era that runs.
@@ -122,7 +122,7 @@ pub(super) struct ResetVotes {
     begun: BTreeMap<u16, u32>,
 }
 
-impl ResetVotes {
+impl LogResetVotes {
     pub(super) fn new(view: Arc<View>, own: u16, running: u32) -> Self {
         let (heard, begun) = (BTreeMap::new(), BTreeMap::new());
         Self { view, own, running, heard, wanted: (running.saturating_add(1), None), begun }
@@ -267,8 +267,8 @@ mod tests {
             Self { world: World::new(), now: Instant::now() }
         }
 
-        fn calls(&self, own: u16) -> ResetVotes {
-            ResetVotes::new(Arc::new(self.world.view.clone()), own, 0)
+        fn calls(&self, own: u16) -> LogResetVotes {
+            LogResetVotes::new(Arc::new(self.world.view.clone()), own, 0)
         }
 
         fn call(&self, member: u16, number: u32, last: LedgerPoint) -> Signed<ResetVote> {
@@ -278,14 +278,14 @@ mod tests {
             Signed::sign(call, self.world.key(member), &self.world.identities[member])
         }
 
-        fn says(&self, calls: &mut ResetVotes, member: u16, number: u32, last: LedgerPoint) {
+        fn says(&self, calls: &mut LogResetVotes, member: u16, number: u32, last: LedgerPoint) {
             calls.hear(member, self.call(member, number, last), after(1), self.now);
         }
 
         /// The start that this member makes, as the others read it.
         fn start(
             &self,
-            calls: &ResetVotes,
+            calls: &LogResetVotes,
             own: &Signed<ResetVote>,
             later: Duration,
         ) -> Option<ResetStartingPoint> {

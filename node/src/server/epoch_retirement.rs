@@ -19,18 +19,20 @@ use tokio::task::spawn_blocking;
 use tracing::info;
 
 use super::Error;
-use super::supervisor::{EpochSlot, State, Supervisor};
+use super::supervisor::{State, SupervisedEpoch, Supervisor};
 use crate::config::{Config, credential};
-use crate::keys::{KeySource as _, ShareFile};
-use crate::ledger::HandoverStage;
+use crate::keys::{KeyShareFile, KeyShareProvider as _};
+use crate::ledger::EpochHandoverStage;
 use crate::reconfiguration::epoch_files::EpochFilePaths;
-use crate::reconfiguration::{directory_layout, resharing_files, revocations, trash};
+use crate::reconfiguration::{
+    directory_layout, gradual_file_deletion, key_resharing_state_files, revocations,
+};
 use crate::store::DataDir;
 
 impl Supervisor {
     /// Notes the shares that `node retire` of version 0.1.0-2 has destroyed.
     pub(super) fn note_destroyed_shares(&self) -> Result<(), Error> {
-        for EpochSlot { epoch, config, .. } in self.slots.values() {
+        for SupervisedEpoch { epoch, config, .. } in self.slots.values() {
             if EpochFilePaths::new(&config.data).is_retired()
                 && !credential::is(&config.share)
                 && !config.share.exists()
@@ -71,7 +73,7 @@ impl Supervisor {
         DataDir::forbid_downgrade(&self.host.config().data)?;
         self.stop_engine(key, State::Retired).await;
         files.put_archived()?;
-        let Some(EpochSlot { config, directory, .. }) = self.slots.get(&key) else { return Ok(()) };
+        let Some(SupervisedEpoch { config, directory, .. }) = self.slots.get(&key) else { return Ok(()) };
         let (first, config, directory) = (self.host.config().clone(), config.clone(), directory.clone());
         let deleting = spawn_blocking(move || {
             if erase_share(&config, history.trust().view_of(epoch))? {
@@ -94,7 +96,7 @@ impl Supervisor {
             })
         });
         deleting.await.map_err(|error| Error::Fatal(error.to_string()))??;
-        tokio::spawn(trash::empty(self.host.config().data.clone()));
+        tokio::spawn(gradual_file_deletion::empty(self.host.config().data.clone()));
         self.slots.remove(&key);
         info!(
             epoch,
@@ -105,7 +107,7 @@ impl Supervisor {
 
     /// What version 0.1.0-2 has retired runs only until its ledger is copied.
     async fn stop_retired(&mut self) {
-        let is_done = |slot: &EpochSlot| {
+        let is_done = |slot: &SupervisedEpoch| {
             slot.engine().is_some() && !EpochFilePaths::new(&slot.config.data).needs_engine()
         };
         let done: Vec<u32> =
@@ -117,12 +119,12 @@ impl Supervisor {
 }
 
 /// Whether the next epoch has what this member owes it from the one before.
-fn has_left_all(before: &EpochSlot, next: &EpochSlot) -> Result<bool, Error> {
+fn has_left_all(before: &SupervisedEpoch, next: &SupervisedEpoch) -> Result<bool, Error> {
     let Some((before, next)) = before.engine().zip(next.engine()) else { return Ok(true) };
     let (old, new) = (&before.serving.contact, &next.serving.contact);
-    let has_claims = !matches!(old.ledger.tenure().stage(), HandoverStage::Closed(_))
+    let has_claims = !matches!(old.ledger.tenure().stage(), EpochHandoverStage::Closed(_))
         || old.witness.is_rolled_back()
-        || matches!(new.ledger.tenure().stage(), HandoverStage::Closed(_))
+        || matches!(new.ledger.tenure().stage(), EpochHandoverStage::Closed(_))
         || next.serving.member.claims(before.epoch()).is_some()
         || before.serving.member.ending.files.is_retired();
     Ok(has_claims && revocations::are_forwarded(&old.ledger, &new.view, &new.ledger)?)
@@ -130,14 +132,14 @@ fn has_left_all(before: &EpochSlot, next: &EpochSlot) -> Result<bool, Error> {
 
 /// Overwrites what is left of the epoch's share. Returns whether none is left: a credential is its owner's to destroy.
 fn erase_share(config: &Config, view: Option<&View>) -> Result<bool, Error> {
-    resharing_files::erase(&config.data)?;
+    key_resharing_state_files::erase(&config.data)?;
     if credential::is(&config.share) {
         return Ok(false);
     }
     // An erased file still keeps a member from starting without its data.
-    match view.map(|view| ShareFile::open(&config.share, view, &config.name)) {
+    match view.map(|view| KeyShareFile::open(&config.share, view, &config.name)) {
         Some(Ok(share)) => share.erase()?,
-        _ => ShareFile::destroy(&config.share)?,
+        _ => KeyShareFile::destroy(&config.share)?,
     }
     Ok(true)
 }

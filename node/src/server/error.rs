@@ -7,7 +7,7 @@ use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::KeyId;
 use fairpost_proto::trust;
 
-use crate::recovery::{apply_log_reset, fork};
+use crate::recovery::{apply_log_reset, log_fork};
 use crate::{consensus, keys, members, reconfiguration, signing, store, telemetry};
 
 /// Why a node does not start, or stopped.
@@ -60,7 +60,7 @@ pub enum Error {
     #[error("the Raft log: {0}")]
     Log(#[from] consensus::LogError),
     #[error(transparent)]
-    Fork(#[from] fork::Error),
+    Fork(#[from] log_fork::Error),
     #[error(transparent)]
     Era(#[from] apply_log_reset::Error),
     #[error("consensus: {0}")]

@@ -13,7 +13,7 @@ use tracing::error;
 use super::Error;
 use crate::config::Config;
 use crate::key_ceremony;
-use crate::keys::{self, KeySource, MissingKeyShare, ShareAvailability, ShareFile};
+use crate::keys::{self, KeyShareAvailability, KeyShareFile, KeyShareProvider, MissingKeyShare};
 
 /// The views that `known` has are not verified again.
 pub(super) fn load_trust(config: &Config, known: Option<&Trust>) -> Result<Trust, Error> {
@@ -67,20 +67,20 @@ pub(super) fn load_share(
     config: &Config,
     view: &View,
     made: &key_ceremony::Paths,
-) -> Result<Box<dyn KeySource + Sync>, Error> {
+) -> Result<Box<dyn KeyShareProvider + Sync>, Error> {
     let none =
         |damage| Box::new(MissingKeyShare { commitment: view.constitution().commitment.clone(), damage });
     if made.is_without_share(config) {
         return Ok(none(None));
     }
-    let share = match ShareFile::open(&config.share, view, &config.name) {
+    let share = match KeyShareFile::open(&config.share, view, &config.name) {
         Err(problem) if problem.is_damage() => return Ok(none(Some(problem.to_string()))),
         opened => opened?,
     };
-    if let Err(problem) = ShareFile::sweep(&config.share) {
+    if let Err(problem) = KeyShareFile::sweep(&config.share) {
         error!(%problem, "failed to destroy temporary copies of the key share that a crash may have left");
     }
-    if let (ShareAvailability::Locked, Some(path)) = (share.held(), &config.passphrase) {
+    if let (KeyShareAvailability::Locked, Some(path)) = (share.held(), &config.passphrase) {
         let opened = keys::read_passphrase(path).and_then(|passphrase| share.unlock(Some(&passphrase)));
         if let Err(problem) = opened {
             error!(%problem, "failed to decrypt the key share with the configured passphrase file: the key share \
@@ -116,10 +116,10 @@ mod tests {
         let config: Config = toml::from_str("name = 'n1'\nlisten = '127.0.0.1:1'").unwrap();
         let file = |name| folder.path().join(name);
         let config = Config { data: file("data"), share: file("share.toml"), ..config };
-        ShareFile::create(&config.share, &world.view, "n1", &world.shares[0]).unwrap();
+        KeyShareFile::create(&config.share, &world.view, "n1", &world.shares[0]).unwrap();
         fs::copy(&config.share, file(".share.toml.new-0123456789abcdef")).unwrap();
         let share = load_share(&config, &world.view, &key_ceremony::Paths::new(&config)).unwrap();
-        assert_eq!(share.held(), ShareAvailability::Open);
+        assert_eq!(share.held(), KeyShareAvailability::Open);
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
     }
 
@@ -130,11 +130,11 @@ mod tests {
         let file = |name| folder.path().join(name);
         let config = Config { data: file("data"), share: file("share.toml"), ..config };
         let left = file(".share.toml.new-0123456789abcdef");
-        ShareFile::create(&config.share, &world.view, "n1", &world.shares[0]).unwrap();
+        KeyShareFile::create(&config.share, &world.view, "n1", &world.shares[0]).unwrap();
         fs::copy(&config.share, &left).unwrap();
         fs::write(&config.share, [0; 100]).unwrap();
         let share = load_share(&config, &world.view, &key_ceremony::Paths::new(&config)).unwrap();
-        assert_eq!(share.held(), ShareAvailability::Nothing);
-        ShareFile::open(&left, &world.view, "n1").unwrap();
+        assert_eq!(share.held(), KeyShareAvailability::Nothing);
+        KeyShareFile::open(&left, &world.view, "n1").unwrap();
     }
 }

@@ -14,7 +14,7 @@ use super::files::load_identity;
 use super::options::{incoming, raft_options, server};
 use super::{DRAIN, Error};
 use crate::api::admission::Admission;
-use crate::api::admission::layer::ArrivalLimiter;
+use crate::api::admission::layer::InFlightRequestLimiter;
 use crate::api::auth::Authenticator;
 use crate::api::raft::{RaftService, RaftTransport};
 use crate::config::{Config, credential};
@@ -24,8 +24,8 @@ use crate::host::systemd_notify::SystemdNotifier;
 use crate::key_ceremony::install_key_files::{finish, remove_log};
 use crate::key_ceremony::participant::{self, CeremonyResult};
 use crate::key_ceremony::peers::Peers;
-use crate::key_ceremony::service::{CeremonyService, MessageProposer, PeerLinks, Stage};
-use crate::key_ceremony::state_machine::CeremonyMachine;
+use crate::key_ceremony::service::{CeremonyService, MessageProposer, PeerTransport, Stage};
+use crate::key_ceremony::state_machine::KeyCeremonyStateMachine;
 use crate::key_ceremony::{Paths, read_proposal, state_file};
 use crate::keys;
 use crate::keys::load_credentials;
@@ -79,13 +79,14 @@ pub(super) async fn run(
     let transport = RaftTransport::new(group, clients.collect::<Result<_, _>>()?);
     let electorate = VoterSet::of_proposal(&proposal, Arc::clone(&identity));
     let formed = electorate.members();
-    let log = CeremonyMachine::new(&proposal, approved);
+    let log = KeyCeremonyStateMachine::new(&proposal, approved);
     let options = raft_options(index, config, proposal.quorum(), proposal.draft().parameters.skew);
     let raft = consensus::start(options, electorate, stored, Arc::new(log.clone()), transport).await?;
     raft.initialize(formed).await?;
 
     let peers = Arc::new(Peers::new(&proposal, index, &credentials)?);
-    let orderer = MessageProposer::new(raft.clone(), log.clone(), Arc::clone(&peers) as Arc<dyn PeerLinks>);
+    let orderer =
+        MessageProposer::new(raft.clone(), log.clone(), Arc::clone(&peers) as Arc<dyn PeerTransport>);
     let passing_on = tokio::spawn(orderer.clone().pass_on());
     let (losing, lost) = watch::channel(None);
     let kept = state_file::StateFile::new(paths.kept.clone());
@@ -101,7 +102,7 @@ pub(super) async fn run(
 
     let gate = Authenticator::of_proposal(&proposal);
     let incoming = incoming(futures::stream::iter([listener]), &credentials, &config.limits, &gate)?;
-    let arrivals = ArrivalLimiter::new(Admission::new(&config.limits), gate.clone(), &config.limits);
+    let arrivals = InFlightRequestLimiter::new(Admission::new(&config.limits), gate.clone(), &config.limits);
     let (_, health) = crate::telemetry::health::reporter().await;
     let router = server(&config.limits)
         .layer(arrivals)

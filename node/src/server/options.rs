@@ -90,7 +90,7 @@ pub(super) fn raft_options(index: u16, config: &Config, quorum: Quorum, skew: Sp
         election_min: Duration::from_millis(raft.election_min_millis),
         election_max: Duration::from_millis(raft.election_max_millis),
         proposal_timeout: Duration::from_millis(config.limits.request_millis),
-        agreement: consensus::clocks::SkewPolicy { members: quorum.n(), quorum: quorum.q(), skew },
+        agreement: consensus::clock_skew::SkewPolicy { members: quorum.n(), quorum: quorum.q(), skew },
         ..consensus::Options::new(u64::from(index))
     }
 }

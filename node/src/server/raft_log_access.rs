@@ -9,12 +9,12 @@ use crate::signing;
 use crate::store::Ledger;
 
 /// The witness needs of the log what it has not voted on, and what no quorum has vouched for.
-pub(super) struct WitnessLogReader {
+pub(super) struct SignerRaftLogReader {
     pub(super) witness: signing::Handle,
     pub(super) ledger: Ledger,
 }
 
-impl purge::LogReaders for WitnessLogReader {
+impl purge::PurgeBlockingLogReaders for SignerRaftLogReader {
     fn needed(&self) -> Result<u64, String> {
         let last = self.witness.done_with().map_err(|error| error.to_string())?;
         // What is done with goes as far as the block's own entry.

@@ -24,17 +24,17 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
-use super::engine::Engine;
-use super::host::Host;
+use super::epoch_runtime::EpochRuntime;
+use super::shared_resources::SharedServerResources;
 use super::{DRAIN, Error, StopReason};
 use crate::api::auth::Authenticator;
 use crate::api::epoch_routing::PendingEpoch;
 use crate::config::Config;
-use crate::history_replication::RunningEpoch;
+use crate::history_replication::RunningEpochStores;
 use crate::keys::Passphrase;
 use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::joining::{self, JoinStage, JoiningServer};
-use crate::reconfiguration::{directory_layout, trash};
+use crate::reconfiguration::{directory_layout, gradual_file_deletion};
 use crate::telemetry::Lifecycle;
 
 /// How long the last answers may take to go out. Some calls never end by themselves, such as a watch of the health.
@@ -48,7 +48,7 @@ const RETRY: Duration = Duration::from_secs(10);
 const FAILURES: &str = "fairpost_next_server_ends_total";
 
 /// One epoch of this member.
-pub(super) struct EpochSlot {
+pub(super) struct SupervisedEpoch {
     /// Of a member that has not joined yet, 0.
     pub(super) epoch: u32,
     pub(super) config: Config,
@@ -61,13 +61,13 @@ pub(super) enum State {
     /// To be started at this time.
     Due(Instant),
     Pending(PendingEpoch),
-    Running(Box<Engine>),
+    Running(Box<EpochRuntime>),
     /// It needs no engine any more.
     Retired,
 }
 
-impl EpochSlot {
-    pub(super) fn engine(&self) -> Option<&Engine> {
+impl SupervisedEpoch {
+    pub(super) fn engine(&self) -> Option<&EpochRuntime> {
         if let State::Running(engine) = &self.state { Some(engine) } else { None }
     }
 
@@ -86,13 +86,13 @@ impl EpochSlot {
 }
 
 pub(super) struct Supervisor {
-    pub(super) host: Host,
+    pub(super) host: SharedServerResources,
     /// By epoch. The member's first has the key 0, whichever epoch it is.
-    pub(super) slots: BTreeMap<u32, EpochSlot>,
+    pub(super) slots: BTreeMap<u32, SupervisedEpoch>,
 }
 
 impl Supervisor {
-    pub(super) fn new(host: Host) -> Self {
+    pub(super) fn new(host: SharedServerResources) -> Self {
         describe_counter!(
             FAILURES,
             "How often an epoch other than the current one has failed, or failed to start."
@@ -117,7 +117,7 @@ impl Supervisor {
         self.note_destroyed_shares()?;
         let (halt, mut tasks) = (watch::Sender::new(false), JoinSet::new());
         let mut serving = tokio::spawn(self.host.serve(&halt.subscribe(), &mut tasks)?);
-        tasks.spawn(trash::empty(self.host.config().data.clone()));
+        tasks.spawn(gradual_file_deletion::empty(self.host.config().data.clone()));
         let mut history = tokio::spawn(self.host.history.clone().run());
         let (config, cluster) = (self.host.config(), self.host.history.trust().cluster());
         info!(name = config.name, address = %config.listen, %cluster, "serving");
@@ -148,7 +148,7 @@ impl Supervisor {
         };
         self.host.shown.is(Lifecycle::Stopping);
         history.abort();
-        self.engines().for_each(Engine::halt);
+        self.engines().for_each(EpochRuntime::halt);
         halt.send_replace(true);
         if !serving.is_finished() && timeout(CLOSE, &mut serving).await.is_err() {
             info!("shutting down: closing the gRPC calls that are still open");
@@ -162,8 +162,8 @@ impl Supervisor {
         select_all(self.slots.iter().map(|(key, slot)| Box::pin(slot.changed().map(|()| *key)))).await.0
     }
 
-    pub(super) fn engines(&self) -> impl DoubleEndedIterator<Item = &Engine> {
-        self.slots.values().filter_map(EpochSlot::engine)
+    pub(super) fn engines(&self) -> impl DoubleEndedIterator<Item = &EpochRuntime> {
+        self.slots.values().filter_map(SupervisedEpoch::engine)
     }
 
     /// Does what is due; `changed` is the slot that has woken it. Returns whether the process goes on.
@@ -261,12 +261,13 @@ impl Supervisor {
             self.listen_as_before(config.listen);
             State::Retired
         };
-        self.slots.insert(key, EpochSlot { epoch, config, directory, state });
+        self.slots.insert(key, SupervisedEpoch { epoch, config, directory, state });
     }
 
     /// The newest first: it is what clients wait for.
     async fn start_due(&mut self) -> Result<(), Error> {
-        let is_due = |slot: &EpochSlot| matches!(slot.state, State::Due(time) if time <= Instant::now());
+        let is_due =
+            |slot: &SupervisedEpoch| matches!(slot.state, State::Due(time) if time <= Instant::now());
         let due: Vec<u32> =
             self.slots.iter().rev().filter(|(_, slot)| is_due(slot)).map(|(key, _)| *key).collect();
         for key in due {
@@ -295,7 +296,7 @@ impl Supervisor {
         }
         if let Some(slot) = self.slots.get_mut(&key) {
             slot.state = state;
-            slot.epoch = slot.engine().map_or(slot.epoch, Engine::epoch);
+            slot.epoch = slot.engine().map_or(slot.epoch, EpochRuntime::epoch);
         }
         self.promote();
         Ok(())
@@ -306,7 +307,7 @@ impl Supervisor {
         host.listen(config.listen)?;
         let (gate, joining, waits) = match joining::due(&config)? {
             JoinStage::Nothing => {
-                let engine = Box::pin(Engine::start(host, config, passphrase)).await?;
+                let engine = Box::pin(EpochRuntime::start(host, config, passphrase)).await?;
                 self.publish(&engine);
                 return Ok(State::Running(Box::new(engine)));
             }
@@ -334,11 +335,11 @@ impl Supervisor {
         }))
     }
 
-    fn publish(&self, engine: &Engine) {
+    fn publish(&self, engine: &EpochRuntime) {
         let (host, serving) = (&self.host, &engine.serving);
         host.history.learn(&Arc::clone(&serving.member.newest.borrow()));
         serving.gate.admit(serving.contact.view.members(), host.history.trust().view());
-        host.history.add_engine(RunningEpoch {
+        host.history.add_engine(RunningEpochStores {
             name: engine.config.name.clone(),
             view: Arc::clone(&serving.contact.view),
             ledger: serving.contact.ledger.clone(),
@@ -413,7 +414,7 @@ impl Supervisor {
         self.host.drain.stop();
         let finished = async {
             tokio::join!(
-                join_all(self.engines().map(Engine::transfer_leadership)),
+                join_all(self.engines().map(EpochRuntime::transfer_leadership)),
                 self.host.admission.finish()
             )
         };

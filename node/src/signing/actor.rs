@@ -29,21 +29,21 @@ use super::engine::{
     AddVoteResult, ClockReading, DurableWrite, Engine, OutgoingMessage, OwnSignedMessages, PARTED_TIME,
     ROUND_TIME, SigningIdentity, ThrottledLogEvent, VOTED_TOGETHER,
 };
-use super::engine_inputs::{DiskInputs, Error, RaftLogAccess};
-use super::fork_signals::ForkSignals;
+use super::engine_inputs::{DiskBackedEngineInputs, Error, RaftLogAccess};
 use super::handle::Handle;
-use super::inbox::{Inbox, Senders, inbox};
+use super::inbox::{Inbox, PerMemberQueueSenders, inbox};
+use super::log_fork_signals::LogDivergenceSignals;
 use super::quorum_certificate::QuorumCertificateBundle;
+use super::quorum_waiters::QuorumCertificateWaiters;
 use super::records::SigningState;
 use super::refusals::{Refusals, SignatureKind};
 use super::store::Store;
 use super::vote_tally::ReceivedVote;
-use super::waiters::CertificateWaiters;
 use super::{metrics, misbehavior};
 use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::host::shutdown::halted;
 use crate::host::ticker;
-use crate::keys::KeySource;
+use crate::keys::KeyShareProvider;
 use crate::members::Members;
 use crate::store::Ledger;
 
@@ -66,13 +66,13 @@ pub struct Options {
     pub view: Arc<View>,
     pub index: u16,
     pub identity: Arc<SigningKey>,
-    pub share: Box<dyn KeySource + Sync>,
+    pub share: Box<dyn KeyShareProvider + Sync>,
     pub ledger: Ledger,
     pub log: Arc<dyn RaftLogAccess>,
     pub members: Arc<dyn Members>,
     pub blame: misbehavior::Handle,
     /// Tells of entries that do not follow what is here.
-    pub signs: ForkSignals,
+    pub signs: LogDivergenceSignals,
     /// Hears to which of the ledger's entries this node must go back, if it must.
     pub back: watch::Sender<Option<u64>>,
     pub clock: fn() -> Timestamp,
@@ -81,14 +81,14 @@ pub struct Options {
     pub incomplete: usize,
 }
 
-pub(super) struct StatementRequest {
+pub(super) struct NewVotingRoundRequest {
     pub(super) exchange: ExchangeId,
     pub(super) round: VotingRound,
     pub(super) answer: oneshot::Sender<Result<Cose<RoundChangeStatement>, Error>>,
 }
 
 /// What was handed over, and who waits until it is kept.
-pub(super) type StoreBundleRequest = (QuorumCertificateBundle, oneshot::Sender<()>);
+pub(super) type StoreQuorumCertRequest = (QuorumCertificateBundle, oneshot::Sender<()>);
 /// A member, and the newest that it holds of this one.
 type RollbackReply = (u16, Option<Vec<u8>>);
 /// A member, an entry, and whether this server can't have the one that the member has behind it.
@@ -96,20 +96,20 @@ type Parted = (u16, u64, bool);
 
 /// What the task and the handles share: the engine behind its one lock, and whom its messages are for.
 pub(super) struct SharedState {
-    engine: Mutex<Engine<DiskInputs>>,
+    engine: Mutex<Engine<DiskBackedEngineInputs>>,
     /// The same that the engine reads: for who needs no more than that.
-    pub(super) past: OwnSignedMessages<DiskInputs>,
-    pub(super) share: Box<dyn KeySource + Sync>,
+    pub(super) past: OwnSignedMessages<DiskBackedEngineInputs>,
+    pub(super) share: Box<dyn KeyShareProvider + Sync>,
     /// The latest shares: a client that hedges has several contacts ask for the same one.
     pub(super) signed: Mutex<LruCache<(ExchangeId, Verdict), SignatureShare>>,
     pub(super) blame: misbehavior::Handle,
     pub(super) refusals: Refusals,
     /// The last entry all of whose leaves are certified.
     pub(super) certified: watch::Sender<u64>,
-    pub(super) received: Senders<ReceivedVote>,
-    pub(super) acknowledged: Senders<Cose<CertificateAcknowledgement>>,
-    pub(super) asked: mpsc::Sender<StatementRequest>,
-    pub(super) handed: mpsc::Sender<StoreBundleRequest>,
+    pub(super) received: PerMemberQueueSenders<ReceivedVote>,
+    pub(super) acknowledged: PerMemberQueueSenders<Cose<CertificateAcknowledgement>>,
+    pub(super) asked: mpsc::Sender<NewVotingRoundRequest>,
+    pub(super) handed: mpsc::Sender<StoreQuorumCertRequest>,
     pub(super) clock: fn() -> Timestamp,
     /// The share was opened: the others are to be asked.
     pub(super) opened: Notify,
@@ -125,7 +125,7 @@ pub(super) struct SharedState {
 
 impl SharedState {
     /// Hands an event to the engine, and sends what that says right away. What it wants written waits for the task.
-    pub(super) fn engine<T>(&self, event: impl FnOnce(&mut Engine<DiskInputs>) -> T) -> T {
+    pub(super) fn engine<T>(&self, event: impl FnOnce(&mut Engine<DiskBackedEngineInputs>) -> T) -> T {
         let (outcome, messages, has_writes) = {
             let mut engine = self.engine.lock();
             engine.at(ClockReading { instant: Instant::now(), clock: (self.clock)() });
@@ -213,8 +213,8 @@ pub struct Actor {
     pub(super) shared: Arc<SharedState>,
     received: Inbox<ReceivedVote>,
     acknowledged: Inbox<Cose<CertificateAcknowledgement>>,
-    asked: mpsc::Receiver<StatementRequest>,
-    handed: mpsc::Receiver<StoreBundleRequest>,
+    asked: mpsc::Receiver<NewVotingRoundRequest>,
+    handed: mpsc::Receiver<StoreQuorumCertRequest>,
 }
 
 impl Actor {
@@ -242,7 +242,13 @@ impl Actor {
             }
             _ => {}
         }
-        let disk = DiskInputs { store, ledger, log, signs, waiting: Arc::<CertificateWaiters>::default() };
+        let disk = DiskBackedEngineInputs {
+            store,
+            ledger,
+            log,
+            signs,
+            waiting: Arc::<QuorumCertificateWaiters>::default(),
+        };
         let past = OwnSignedMessages { member: SigningIdentity { view, index, identity }, facts: disk };
         let now = ClockReading { instant: Instant::now(), clock: clock() };
         let shared = Arc::new(SharedState {
@@ -451,8 +457,8 @@ impl Actor {
     }
 
     /// Answers one who asks for a statement. Only a disk that can't be written is an error here.
-    async fn answer(&self, ask: StatementRequest) -> Result<(), Error> {
-        let StatementRequest { exchange, round, answer } = ask;
+    async fn answer(&self, ask: NewVotingRoundRequest) -> Result<(), Error> {
+        let NewVotingRoundRequest { exchange, round, answer } = ask;
         self.sync().await?;
         let decided = self.shared.engine(|engine| engine.state_round(&exchange, round));
         self.sync().await?;
@@ -479,7 +485,7 @@ impl Actor {
     }
 
     /// Has what was handed over on disk, with one sync, and says so to those who wait.
-    async fn keep(&self, waiting: Vec<StoreBundleRequest>) -> Result<(), Error> {
+    async fn keep(&self, waiting: Vec<StoreQuorumCertRequest>) -> Result<(), Error> {
         let (handed, kept): (Vec<QuorumCertificateBundle>, Vec<oneshot::Sender<()>>) =
             waiting.into_iter().unzip();
         self.shared.store().take_over(&handed).await?;

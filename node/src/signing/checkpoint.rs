@@ -10,8 +10,8 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::vote::Vote;
 
 use super::store;
-use super::vote_tally::{CountedVote, ReceivedVote, Tally, VerdictBitmap};
-use crate::ledger::{MerkleRootAtEntry, VerdictBlock};
+use super::vote_tally::{CountedVote, EntryOutcomeBitmap, ReceivedVote, Tally};
+use crate::ledger::{AppliedEntryRecord, MerkleRootAtEntry};
 use crate::messages::signer::{author, signed_by};
 
 /// The members, by index, whose signed votes among these name just this log.
@@ -37,11 +37,11 @@ fn names(root: &MerkleRootAtEntry, vote: &Signed<Vote>) -> bool {
 
 /// The votes among these that count for the last block of the log, as a record that goes along with it: who has taken the log over can
 /// show them in turn, whoever of their authors is gone by then.
-pub fn keep(view: &View, last: VerdictBlock, votes: &[ReceivedVote]) -> Vec<u8> {
+pub fn keep(view: &View, last: AppliedEntryRecord, votes: &[ReceivedVote]) -> Vec<u8> {
     let (root, count) = (MerkleRootAtEntry::from(&last), last.leaves.len());
     let mut tally = Tally::new(last);
     for ReceivedVote { vote, leaves } in votes.iter().filter(|received| names(&root, &received.vote)) {
-        if let Some(leaves) = VerdictBitmap::parse(leaves, count) {
+        if let Some(leaves) = EntryOutcomeBitmap::parse(leaves, count) {
             // One that does not hold is left out: whoever passed it on may have changed it.
             let _ = tally.add(view, CountedVote { vote: vote.clone(), leaves });
         }
@@ -88,8 +88,8 @@ mod tests {
         let (world, mut ledger) = (World::new(), Memory::new());
         ledger.order(&world, after(11), &[world.command(1, Verdict::Released)]);
         let block = ledger.blocks.remove(0);
-        let (all, none) = (VerdictBitmap::of(1, [0]), VerdictBitmap::none(1));
-        let vote = |member, leaves: &VerdictBitmap, number, size, root| CountedVote {
+        let (all, none) = (EntryOutcomeBitmap::of(1, [0]), EntryOutcomeBitmap::none(1));
+        let vote = |member, leaves: &EntryOutcomeBitmap, number, size, root| CountedVote {
             vote: world.vote(member, 1, |vote| {
                 (vote.ballot, vote.number) = (vote_tally::root(&block, leaves), number);
                 (vote.log_size, vote.log_root) = (size, root);

@@ -14,16 +14,18 @@ use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 
 use super::engine::{EngineInputs, SigningDisabled};
-use super::fork_signals::ForkSignals;
+use super::log_fork_signals::LogDivergenceSignals;
+use super::quorum_waiters::QuorumCertificateWaiters;
 use super::records::{
-    ChosenBallot, ObservedReceipt, QuorumCertificateLocation, StateFromEarlierEpochs, StoredRoundChange,
+    InheritedMailState, PersistedRoundReport, PersistedVoteBatch, QuorumCertificateLocation,
+    SeenRecipientReceipt,
 };
-use super::safety_rules::{MerkleTreeHead, PriorSignatures, Refusal};
+use super::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
 use super::store::{self, Store};
 use super::vote_tally::CountedVote;
-use super::waiters::CertificateWaiters;
 use crate::ledger::{
-    DecidedMailRecord, DecidedMailStatus, DecidedMails as _, Ownership, VerdictBlock, created,
+    AppliedEntryRecord, DecidedMailRecord, MailOutcomeLookup as _, OwningEpochOfOlderMail,
+    RecordedMailOutcome, created,
 };
 use crate::store::Ledger;
 
@@ -31,7 +33,7 @@ use crate::store::Ledger;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] RefusalToSign),
     /// This server does not sign: its share is closed.
     #[error("this server does not sign: {0}")]
     Closed(String),
@@ -61,20 +63,20 @@ pub trait RaftLogAccess: Send + Sync + 'static {
 
 /// This server's stores and log.
 #[derive(Clone)]
-pub(super) struct DiskInputs {
+pub(super) struct DiskBackedEngineInputs {
     pub(super) store: Store,
     pub(super) ledger: Ledger,
     pub(super) log: Arc<dyn RaftLogAccess>,
     /// Tells of entries that do not follow what is here.
-    pub(super) signs: ForkSignals,
+    pub(super) signs: LogDivergenceSignals,
     /// Who waits for an exchange's certificate.
-    pub(super) waiting: Arc<CertificateWaiters>,
+    pub(super) waiting: Arc<QuorumCertificateWaiters>,
 }
 
 /// How many entries are looked through for an exchange that was created lately. With more there is one, in all likelihood.
 const LOOKED_THROUGH: usize = 10_000;
 
-impl DiskInputs {
+impl DiskBackedEngineInputs {
     /// Asks the epoch before about this exchange of the ledger, if that is necessary.
     pub(super) async fn consult(&self, exchange: &ExchangeId) {
         let tenure = self.ledger.tenure();
@@ -111,7 +113,7 @@ impl DiskInputs {
     }
 }
 
-impl EngineInputs for DiskInputs {
+impl EngineInputs for DiskBackedEngineInputs {
     type Error = Error;
 
     fn is_of_this_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
@@ -122,11 +124,12 @@ impl EngineInputs for DiskInputs {
 
     fn is_of_earlier_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
         let tenure = self.ledger.tenure();
-        let is_earlier = |held: DecidedMailRecord| tenure.ownership_of(&held.nro) == Some(Ownership::Earlier);
+        let is_earlier =
+            |held: DecidedMailRecord| tenure.ownership_of(&held.nro) == Some(OwningEpochOfOlderMail::Earlier);
         Ok(tenure.has_closings() && self.ledger.exchange(exchange)?.is_some_and(is_earlier))
     }
 
-    fn inherited(&self, exchange: &ExchangeId) -> Result<Option<StateFromEarlierEpochs>, Error> {
+    fn inherited(&self, exchange: &ExchangeId) -> Result<Option<InheritedMailState>, Error> {
         if self.ledger.tenure().has_closings() { Ok(self.store.inherited(exchange)?) } else { Ok(None) }
     }
 
@@ -146,7 +149,7 @@ impl EngineInputs for DiskInputs {
         Ok(self.store.chose(sequence)?)
     }
 
-    fn chosen(&self, block: &VerdictBlock) -> Result<Option<ChosenBallot>, Error> {
+    fn chosen(&self, block: &AppliedEntryRecord) -> Result<Option<PersistedVoteBatch>, Error> {
         Ok(self.store.chosen(block)?)
     }
 
@@ -158,7 +161,11 @@ impl EngineInputs for DiskInputs {
         Ok(self.store.all_promised()?)
     }
 
-    fn stated(&self, exchange: &ExchangeId, round: VotingRound) -> Result<Option<StoredRoundChange>, Error> {
+    fn stated(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<Option<PersistedRoundReport>, Error> {
         Ok(self.store.stated(exchange, round)?)
     }
 
@@ -170,11 +177,11 @@ impl EngineInputs for DiskInputs {
         Ok(self.store.acknowledged(exchange, round)?)
     }
 
-    fn votes(&self, block: &VerdictBlock) -> Result<Vec<CountedVote>, Error> {
+    fn votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Error> {
         Ok(self.store.certificate(block)?)
     }
 
-    fn checkpoint_votes(&self, block: &VerdictBlock) -> Result<Vec<CountedVote>, Error> {
+    fn checkpoint_votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Error> {
         if block.sequence != self.ledger.taken() {
             return Ok(Vec::new());
         }
@@ -202,11 +209,11 @@ impl EngineInputs for DiskInputs {
         Ok(self.store.received_bundle(exchange)?)
     }
 
-    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<VerdictBlock>, Error> {
+    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, Error> {
         Ok(self.store.left_block(sequence, entry)?)
     }
 
-    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ObservedReceipt>, Error> {
+    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<SeenRecipientReceipt>, Error> {
         Ok(self.store.receipt(exchange)?)
     }
 
@@ -244,11 +251,11 @@ impl EngineInputs for DiskInputs {
         self.ledger.level(view)
     }
 
-    fn block(&self, sequence: u64) -> Result<Option<VerdictBlock>, Error> {
+    fn block(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, Error> {
         Ok(self.ledger.block(sequence)?)
     }
 
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailStatus>, Error> {
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<RecordedMailOutcome>, Error> {
         Ok(self.ledger.standing(exchange)?)
     }
 

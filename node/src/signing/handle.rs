@@ -19,18 +19,18 @@ use tokio::sync::{MutexGuard, oneshot, watch};
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::actor::{SharedState, StatementRequest};
-use super::engine::{ContestedPosition, EngineInputs as _, SigningIdentity};
+use super::actor::{NewVotingRoundRequest, SharedState};
+use super::engine::{DisputedMailSortKey, EngineInputs as _, SigningIdentity};
 use super::engine_inputs::Error;
 use super::misbehavior;
 use super::quorum_certificate::{OWN, QuorumCertificateBundle};
-use super::records::{ObservedReceipt, SigningState, UndecidedMailState};
+use super::records::{SeenRecipientReceipt, SigningState, UndecidedMailState};
 use super::refusals::RefusalRecord;
 use super::safety_rules::{self, MerkleTreeHead};
 use super::store::MailIndex;
 use super::vote_tally::{ReceivedVote, Tally};
 use crate::keys::{self, Passphrase};
-use crate::ledger::{DecidedMailRecord, DecidedMailStatus, DecidedMails as _, VerdictBlock};
+use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, MailOutcomeLookup as _, RecordedMailOutcome};
 use crate::store::{IdPage, Ledger, VerifiedVerdictSignature};
 
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +43,7 @@ pub enum UnlockError {
 
 /// What this server has of an exchange apart from the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ExchangeDetails {
+pub struct MailSigningDetails {
     /// When it first saw a receipt, if it keeps that.
     pub receipt: Option<Timestamp>,
     /// The highest round for which it has made a statement.
@@ -130,7 +130,7 @@ impl Handle {
 /// Shares and statements.
 impl Handle {
     /// This server's share of the token for a decided exchange, by the rules.
-    pub fn share(&self, last: &DecidedMailStatus) -> Result<(Verdict, SignatureShare), Error> {
+    pub fn share(&self, last: &RecordedMailOutcome) -> Result<(Verdict, SignatureShare), Error> {
         let verdict = self.0.engine(|engine| engine.release(last))?;
         self.sign(last.exchange, verdict)
     }
@@ -146,7 +146,7 @@ impl Handle {
     fn sign(&self, exchange: ExchangeId, verdict: Verdict) -> Result<(Verdict, SignatureShare), Error> {
         // The certificate was read before this, so every closing of this server has it.
         if self.ledger().tenure().is_frozen() {
-            return Err(safety_rules::Refusal::OtherEpoch.into());
+            return Err(safety_rules::RefusalToSign::OtherEpoch.into());
         }
         let cluster = self.0.past.member.view.cluster();
         let share =
@@ -209,7 +209,7 @@ impl Handle {
     ) -> Result<Cose<RoundChangeStatement>, Error> {
         self.0.past.facts.consult(exchange).await;
         let (answer, stated) = oneshot::channel();
-        let ask = StatementRequest { exchange: *exchange, round, answer };
+        let ask = NewVotingRoundRequest { exchange: *exchange, round, answer };
         let busy = || {
             Error::Closed(
                 "cannot sign a request for a new voting round: too many are queued, or the server is \
@@ -294,7 +294,11 @@ impl Handle {
         nro: Vec<u8>,
         nrr: Vec<u8>,
     ) -> Result<(), Error> {
-        Ok(self.0.store().put_receipt(exchange, &ObservedReceipt { seen, signed: Some((nro, nrr)) }).await?)
+        Ok(self
+            .0
+            .store()
+            .put_receipt(exchange, &SeenRecipientReceipt { seen, signed: Some((nro, nrr)) })
+            .await?)
     }
 
     /// Keeps a statement, which holds, if it is the newest that its author has signed.
@@ -330,7 +334,7 @@ impl Handle {
 impl Handle {
     /// Waits until the certificate of an exchange is stored here, and in a later round the acknowledgements of a quorum;
     /// gives how the exchange stands. Takes as long as it takes: the caller sets the deadline.
-    pub async fn certified(&self, id: &ExchangeId) -> Result<DecidedMailStatus, Error> {
+    pub async fn certified(&self, id: &ExchangeId) -> Result<RecordedMailOutcome, Error> {
         let waiter = self.0.past.facts.waiting.join(*id);
         loop {
             let mut woken = std::pin::pin!(waiter.woken());
@@ -370,10 +374,10 @@ impl Handle {
         &self,
         waited: Duration,
         time: impl Fn(VotingRound) -> Duration,
-        before: Option<ContestedPosition>,
+        before: Option<DisputedMailSortKey>,
         most: usize,
         is_due: impl Fn(&ExchangeId) -> bool,
-    ) -> Vec<ContestedPosition> {
+    ) -> Vec<DisputedMailSortKey> {
         self.0.engine(|engine| engine.contested(waited, time, before, most, is_due))
     }
 
@@ -477,7 +481,7 @@ impl Handle {
         Ok(votes)
     }
 
-    pub fn tally(&self, block: &VerdictBlock) -> Result<Tally, Error> {
+    pub fn tally(&self, block: &AppliedEntryRecord) -> Result<Tally, Error> {
         match self.0.engine(|engine| engine.held_tally(block)) {
             Some(tally) => Ok(tally),
             None => self.0.past.tally(block.clone(), self.may_sign()),
@@ -502,7 +506,7 @@ impl Handle {
     }
 
     fn certificate_of(&self, exchange: &DecidedMailRecord) -> Result<Option<QuorumCertificate>, Error> {
-        let stood = DecidedMailStatus::from(exchange);
+        let stood = RecordedMailOutcome::from(exchange);
         match self.0.engine(|engine| engine.held_certificate(&stood)) {
             Some(certificate) => Ok(certificate),
             None => self.0.past.certificate(&stood),
@@ -513,7 +517,7 @@ impl Handle {
     /// dropped.
     pub fn to_hand_over(
         &self,
-        certified: &DecidedMailStatus,
+        certified: &RecordedMailOutcome,
     ) -> Result<Option<QuorumCertificateBundle>, Error> {
         let exchange = self.0.past.facts.ledger.with_evidence(certified)?;
         if exchange.dropped.is_some() {
@@ -583,20 +587,20 @@ impl Handle {
     }
 
     /// What this server has of an exchange apart from the ledger.
-    pub fn inspect(&self, exchange: &ExchangeId) -> Result<ExchangeDetails, Error> {
+    pub fn inspect(&self, exchange: &ExchangeId) -> Result<MailSigningDetails, Error> {
         let receipt = self.0.store().receipt(exchange)?.map(|receipt| receipt.seen);
         let promised = self.0.store().signed(exchange, VotingRound::FIRST)?.promised;
-        Ok(ExchangeDetails { receipt, promised })
+        Ok(MailSigningDetails { receipt, promised })
     }
 
     /// The places of the leaves of `block` of which no certificate is stored here.
-    pub fn uncertified_in(&self, block: &VerdictBlock) -> Result<Vec<usize>, Error> {
+    pub fn uncertified_in(&self, block: &AppliedEntryRecord) -> Result<Vec<usize>, Error> {
         let tally = self.tally(block)?;
         Ok((0..block.leaves.len()).filter(|place| tally.stored(*place).is_none()).collect())
     }
 
     /// Whether this server can show what the verdict on an exchange rests on: it has a certificate, or has dropped the evidence, so that it needs none.
-    pub fn can_show(&self, last: &DecidedMailStatus) -> Result<bool, Error> {
+    pub fn can_show(&self, last: &RecordedMailOutcome) -> Result<bool, Error> {
         let exchange = self.0.past.facts.ledger.with_evidence(last)?;
         Ok(exchange.dropped.is_some() || self.certificate(&exchange)?.is_some())
     }

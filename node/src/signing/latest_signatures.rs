@@ -20,7 +20,7 @@
 //!
 //! - Only the highest-numbered message of each member is kept ([`LatestSignatures::note`];
 //!   `the_highest_number_stands`).
-//! - A member accepts as evidence only its own signature from this epoch ([`NumberedSignature::check`];
+//! - A member accepts as evidence only its own signature from this epoch ([`SequencedSignedMessage::check`];
 //!   `only_what_a_member_signed_itself_tells_it_anything`).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,13 +46,13 @@ pub enum Error {
 
 /// Something that a member signs under its counter: well-formed, not yet checked.
 #[derive(Debug)]
-pub enum NumberedSignature {
+pub enum SequencedSignedMessage {
     Vote(Signed<Vote>),
     Statement(Box<Signed<RoundChangeStatement>>),
     Acknowledgement(Signed<CertificateAcknowledgement>),
 }
 
-impl NumberedSignature {
+impl SequencedSignedMessage {
     pub fn parse(bytes: &[u8]) -> Result<Self, cose::Error> {
         // First those that may be the longest: what is too long for its type is told of before the type is looked at.
         if let Some(statement) = of_type(Signed::parse(bytes))? {
@@ -166,7 +166,8 @@ mod tests {
     #[test]
     fn only_what_a_member_signed_itself_tells_it_anything() {
         let world = World::new();
-        let check = |bytes: &[u8]| NumberedSignature::parse(bytes).unwrap().check(&world.view, world.key(0));
+        let check =
+            |bytes: &[u8]| SequencedSignedMessage::parse(bytes).unwrap().check(&world.view, world.key(0));
         let leaf = world.leaf(2, Verdict::Released, after(4));
         let acknowledgement = world.acknowledgement(0, &leaf, |said| said.number = 8);
         let statement = world.statement(0, (1, 2), after(4), |statement| statement.number = 9);
@@ -180,8 +181,11 @@ mod tests {
         assert!(matches!(other, Err(Error::Signer { .. })), "{other:?}");
         let earlier = check(vote(&world, (0, 0), 1).bytes());
         assert!(matches!(earlier, Err(Error::Signed(SignerError::Epoch { found: 1, .. }))), "{earlier:?}");
-        assert!(NumberedSignature::parse(b"nothing").is_err());
-        assert!(NumberedSignature::parse(world.nro(1).bytes()).is_err(), "another kind of signed object");
+        assert!(SequencedSignedMessage::parse(b"nothing").is_err());
+        assert!(
+            SequencedSignedMessage::parse(world.nro(1).bytes()).is_err(),
+            "another kind of signed object"
+        );
     }
 
     #[test]

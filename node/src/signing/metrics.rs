@@ -4,7 +4,7 @@ use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gau
 
 use super::handle::Handle;
 use super::records::SigningState;
-use super::safety_rules::Refusal;
+use super::safety_rules::RefusalToSign;
 
 /// What may be the matter with this node's share: the values of the label `state`.
 const STATES: [&str; 4] = ["working", "waiting", "closed", "used_up"];
@@ -66,7 +66,7 @@ pub fn describe() {
     ] {
         counter!(name).absolute(0);
     }
-    for reason in Refusal::REASONS {
+    for reason in RefusalToSign::REASONS {
         counter!("fairpost_refusals_total", "reason" => reason).absolute(0);
     }
     let _ = histogram!("fairpost_token_batch_size");
@@ -161,7 +161,7 @@ pub(super) fn token_batch(tokens: usize) {
     histogram!("fairpost_token_batch_size").record(tokens as f64);
 }
 
-pub(super) fn refused(refusal: &Refusal) {
+pub(super) fn refused(refusal: &RefusalToSign) {
     counter!("fairpost_refusals_total", "reason" => refusal.reason()).increment(1);
 }
 

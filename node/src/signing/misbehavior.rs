@@ -5,10 +5,10 @@
 //! Two contradictory signatures of one member form a proof of misconduct ([`fairpost_proto::misconduct`]) that anybody
 //! can verify. An invalid share or signature is stored as received; only this server knows its sender, from the
 //! authenticated connection. Nobody is blamed on hearsay. An invalid round opening is stored with its entry's signed
-//! header (`round_validation`), which identifies the leader, whoever relayed it.
+//! header (`voting_round_validation`), which identifies the leader, whoever relayed it.
 //!
-//! A blamed member is asked last for signature shares ([`super::collect_shares`]) until an operator clears it. A
-//! convicted member is also not followed as leader, and its suspicions are ignored ([`Handle::watch_convicted`]).
+//! A blamed member is asked last for signature shares ([`super::collect_signature_shares`]) until an operator clears
+//! it. A convicted member is also not followed as leader, and its suspicions are ignored ([`Handle::watch_convicted`]).
 //! Nothing else changes: its signatures still count, because honest servers learn of misbehaviour at different times,
 //! or never, and must still agree.
 //!
@@ -49,7 +49,7 @@ use tracing::{debug, warn};
 pub use record::{ClearedMisbehavior, Kind, Record};
 
 use super::metrics;
-use super::store::misbehavior::Change;
+use super::store::misbehavior::MisbehaviorRecordUpdate;
 use super::store::{self, Store};
 use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::host::shutdown::halted;
@@ -66,7 +66,7 @@ const MALFORMED: usize = 1024;
 /// The node stops: what was changed last may not be on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the server is shutting down")]
-pub struct ShuttingDown;
+pub struct ShuttingDownError;
 
 #[derive(Clone)]
 pub struct Options {
@@ -184,9 +184,12 @@ impl Service {
                 newly.iter().filter_map(|member| Some((*member, *state.cleared.get(member)?))).collect();
             (records, gone, cleared, std::mem::take(&mut state.waiting))
         };
-        let mut changes: Vec<Change<'_>> = records.iter().map(Change::Put).collect();
-        changes.extend(gone.iter().map(|(member, kind)| Change::Remove(*member, *kind)));
-        changes.extend(cleared.iter().map(|(member, cleared)| Change::Cleared(*member, cleared)));
+        let mut changes: Vec<MisbehaviorRecordUpdate<'_>> =
+            records.iter().map(MisbehaviorRecordUpdate::Put).collect();
+        changes.extend(gone.iter().map(|(member, kind)| MisbehaviorRecordUpdate::Remove(*member, *kind)));
+        changes.extend(
+            cleared.iter().map(|(member, cleared)| MisbehaviorRecordUpdate::Cleared(*member, cleared)),
+        );
         if !changes.is_empty() {
             self.0.store.blame(&changes).await?;
         }
@@ -223,23 +226,23 @@ impl Handle {
     }
 
     /// Returns when all that was said so far is on disk.
-    pub async fn flush(&self) -> Result<(), ShuttingDown> {
+    pub async fn flush(&self) -> Result<(), ShuttingDownError> {
         let written = {
             let mut state = self.0.state.lock();
             if state.stopped {
-                return Err(ShuttingDown);
+                return Err(ShuttingDownError);
             }
             let (sender, written) = oneshot::channel();
             state.waiting.push(sender);
             written
         };
         self.0.urgent.notify_one();
-        written.await.map_err(|_| ShuttingDown)
+        written.await.map_err(|_| ShuttingDownError)
     }
 
     /// An operator has cleared a member: it is blamed for nothing that was found so far. Gives how many records that were,
     /// when it is on disk.
-    pub async fn clear(&self, member: KeyId, by: KeyId) -> Result<u64, ShuttingDown> {
+    pub async fn clear(&self, member: KeyId, by: KeyId) -> Result<u64, ShuttingDownError> {
         let records = {
             let mut state = self.0.state.lock();
             let kinds = Kind::ALL.into_iter().filter(|kind| state.records.contains_key(&(member, *kind)));

@@ -55,19 +55,19 @@
 
 pub mod actor;
 pub mod checkpoint;
-pub mod collect_shares;
-pub mod combine_shares;
+pub mod collect_signature_shares;
+pub mod combine_signature_shares;
 mod engine;
 mod engine_inputs;
-mod fork_signals;
 pub mod handle;
 mod inbox;
 pub mod latest_signatures;
+mod log_fork_signals;
 pub mod metrics;
 pub mod misbehavior;
+mod quorum_waiters;
 pub mod records;
 pub mod refusals;
-mod round_validation;
 pub mod safety_rules;
 #[cfg(test)]
 mod simulation;
@@ -76,12 +76,12 @@ pub mod store;
 pub(crate) mod tests;
 pub mod verdict_signature_replication;
 pub mod vote_tally;
+mod voting_round_validation;
 pub mod voting_rounds;
-mod waiters;
 
-pub use engine::ContestedPosition;
+pub use engine::DisputedMailSortKey;
 pub use engine_inputs::{Error, RaftLogAccess};
-pub use fork_signals::ForkSignals;
 pub use handle::Handle;
+pub use log_fork_signals::LogDivergenceSignals;
 
 pub use crate::messages::{ReceivedVote, quorum_certificate};

@@ -5,8 +5,8 @@ use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::vote::QuorumCertificate;
 
-use super::vote_tally::{self, VerdictBitmap};
-use crate::ledger::VerdictBlock;
+use super::vote_tally::{self, EntryOutcomeBitmap};
+use crate::ledger::AppliedEntryRecord;
 
 /// Whether this server may sign at all.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,19 +66,19 @@ impl SigningState {
 
 /// A ballot that this server chose, stored before it was signed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ChosenBallot {
+pub struct PersistedVoteBatch {
     pub number: u64,
-    pub leaves: VerdictBitmap,
+    pub leaves: EntryOutcomeBitmap,
 }
 
-impl ChosenBallot {
+impl PersistedVoteBatch {
     /// The choice, if it was made for just this block: if it ends in the same log, and its leaves still make the ballot that
     /// was chosen. A ledger that was lost and rebuilt may have other leaves under the same sequence, or other leaves before
     /// them, and those were never chosen. Choices of before do not name the log.
     pub(super) fn of(
-        block: &VerdictBlock,
+        block: &AppliedEntryRecord,
         number: u64,
-        leaves: VerdictBitmap,
+        leaves: EntryOutcomeBitmap,
         ballot: Digest,
         log: Option<Digest>,
     ) -> Option<Self> {
@@ -100,7 +100,7 @@ pub struct QuorumCertificateLocation {
 
 /// What a statement says beside where it belongs: stored before it was signed.
 #[derive(Clone, Debug)]
-pub struct StoredRoundChange {
+pub struct PersistedRoundReport {
     pub number: u64,
     /// The certificate of the highest round.
     pub certificate: Option<QuorumCertificate>,
@@ -110,7 +110,7 @@ pub struct StoredRoundChange {
 
 /// A receipt that this server saw.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ObservedReceipt {
+pub struct SeenRecipientReceipt {
     /// When it saw the first one for the exchange.
     pub seen: Timestamp,
     /// The NRO and the NRR, if they are kept here; else the ledger has them.
@@ -119,13 +119,13 @@ pub struct ObservedReceipt {
 
 /// Names an entry by all that votes on it mean: the evidence log after it, and which leaves of that are its own. In two branches the same log may
 /// have come about by other entries, and a vote says only which of an entry's leaves it is for.
-pub fn name(block: &VerdictBlock) -> Digest {
+pub fn name(block: &AppliedEntryRecord) -> Digest {
     Digest::of_parts(&[block.log_root.as_bytes(), &(block.leaves.len() as u64).to_be_bytes()])
 }
 
 /// What an exchange without a token brings from earlier epochs.
 #[derive(Clone, Debug)]
-pub struct StateFromEarlierEpochs {
+pub struct InheritedMailState {
     /// It can't be decided if it was created until this time.
     pub since: Timestamp,
     /// Whether an epoch has kept it by claims.
@@ -136,7 +136,7 @@ pub struct StateFromEarlierEpochs {
     pub certificate: Option<QuorumCertificate>,
 }
 
-impl StateFromEarlierEpochs {
+impl InheritedMailState {
     pub const fn nothing(since: Timestamp) -> Self {
         Self { since, is_blocked: false, voted: None, certificate: None }
     }

@@ -13,7 +13,7 @@ use fairpost_proto::verdict_leaf::VotingRound;
 use parking_lot::Mutex;
 
 use super::metrics;
-use super::safety_rules::Refusal;
+use super::safety_rules::RefusalToSign;
 
 pub const KEPT: usize = 256;
 
@@ -43,7 +43,7 @@ pub struct RefusalRecord {
     pub asked: SignatureKind,
     pub exchange: ExchangeId,
     pub round: VotingRound,
-    pub refusal: Refusal,
+    pub refusal: RefusalToSign,
     pub first: Timestamp,
     pub last: Timestamp,
     /// How often, for the same reason.
@@ -59,7 +59,7 @@ impl Refusals {
         asked: SignatureKind,
         exchange: &ExchangeId,
         round: VotingRound,
-        refusal: &Refusal,
+        refusal: &RefusalToSign,
         now: Timestamp,
     ) {
         metrics::refused(refusal);
@@ -101,13 +101,13 @@ mod tests {
         let id = |number: usize| {
             ExchangeId::new([number as u8, (number >> 8) as u8].repeat(16).try_into().unwrap())
         };
-        let add = |number, refusal: &Refusal, time| {
+        let add = |number, refusal: &RefusalToSign, time| {
             refusals.add(SignatureKind::Share, &id(number), VotingRound::FIRST, refusal, after(time));
         };
         for number in 0..KEPT {
-            add(number, &Refusal::NotCertified, 1);
+            add(number, &RefusalToSign::NotCertified, 1);
         }
-        add(3, &Refusal::NotCertified, 2);
+        add(3, &RefusalToSign::NotCertified, 2);
         let kept = refusals.newest();
         assert_eq!(kept.len(), KEPT);
         let newest = &kept[0];
@@ -115,12 +115,12 @@ mod tests {
             (newest.exchange, newest.first, newest.last, newest.count),
             (id(3), after(1), after(2), 2)
         );
-        add(3, &Refusal::Decided, 3);
+        add(3, &RefusalToSign::Decided, 3);
         let kept = refusals.newest();
         assert_eq!(kept.len(), KEPT);
         assert_eq!(
             (&kept[0].refusal, kept[0].count),
-            (&Refusal::Decided, 1),
+            (&RefusalToSign::Decided, 1),
             "another reason is another refusal"
         );
         assert!(kept.iter().all(|refused| refused.exchange != id(0)), "the oldest has gone");

@@ -9,10 +9,10 @@ use fairpost_proto::quorum::Quorum;
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 use super::records::SigningState;
-use crate::ledger::VerdictBlock;
+use crate::ledger::AppliedEntryRecord;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum RefusalToSign {
     #[error(
         "this server already voted for the mail outcome {held} in round {round}, so cannot vote for {asked}"
     )]
@@ -91,7 +91,7 @@ pub enum Refusal {
     Inherited,
 }
 
-impl Refusal {
+impl RefusalToSign {
     pub const REASONS: [&str; 17] = [
         "already_voted",
         "promised",
@@ -158,7 +158,7 @@ pub struct MerkleTreeHead {
 }
 
 impl MerkleTreeHead {
-    pub const fn after(block: &VerdictBlock) -> Self {
+    pub const fn after(block: &AppliedEntryRecord) -> Self {
         Self { size: block.log_size, root: block.log_root }
     }
 }
@@ -166,9 +166,9 @@ impl MerkleTreeHead {
 /// Whether this server may sign a vote that names the log `asked`, if it has signed no vote on this entry yet; `signed` is
 /// the longest log that it has signed, if any. Two roots of one size would convict it: so in a ledger that came about
 /// anew it waits until the log is longer than any that it has signed. An entry without leaves leaves the log as it was.
-pub fn may_sign_log(signed: Option<MerkleTreeHead>, asked: MerkleTreeHead) -> Result<(), Refusal> {
+pub fn may_sign_log(signed: Option<MerkleTreeHead>, asked: MerkleTreeHead) -> Result<(), RefusalToSign> {
     match signed {
-        Some(held) if asked != held && asked.size <= held.size => Err(Refusal::NotLonger {
+        Some(held) if asked != held && asked.size <= held.size => Err(RefusalToSign::NotLonger {
             held: held.size,
             held_root: held.root,
             asked: asked.size,
@@ -190,9 +190,9 @@ pub struct PriorSignatures {
 }
 
 impl PriorSignatures {
-    fn not_promised_above(&self, asked: VotingRound) -> Result<(), Refusal> {
+    fn not_promised_above(&self, asked: VotingRound) -> Result<(), RefusalToSign> {
         match self.promised.filter(|promised| *promised > asked) {
-            Some(promised) => Err(Refusal::Promised { promised, asked }),
+            Some(promised) => Err(RefusalToSign::Promised { promised, asked }),
             None => Ok(()),
         }
     }
@@ -200,7 +200,7 @@ impl PriorSignatures {
 
 /// What this server has seen of an exchange and of the entry that decides it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ObservedMailState {
+pub struct MailFirstSeenTimes {
     /// When the entry was first in its log, by its own clock.
     pub entry: Option<Timestamp>,
     /// When it first saw a receipt that was in time, by its own clock.
@@ -211,27 +211,27 @@ pub struct ObservedMailState {
 /// computed from statements: whether somebody saw the entry late does not matter there.
 pub fn may_vote(
     signed: &PriorSignatures,
-    seen: &ObservedMailState,
+    seen: &MailFirstSeenTimes,
     leaf: &Leaf,
     skew: Span,
-) -> Result<(), Refusal> {
+) -> Result<(), RefusalToSign> {
     let asked = leaf.round;
     signed.not_promised_above(asked)?;
     match signed.voted {
         Some(held) if held == leaf.hash() => return Ok(()),
-        Some(held) => return Err(Refusal::AlreadyVoted { round: asked, held, asked: leaf.hash() }),
+        Some(held) => return Err(RefusalToSign::AlreadyVoted { round: asked, held, asked: leaf.hash() }),
         None => {}
     }
     if asked > VotingRound::FIRST {
         return Ok(());
     }
     let time = leaf.time;
-    let first = seen.entry.ok_or(Refusal::NeverSeen { time })?;
+    let first = seen.entry.ok_or(RefusalToSign::NeverSeen { time })?;
     if first.distance(time) > skew {
-        return Err(Refusal::NotWitnessed { time, seen: first, skew });
+        return Err(RefusalToSign::NotWitnessed { time, seen: first, skew });
     }
     match seen.receipt {
-        Some(seen) if leaf.verdict == Verdict::Expired => Err(Refusal::ReceiptSeen { seen }),
+        Some(seen) if leaf.verdict == Verdict::Expired => Err(RefusalToSign::ReceiptSeen { seen }),
         _ => Ok(()),
     }
 }
@@ -243,9 +243,9 @@ pub fn may_vote_on_inherited(
     is_certified: bool,
     voted: Option<VotingRound>,
     asked: VotingRound,
-) -> Result<(), Refusal> {
+) -> Result<(), RefusalToSign> {
     if is_certified && asked == VotingRound::FIRST || voted >= Some(asked) {
-        Err(Refusal::Inherited)
+        Err(RefusalToSign::Inherited)
     } else {
         Ok(())
     }
@@ -253,14 +253,16 @@ pub fn may_vote_on_inherited(
 
 /// Whether this server may acknowledge the certificate of `leaf`, which is in its store: in a later round, if it has
 /// promised no higher one.
-pub fn may_acknowledge(signed: &PriorSignatures, leaf: &Leaf) -> Result<(), Refusal> {
+pub fn may_acknowledge(signed: &PriorSignatures, leaf: &Leaf) -> Result<(), RefusalToSign> {
     let asked = leaf.round;
     if asked == VotingRound::FIRST {
-        return Err(Refusal::FirstRound { asked });
+        return Err(RefusalToSign::FirstRound { asked });
     }
     match signed.acknowledged {
         Some(held) if held == leaf.hash() => return Ok(()),
-        Some(held) => return Err(Refusal::AlreadyAcknowledged { round: asked, held, asked: leaf.hash() }),
+        Some(held) => {
+            return Err(RefusalToSign::AlreadyAcknowledged { round: asked, held, asked: leaf.hash() });
+        }
         None => {}
     }
     signed.not_promised_above(asked)
@@ -268,7 +270,7 @@ pub fn may_acknowledge(signed: &PriorSignatures, leaf: &Leaf) -> Result<(), Refu
 
 /// How many members have acknowledged the certificate of a leaf, as this server's store has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AcknowledgementCount {
+pub struct QuorumCertAckCount {
     pub needed: usize,
     /// Distinct members of the view that acknowledged just this leaf, round included.
     pub found: usize,
@@ -283,14 +285,15 @@ pub fn may_share(
     signed: &PriorSignatures,
     asked: (ExchangeId, VotingRound),
     certified: Option<&Leaf>,
-    acknowledged: AcknowledgementCount,
-) -> Result<Verdict, Refusal> {
-    let leaf = certified.filter(|leaf| (leaf.exchange, leaf.round) == asked).ok_or(Refusal::NotCertified)?;
-    let (round, AcknowledgementCount { needed, found }) = (leaf.round, acknowledged);
+    acknowledged: QuorumCertAckCount,
+) -> Result<Verdict, RefusalToSign> {
+    let leaf =
+        certified.filter(|leaf| (leaf.exchange, leaf.round) == asked).ok_or(RefusalToSign::NotCertified)?;
+    let (round, QuorumCertAckCount { needed, found }) = (leaf.round, acknowledged);
     if round == VotingRound::FIRST {
         signed.not_promised_above(round)?;
     } else if found < needed {
-        return Err(Refusal::NotAcknowledged { round, needed, found });
+        return Err(RefusalToSign::NotAcknowledged { round, needed, found });
     }
     Ok(leaf.verdict)
 }
@@ -304,13 +307,13 @@ pub struct VotingRoundStatus {
     pub waited: Span,
     /// Whether its token is here, and that round certified: then others come to that token as well.
     pub token: bool,
-    pub outlook: GroundsForNewRound,
+    pub outlook: ReasonsToRetryVoting,
 }
 
 /// What could decide an exchange in another round. Where there is nothing of it, a statement would only use a round up:
 /// the clock in it stays as it is, however often it is sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct GroundsForNewRound {
+pub struct ReasonsToRetryVoting {
     /// A certificate of a quorum is stored here.
     pub certified: bool,
     /// A receipt was seen here in time, and there is no withdrawal or refusal that has ceased to hold.
@@ -321,7 +324,7 @@ pub struct GroundsForNewRound {
     pub due: bool,
 }
 
-impl GroundsForNewRound {
+impl ReasonsToRetryVoting {
     /// By this evidence, at this time, for an exchange that expires at `expires`; and by whether a certificate is stored, and when a receipt
     /// was first seen.
     pub fn of(
@@ -370,24 +373,24 @@ pub fn may_state(
     contested: &VotingRoundStatus,
     asked: VotingRound,
     patience: Span,
-) -> Result<(), Refusal> {
+) -> Result<(), RefusalToSign> {
     if asked == VotingRound::FIRST {
-        return Err(Refusal::FirstRound { asked });
+        return Err(RefusalToSign::FirstRound { asked });
     }
     if let Some(promised) = signed.promised.filter(|promised| *promised >= asked) {
-        return Err(Refusal::Promised { promised, asked });
+        return Err(RefusalToSign::Promised { promised, asked });
     }
     if contested.last.and_then(VotingRound::next) != Some(asked) {
-        return Err(Refusal::NotNext { last: contested.last.map_or(0, VotingRound::get), asked });
+        return Err(RefusalToSign::NotNext { last: contested.last.map_or(0, VotingRound::get), asked });
     }
     if contested.token {
-        return Err(Refusal::Decided);
+        return Err(RefusalToSign::Decided);
     }
     let waited = contested.waited;
     if waited < patience {
-        return Err(Refusal::TooSoon { waited, patience });
+        return Err(RefusalToSign::TooSoon { waited, patience });
     }
-    if contested.outlook.is_hopeless() { Err(Refusal::NothingYet) } else { Ok(()) }
+    if contested.outlook.is_hopeless() { Err(RefusalToSign::NothingYet) } else { Ok(()) }
 }
 
 #[cfg(test)]
@@ -399,8 +402,8 @@ mod tests {
     use super::*;
 
     const SKEW: Span = Span::from_seconds(10);
-    const NONE: AcknowledgementCount = AcknowledgementCount { needed: 3, found: 0 };
-    const ALL: AcknowledgementCount = AcknowledgementCount { needed: 3, found: 3 };
+    const NONE: QuorumCertAckCount = QuorumCertAckCount { needed: 3, found: 0 };
+    const ALL: QuorumCertAckCount = QuorumCertAckCount { needed: 3, found: 3 };
 
     fn at(seconds: u64) -> Timestamp {
         Timestamp::from_seconds(seconds).unwrap()
@@ -412,8 +415,8 @@ mod tests {
         Leaf { exchange, round: VotingRound::FIRST, verdict, time: at(1000), nro, evidence }
     }
 
-    fn seen(entry: u64) -> ObservedMailState {
-        ObservedMailState { entry: Some(at(entry)), receipt: None }
+    fn seen(entry: u64) -> MailFirstSeenTimes {
+        MailFirstSeenTimes { entry: Some(at(entry)), receipt: None }
     }
 
     #[test]
@@ -441,7 +444,7 @@ mod tests {
         assert_eq!(may_sign_log(Some(held), held), Ok(()), "an entry without leaves");
         assert_eq!(may_sign_log(Some(held), log(10, b"other")), Ok(()));
         for asked in [log(9, b"other"), log(8, b"other"), log(8, b"this")] {
-            let refusal = Refusal::NotLonger {
+            let refusal = RefusalToSign::NotLonger {
                 held: 9,
                 held_root: held.root,
                 asked: asked.size,
@@ -458,7 +461,7 @@ mod tests {
         assert_eq!(may_vote(&signed, &seen(1000), &released, SKEW), Ok(()), "the same vote again");
         assert_eq!(
             may_vote(&signed, &seen(1000), &withdrawn, SKEW),
-            Err(Refusal::AlreadyVoted {
+            Err(RefusalToSign::AlreadyVoted {
                 round: VotingRound::FIRST,
                 held: released.hash(),
                 asked: withdrawn.hash()
@@ -479,7 +482,7 @@ mod tests {
         let (released, withdrawn) = (leaf(Verdict::Released), leaf(Verdict::Withdrawn));
         let signed = PriorSignatures { voted: Some(withdrawn.hash()), ..PriorSignatures::default() };
         let asked = (released.exchange, released.round);
-        assert_eq!(may_share(&signed, asked, None, ALL), Err(Refusal::NotCertified));
+        assert_eq!(may_share(&signed, asked, None, ALL), Err(RefusalToSign::NotCertified));
         assert_eq!(share(&signed, &released, NONE), Ok(Verdict::Released));
     }
 
@@ -487,8 +490,8 @@ mod tests {
     fn share(
         signed: &PriorSignatures,
         leaf: &Leaf,
-        acknowledged: AcknowledgementCount,
-    ) -> Result<Verdict, Refusal> {
+        acknowledged: QuorumCertAckCount,
+    ) -> Result<Verdict, RefusalToSign> {
         may_share(signed, (leaf.exchange, leaf.round), Some(leaf), acknowledged)
     }
 
@@ -498,7 +501,7 @@ mod tests {
         for leaf in [leaf(Verdict::Released), later(2)] {
             assert_eq!(share(&signed, &leaf, ALL), Ok(Verdict::Released));
             for asked in [(other, leaf.round), (leaf.exchange, round(3))] {
-                assert_eq!(may_share(&signed, asked, Some(&leaf), ALL), Err(Refusal::NotCertified));
+                assert_eq!(may_share(&signed, asked, Some(&leaf), ALL), Err(RefusalToSign::NotCertified));
             }
         }
     }
@@ -513,7 +516,7 @@ mod tests {
 
     #[test]
     fn in_a_later_round_it_does_not_matter_what_was_seen_when() {
-        let unseen = ObservedMailState { entry: None, receipt: Some(at(900)) };
+        let unseen = MailFirstSeenTimes { entry: None, receipt: Some(at(900)) };
         for verdict in [Verdict::Released, Verdict::Expired] {
             let leaf = Leaf { round: round(2), ..leaf(verdict) };
             assert_eq!(may_vote(&PriorSignatures::default(), &unseen, &leaf, SKEW), Ok(()));
@@ -525,7 +528,7 @@ mod tests {
             "the round promised, and those above"
         );
         assert_eq!(may_vote(&promised, &unseen, &later(3), SKEW), Ok(()));
-        let refusal = Refusal::Promised { promised: round(4), asked: round(3) };
+        let refusal = RefusalToSign::Promised { promised: round(4), asked: round(3) };
         let promised = PriorSignatures { promised: Some(round(4)), ..PriorSignatures::default() };
         assert_eq!(may_vote(&promised, &unseen, &later(3), SKEW), Err(refusal));
     }
@@ -536,12 +539,12 @@ mod tests {
             let signed = PriorSignatures { promised, ..PriorSignatures::default() };
             assert_eq!(share(&signed, &later(2), ALL), Ok(Verdict::Released));
             for found in 0..3 {
-                let refusal = Refusal::NotAcknowledged { round: round(2), needed: 3, found };
-                let acknowledged = AcknowledgementCount { found, ..ALL };
+                let refusal = RefusalToSign::NotAcknowledged { round: round(2), needed: 3, found };
+                let acknowledged = QuorumCertAckCount { found, ..ALL };
                 assert_eq!(share(&signed, &later(2), acknowledged), Err(refusal));
             }
             let asked = (later(2).exchange, round(2));
-            assert_eq!(may_share(&signed, asked, None, ALL), Err(Refusal::NotCertified));
+            assert_eq!(may_share(&signed, asked, None, ALL), Err(RefusalToSign::NotCertified));
         }
     }
 
@@ -549,10 +552,14 @@ mod tests {
         last: Some(VotingRound::FIRST),
         waited: Span::from_seconds(1),
         token: false,
-        outlook: GroundsForNewRound { certified: false, receipt: true, answered: false, due: false },
+        outlook: ReasonsToRetryVoting { certified: false, receipt: true, answered: false, due: false },
     };
 
-    fn state(signed: &PriorSignatures, contested: &VotingRoundStatus, asked: u32) -> Result<(), Refusal> {
+    fn state(
+        signed: &PriorSignatures,
+        contested: &VotingRoundStatus,
+        asked: u32,
+    ) -> Result<(), RefusalToSign> {
         may_state(signed, contested, round(asked), Span::from_seconds(1))
     }
 
@@ -560,14 +567,14 @@ mod tests {
     fn a_statement_is_for_the_next_round_above_every_promise() {
         let fresh = PriorSignatures::default();
         assert_eq!(state(&fresh, &CONTESTED, 2), Ok(()));
-        assert!(matches!(state(&fresh, &CONTESTED, 1), Err(Refusal::FirstRound { .. })));
-        assert_eq!(state(&fresh, &CONTESTED, 3), Err(Refusal::NotNext { last: 1, asked: round(3) }));
+        assert!(matches!(state(&fresh, &CONTESTED, 1), Err(RefusalToSign::FirstRound { .. })));
+        assert_eq!(state(&fresh, &CONTESTED, 3), Err(RefusalToSign::NotNext { last: 1, asked: round(3) }));
         let unknown = VotingRoundStatus { last: None, ..CONTESTED };
-        assert_eq!(state(&fresh, &unknown, 2), Err(Refusal::NotNext { last: 0, asked: round(2) }));
+        assert_eq!(state(&fresh, &unknown, 2), Err(RefusalToSign::NotNext { last: 0, asked: round(2) }));
         let third = VotingRoundStatus { last: Some(round(2)), ..CONTESTED };
         for promised in [2, 3, 4] {
             let signed = PriorSignatures { promised: Some(round(promised)), ..fresh };
-            let refusal = Refusal::Promised { promised: round(promised), asked: round(3) };
+            let refusal = RefusalToSign::Promised { promised: round(promised), asked: round(3) };
             assert_eq!(state(&signed, &third, 3), if promised < 3 { Ok(()) } else { Err(refusal) });
         }
     }
@@ -576,18 +583,18 @@ mod tests {
     fn a_statement_waits_until_it_may_be_of_use() {
         let fresh = PriorSignatures::default();
         let token = VotingRoundStatus { token: true, ..CONTESTED };
-        assert_eq!(state(&fresh, &token, 2), Err(Refusal::Decided));
+        assert_eq!(state(&fresh, &token, 2), Err(RefusalToSign::Decided));
         let waited = Span::from_millis(999);
-        let refusal = Refusal::TooSoon { waited, patience: Span::from_seconds(1) };
+        let refusal = RefusalToSign::TooSoon { waited, patience: Span::from_seconds(1) };
         assert_eq!(state(&fresh, &VotingRoundStatus { waited, ..CONTESTED }, 2), Err(refusal));
         let outlook = |outlook| VotingRoundStatus { outlook, ..CONTESTED };
-        let none = GroundsForNewRound::default();
-        assert_eq!(state(&fresh, &outlook(none), 2), Err(Refusal::NothingYet));
+        let none = ReasonsToRetryVoting::default();
+        assert_eq!(state(&fresh, &outlook(none), 2), Err(RefusalToSign::NothingYet));
         for some in [
-            GroundsForNewRound { certified: true, ..none },
-            GroundsForNewRound { receipt: true, ..none },
-            GroundsForNewRound { answered: true, ..none },
-            GroundsForNewRound { due: true, ..none },
+            ReasonsToRetryVoting { certified: true, ..none },
+            ReasonsToRetryVoting { receipt: true, ..none },
+            ReasonsToRetryVoting { answered: true, ..none },
+            ReasonsToRetryVoting { due: true, ..none },
         ] {
             assert_eq!(state(&fresh, &outlook(some), 2), Ok(()));
         }

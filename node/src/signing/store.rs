@@ -33,7 +33,7 @@
 pub(super) mod misbehavior;
 mod previous_epoch;
 mod quorum_certificates;
-mod truncated_forks;
+mod truncated_log_forks;
 
 use std::sync::Arc;
 
@@ -48,18 +48,19 @@ use fairpost_proto::voting_round::CertificateAcknowledgement;
 use parking_lot::Mutex;
 use rand::RngCore as _;
 
-use super::latest_signatures::{LatestSignatures, NumberedSignature};
+use super::latest_signatures::{LatestSignatures, SequencedSignedMessage};
 pub use super::records::{
-    ChosenBallot, ObservedReceipt, QuorumCertificateLocation, SigningState, StoredRoundChange, name,
+    PersistedRoundReport, PersistedVoteBatch, QuorumCertificateLocation, SeenRecipientReceipt, SigningState,
+    name,
 };
 use super::safety_rules::{MerkleTreeHead, PriorSignatures};
-use super::vote_tally::{self, CountedVote, Tally, VerdictBitmap};
+use super::vote_tally::{self, CountedVote, EntryOutcomeBitmap, Tally};
 use crate::host::background_work::BackgroundThrottle;
-use crate::keys::{self, KeySource};
-use crate::ledger::{VerdictBlock, read_time};
+use crate::keys::{self, KeyShareProvider};
+use crate::ledger::{AppliedEntryRecord, read_time};
 use crate::store::{self, ColumnFamilySpec, Database, Durability, Handle, Order, WriteOps};
 pub use previous_epoch::MailIndex;
-pub use truncated_forks::TruncatedEntry;
+pub use truncated_log_forks::TruncatedEntry;
 
 const VOTED: ColumnFamilySpec = ColumnFamilySpec::new("voted");
 const BALLOTS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("ballots");
@@ -125,7 +126,7 @@ impl From<cbor::Error> for Error {
     }
 }
 
-impl StoredRoundChange {
+impl PersistedRoundReport {
     fn to_bytes(&self) -> Vec<u8> {
         let certificate = self.certificate.as_ref().map(QuorumCertificate::to_bytes);
         let mut writer = Writer::new();
@@ -150,7 +151,7 @@ impl StoredRoundChange {
     }
 }
 
-impl ObservedReceipt {
+impl SeenRecipientReceipt {
     fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
         reader.array_of("a receipt", 3, "3")?;
@@ -162,7 +163,7 @@ impl ObservedReceipt {
     }
 }
 
-pub struct MailDeadlinePage {
+pub struct PaginatedMailDeadlines {
     /// By exchange.
     pub found: Vec<(ExchangeId, Timestamp)>,
     /// Where to go on, if there are more.
@@ -174,8 +175,8 @@ pub struct Store {
     database: Database,
     writer: Handle,
     newest: Arc<Mutex<LatestSignatures>>,
-    vouched: Arc<truncated_forks::Checkpoint>,
-    arrivals: Arc<previous_epoch::PendingImports>,
+    vouched: Arc<truncated_log_forks::Checkpoint>,
+    arrivals: Arc<previous_epoch::MailsAwaitingResubmission>,
 }
 
 impl Store {
@@ -205,13 +206,13 @@ impl Store {
     pub async fn open(
         database: Database,
         writer: Handle,
-        share: &mut dyn KeySource,
+        share: &mut dyn KeyShareProvider,
     ) -> Result<(Self, SigningState), Error> {
         let (newest, vouched, arrivals) = Default::default();
         let store = Self { database, writer, newest, vouched, arrivals };
         store.restore_newest()?;
         store.restore_checkpoint()?;
-        if share.held() == keys::ShareAvailability::Nothing {
+        if share.held() == keys::KeyShareAvailability::Nothing {
             let standing =
                 share.damage().map(|problem| SigningState::Damaged { problem: problem.to_owned() });
             return Ok((store, standing.unwrap_or(SigningState::NoShare)));
@@ -233,7 +234,7 @@ impl Store {
         };
         let standing = match (standing, store.rolled_back()?) {
             (SigningState::Open, Some((own, found))) => SigningState::RolledBack { own, found },
-            (SigningState::Open, None) if share.held() == keys::ShareAvailability::Locked => {
+            (SigningState::Open, None) if share.held() == keys::KeyShareAvailability::Locked => {
                 SigningState::Locked
             }
             (standing, _) => standing,
@@ -354,15 +355,19 @@ impl Store {
     }
 
     /// The first receipt that this server saw for the exchange.
-    pub fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ObservedReceipt>, Error> {
+    pub fn receipt(&self, exchange: &ExchangeId) -> Result<Option<SeenRecipientReceipt>, Error> {
         self.database
             .get(RECEIPTS, exchange.as_bytes())?
-            .map(|bytes| ObservedReceipt::parse(&bytes))
+            .map(|bytes| SeenRecipientReceipt::parse(&bytes))
             .transpose()
     }
 
     /// Keeps a receipt, synced; the first one stands.
-    pub async fn put_receipt(&self, exchange: &ExchangeId, receipt: &ObservedReceipt) -> Result<(), Error> {
+    pub async fn put_receipt(
+        &self,
+        exchange: &ExchangeId,
+        receipt: &SeenRecipientReceipt,
+    ) -> Result<(), Error> {
         if self.receipt(exchange)?.is_some() {
             return Ok(());
         }
@@ -388,17 +393,17 @@ impl Store {
         column: ColumnFamilySpec,
         from: &[u8],
         most: usize,
-    ) -> Result<MailDeadlinePage, Error> {
+    ) -> Result<PaginatedMailDeadlines, Error> {
         let mut records = self.database.range(column, from, None, Order::Ascending)?;
         let mut found = Vec::new();
         for record in records.by_ref().take(most) {
             let (_, value) = record?;
             let nro = if column == RECEIPTS {
-                ObservedReceipt::parse(&value)?.signed.map(|(nro, _)| nro)
+                SeenRecipientReceipt::parse(&value)?.signed.map(|(nro, _)| nro)
             } else if column == LEFT_OPENINGS {
-                Some(truncated_forks::read_opening(&value)?.nro)
+                Some(truncated_log_forks::read_opening(&value)?.nro)
             } else {
-                Some(truncated_forks::read_demand(&value)?.nro)
+                Some(truncated_log_forks::read_demand(&value)?.nro)
             };
             if let Some(nro) = nro {
                 let nro = Cose::<Nro>::parse(&nro).map_err(|error| Error::Damaged(error.to_string()))?;
@@ -407,7 +412,7 @@ impl Store {
             }
         }
         let next = records.next().transpose()?.map(|(key, _)| key.into_vec());
-        Ok(MailDeadlinePage { found, next })
+        Ok(PaginatedMailDeadlines { found, next })
     }
 
     /// Drops what parties have signed in these exchanges; there is nothing to drop any more of entries before `next`. When a receipt
@@ -415,8 +420,8 @@ impl Store {
     pub async fn drop_signed(&self, exchanges: &[ExchangeId], next: u64) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for exchange in exchanges {
-            if let Some(ObservedReceipt { seen, signed: Some(_) }) = self.receipt(exchange)? {
-                put_receipt(&mut ops, exchange, &ObservedReceipt { seen, signed: None });
+            if let Some(SeenRecipientReceipt { seen, signed: Some(_) }) = self.receipt(exchange)? {
+                put_receipt(&mut ops, exchange, &SeenRecipientReceipt { seen, signed: None });
             }
             for column in [LEFT, LEFT_OPENINGS, HANDED_EVIDENCE] {
                 for stored in self.database.prefix(column, exchange.as_bytes(), Order::Ascending)? {
@@ -447,7 +452,7 @@ impl Store {
     }
 
     /// The ballot chosen for just this block.
-    pub fn chosen(&self, block: &VerdictBlock) -> Result<Option<ChosenBallot>, Error> {
+    pub fn chosen(&self, block: &AppliedEntryRecord) -> Result<Option<PersistedVoteBatch>, Error> {
         let Some(bytes) = self.database.get(BALLOTS, block.sequence.to_be_bytes())? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         let named = match reader.array("a batch of votes", 4)? {
@@ -460,11 +465,11 @@ impl Store {
             }
         };
         let number = reader.uint()?;
-        let leaves = VerdictBitmap::parse(reader.bytes()?, block.leaves.len());
+        let leaves = EntryOutcomeBitmap::parse(reader.bytes()?, block.leaves.len());
         let ballot = Digest::new(reader.bytes32("the Merkle root of a batch of votes")?);
         let log = if named { Some(Digest::new(reader.bytes32("the log's Merkle root")?)) } else { None };
         reader.finish()?;
-        Ok(leaves.and_then(|leaves| ChosenBallot::of(block, number, leaves, ballot, log)))
+        Ok(leaves.and_then(|leaves| PersistedVoteBatch::of(block, number, leaves, ballot, log)))
     }
 
     /// Whether a ballot was chosen under this sequence, whatever the block: none if not, else whether it is for any leaf.
@@ -491,13 +496,13 @@ impl Store {
     /// receipts that are among those that it does not vote for.
     pub async fn choose(
         &self,
-        choices: &[(VerdictBlock, VerdictBitmap)],
+        choices: &[(AppliedEntryRecord, EntryOutcomeBitmap)],
         receipts: &[(ExchangeId, Timestamp)],
     ) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for (exchange, seen) in receipts {
             if self.receipt(exchange)?.is_none() {
-                put_receipt(&mut ops, exchange, &ObservedReceipt { seen: *seen, signed: None });
+                put_receipt(&mut ops, exchange, &SeenRecipientReceipt { seen: *seen, signed: None });
             }
         }
         let (mut number, mut log) = (self.number()?, self.log()?);
@@ -527,7 +532,7 @@ impl Store {
     }
 
     /// The votes that are stored for an entry: those of certificates, or those that vouch for the log.
-    pub fn certificate(&self, block: &VerdictBlock) -> Result<Vec<CountedVote>, Error> {
+    pub fn certificate(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Error> {
         let votes = self.database.get(CERTIFICATES, certificate_key(block))?;
         votes.map_or_else(|| Ok(Vec::new()), |bytes| read_votes(&bytes, block))
     }
@@ -554,9 +559,9 @@ impl Store {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Option<StoredRoundChange>, Error> {
+    ) -> Result<Option<PersistedRoundReport>, Error> {
         let bytes = self.database.get(STATEMENTS, round_key(exchange, round))?;
-        bytes.map(|bytes| StoredRoundChange::parse(&bytes)).transpose()
+        bytes.map(|bytes| PersistedRoundReport::parse(&bytes)).transpose()
     }
 
     /// Writes, synced and as a whole, what will be stated for an exchange and round, the promise that goes with it, and what opened
@@ -565,15 +570,15 @@ impl Store {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-        stated: StoredRoundChange,
+        stated: PersistedRoundReport,
         openings: &[NewRoundJustification],
-    ) -> Result<StoredRoundChange, Error> {
+    ) -> Result<PersistedRoundReport, Error> {
         let number = self.number()?.checked_add(1).ok_or_else(|| damaged("the signature counter"))?;
-        let stated = StoredRoundChange { number, ..stated };
+        let stated = PersistedRoundReport { number, ..stated };
         let mut ops = WriteOps::new();
         ops.put(PROMISED, exchange.as_bytes(), round.get().to_be_bytes().to_vec());
         ops.put(STATEMENTS, round_key(exchange, round), stated.to_bytes());
-        truncated_forks::put_openings(&mut ops, openings);
+        truncated_log_forks::put_openings(&mut ops, openings);
         ops.put(META, NUMBER, number.to_be_bytes().to_vec());
         self.writer.write(ops, Durability::Synced).await?;
         Ok(stated)
@@ -642,7 +647,7 @@ impl Store {
 
     /// Writes, synced and as a whole, the votes of these entries that certify these of their leaves, if any, and then their blocks. From then on the log counts as
     /// checkpointed up to the sequence that was set ([`Self::set_checkpoint`]).
-    pub async fn put_certificates(&self, tallies: &[(Tally, VerdictBitmap)]) -> Result<(), Error> {
+    pub async fn put_certificates(&self, tallies: &[(Tally, EntryOutcomeBitmap)]) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for (tally, certified) in tallies {
             let (sequence, entry) = (tally.block().sequence, name(tally.block()));
@@ -685,7 +690,7 @@ pub(super) fn write_votes(tally: &Tally) -> Vec<u8> {
 }
 
 /// The votes on this block, from what is stored. They were checked before.
-pub(super) fn read_votes(bytes: &[u8], block: &VerdictBlock) -> Result<Vec<CountedVote>, Error> {
+pub(super) fn read_votes(bytes: &[u8], block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Error> {
     let mut reader = Reader::new(bytes);
     // Of each member at most two.
     let count = reader.array("the votes", 128)?;
@@ -693,19 +698,19 @@ pub(super) fn read_votes(bytes: &[u8], block: &VerdictBlock) -> Result<Vec<Count
     for _ in 0..count {
         reader.array_of("a vote", 2, "2")?;
         let vote = Cose::<Vote>::parse(reader.bytes()?).map_err(|error| Error::Damaged(error.to_string()))?;
-        let leaves =
-            VerdictBitmap::parse(reader.bytes()?, block.leaves.len()).ok_or_else(|| damaged("a vote"))?;
+        let leaves = EntryOutcomeBitmap::parse(reader.bytes()?, block.leaves.len())
+            .ok_or_else(|| damaged("a vote"))?;
         votes.push(CountedVote { vote, leaves });
     }
     reader.finish()?;
     Ok(votes)
 }
 
-fn certificate_key(block: &VerdictBlock) -> Vec<u8> {
+fn certificate_key(block: &AppliedEntryRecord) -> Vec<u8> {
     [&block.sequence.to_be_bytes()[..], name(block).as_bytes()].concat()
 }
 
-fn put_receipt(ops: &mut WriteOps, exchange: &ExchangeId, receipt: &ObservedReceipt) {
+fn put_receipt(ops: &mut WriteOps, exchange: &ExchangeId, receipt: &SeenRecipientReceipt) {
     let (nro, nrr) = match &receipt.signed {
         Some((nro, nrr)) => (Some(nro.as_slice()), Some(nrr.as_slice())),
         None => (None, None),
@@ -727,7 +732,7 @@ fn round_key(exchange: &ExchangeId, round: VotingRound) -> Vec<u8> {
 
 /// The number of an object that was checked before it was stored.
 pub(crate) fn stored_number(bytes: &[u8]) -> Result<u64, Error> {
-    NumberedSignature::parse(bytes)
+    SequencedSignedMessage::parse(bytes)
         .map(|object| object.number())
         .map_err(|error| Error::Damaged(error.to_string()))
 }

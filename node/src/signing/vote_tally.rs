@@ -22,15 +22,15 @@ use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 
-use crate::ledger::{DecidedMailStatus, VerdictBlock};
+use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
 pub use crate::messages::ReceivedVote;
 use crate::messages::signer::{self, SignerError};
 
 /// Which leaves of an entry: bit `i` stands for leaf `i`.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct VerdictBitmap(Vec<u8>);
+pub struct EntryOutcomeBitmap(Vec<u8>);
 
-impl VerdictBitmap {
+impl EntryOutcomeBitmap {
     pub fn none(count: usize) -> Self {
         Self(vec![0; count.div_ceil(8)])
     }
@@ -78,7 +78,7 @@ impl VerdictBitmap {
 }
 
 /// The root of a ballot with these leaves (RFC 9162 §2.1.1).
-pub fn root(block: &VerdictBlock, leaves: &VerdictBitmap) -> Digest {
+pub fn root(block: &AppliedEntryRecord, leaves: &EntryOutcomeBitmap) -> Digest {
     let chosen = block.leaves.iter().enumerate().filter(|(place, _)| leaves.contains(*place));
     merkle::root(&chosen.map(|(_, leaf)| leaf.hash()).collect::<Vec<_>>())
 }
@@ -140,43 +140,43 @@ impl From<&CountedVote> for ReceivedVote {
 #[derive(Clone, Debug)]
 pub struct CountedVote {
     pub vote: Signed<Vote>,
-    pub leaves: VerdictBitmap,
+    pub leaves: EntryOutcomeBitmap,
 }
 
 /// The votes on one entry, by the member's index.
 #[derive(Clone, Debug)]
 pub struct Tally {
-    block: VerdictBlock,
+    block: AppliedEntryRecord,
     /// The leaves' hashes, in order.
     hashes: Vec<Digest>,
     votes: BTreeMap<u16, CountedVote>,
     /// Empty votes on just this log, in whose place their authors' later ones count.
     replaced: BTreeMap<u16, CountedVote>,
     /// The leaves whose certificates lie in the store, synced.
-    stored: VerdictBitmap,
+    stored: EntryOutcomeBitmap,
     /// The leaves whose exchange has had a further round since.
-    superseded: VerdictBitmap,
+    superseded: EntryOutcomeBitmap,
     /// For leaves of later rounds: who has acknowledged the certificate, by place and member's index.
     acknowledged: BTreeMap<usize, BTreeMap<u16, Signed<CertificateAcknowledgement>>>,
     /// The leaves of later rounds of which the acknowledgements of a quorum lie in the store, synced.
-    confirmed: VerdictBitmap,
+    confirmed: EntryOutcomeBitmap,
 }
 
 impl Tally {
-    pub fn new(block: VerdictBlock) -> Self {
-        let stored = VerdictBitmap::none(block.leaves.len());
+    pub fn new(block: AppliedEntryRecord) -> Self {
+        let stored = EntryOutcomeBitmap::none(block.leaves.len());
         let (superseded, confirmed) = (stored.clone(), stored.clone());
         let hashes = block.leaves.iter().map(Leaf::hash).collect();
         let (votes, replaced, acknowledged) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         Self { block, hashes, votes, replaced, stored, superseded, acknowledged, confirmed }
     }
 
-    pub const fn block(&self) -> &VerdictBlock {
+    pub const fn block(&self) -> &AppliedEntryRecord {
         &self.block
     }
 
     /// The place of the leaf by which an exchange stands so; none if it is not here, where the exchange has it.
-    pub fn place_of(&self, exchange: &DecidedMailStatus) -> Option<usize> {
+    pub fn place_of(&self, exchange: &RecordedMailOutcome) -> Option<usize> {
         let place = exchange.place as usize;
         let leaf = self.block.leaves.get(place).filter(|_| self.block.sequence == exchange.sequence)?;
         let found = (leaf.exchange, leaf.round, leaf.verdict);
@@ -230,14 +230,14 @@ impl Tally {
     }
 
     /// The root of a ballot with these leaves: most members vote for the same ones.
-    fn root(&self, leaves: &VerdictBitmap) -> Digest {
+    fn root(&self, leaves: &EntryOutcomeBitmap) -> Digest {
         match self.votes.values().find(|counted| counted.leaves == *leaves) {
             Some(counted) => counted.vote.payload().ballot,
             None => merkle::root(&self.ballot(leaves)),
         }
     }
 
-    fn ballot(&self, leaves: &VerdictBitmap) -> Vec<Digest> {
+    fn ballot(&self, leaves: &EntryOutcomeBitmap) -> Vec<Digest> {
         let chosen = self.hashes.iter().enumerate().filter(|(place, _)| leaves.contains(*place));
         chosen.map(|(_, hash)| *hash).collect()
     }
@@ -275,13 +275,13 @@ impl Tally {
     }
 
     /// The leaves that a quorum voted for and whose certificates are not stored yet; none if there is none.
-    pub fn unstored(&self, view: &View) -> Option<VerdictBitmap> {
+    pub fn unstored(&self, view: &View) -> Option<EntryOutcomeBitmap> {
         let certified = self.certified(view);
         (!self.stored.covers(&certified)).then_some(certified)
     }
 
     /// The certificates of these leaves are stored, with the votes of `written`. Gives those of them that were not before.
-    pub fn keep(&mut self, written: Self, certified: VerdictBitmap) -> Vec<Leaf> {
+    pub fn keep(&mut self, written: Self, certified: EntryOutcomeBitmap) -> Vec<Leaf> {
         // This tally may have come into memory anew while they were written.
         for (member, counted) in written.votes {
             self.votes.entry(member).or_insert(counted);
@@ -297,7 +297,7 @@ impl Tally {
     }
 
     /// Those of `certified` whose certificates are not stored yet.
-    pub fn fresh(&self, certified: &VerdictBitmap) -> Vec<(usize, &Leaf)> {
+    pub fn fresh(&self, certified: &EntryOutcomeBitmap) -> Vec<(usize, &Leaf)> {
         let leaves = self.block.leaves.iter().enumerate();
         leaves.filter(|(place, _)| certified.contains(*place) && !self.stored.contains(*place)).collect()
     }
@@ -432,8 +432,8 @@ impl Tally {
         (0..view.quorum().n() as u16).filter(|index| !self.votes.contains_key(index)).collect()
     }
 
-    pub fn certified(&self, view: &View) -> VerdictBitmap {
-        let mut certified = VerdictBitmap::none(self.block.leaves.len());
+    pub fn certified(&self, view: &View) -> EntryOutcomeBitmap {
+        let mut certified = EntryOutcomeBitmap::none(self.block.leaves.len());
         for place in 0..self.block.leaves.len() {
             if self.votes.values().filter(|counted| counted.leaves.contains(place)).count()
                 >= view.quorum().q()
@@ -450,7 +450,7 @@ impl Tally {
         let q = view.quorum().q();
         let mut votes = Vec::with_capacity(q);
         // Most members vote for the same leaves, and so with the same proof.
-        let mut last: Option<(&VerdictBitmap, InclusionProof)> = None;
+        let mut last: Option<(&EntryOutcomeBitmap, InclusionProof)> = None;
         for counted in self.votes.values().filter(|counted| counted.leaves.contains(place)).take(q) {
             let proof = match last.take().filter(|(leaves, _)| **leaves == counted.leaves) {
                 Some((_, proof)) => proof,

@@ -45,14 +45,14 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::sleep_until;
 use tracing::{debug, info};
 
-use super::collect_shares::SignatureShareCollector;
-use super::{metrics, round_validation};
+use super::collect_signature_shares::SignatureShareCollector;
+use super::{metrics, voting_round_validation};
 use crate::host::shutdown::halted;
 use crate::host::ticker;
-use crate::ledger::DecidedMails as _;
-use crate::ledger::voting_round::{self, RoundChangeContent, RoundDecision};
+use crate::ledger::MailOutcomeLookup as _;
+use crate::ledger::voting_round::{self, MemberRoundReport, OutcomeForNewRound};
 use crate::members::Members;
-use crate::messages::{EVIDENCE, RoundChangeReply};
+use crate::messages::{EVIDENCE, NewVotingRoundReply};
 use crate::signing;
 use scheduler::RoundScheduler;
 
@@ -73,7 +73,7 @@ pub(super) const LIMIT: Duration = Duration::from_secs(8);
 const QUEUE: usize = 1024;
 
 /// Who leads, and what is ordered.
-pub trait LeaderAccess: Send + Sync + 'static {
+pub trait RaftLeaderInterface: Send + Sync + 'static {
     /// The entries of leaders, as they come; none if there are none to come.
     fn entries(&self) -> Option<mpsc::Receiver<Bytes>> {
         None
@@ -89,7 +89,7 @@ pub struct Options {
     /// Makes the token where that is possible after all.
     pub collector: SignatureShareCollector,
     pub members: Arc<dyn Members>,
-    pub lead: Arc<dyn LeaderAccess>,
+    pub lead: Arc<dyn RaftLeaderInterface>,
 }
 
 /// Tells of exchanges whose shares are refused.
@@ -112,16 +112,16 @@ pub struct Service {
     turns: RoundScheduler,
 }
 
-pub struct ContestedMailQueue(mpsc::Receiver<ExchangeId>);
+pub struct MailsNeedingRevoteQueue(mpsc::Receiver<ExchangeId>);
 
 /// Where exchanges are told of, and where the task hears of them.
-pub fn reports() -> (Handle, ContestedMailQueue) {
+pub fn reports() -> (Handle, MailsNeedingRevoteQueue) {
     let (sender, receiver) = mpsc::channel(QUEUE);
-    (Handle(sender), ContestedMailQueue(receiver))
+    (Handle(sender), MailsNeedingRevoteQueue(receiver))
 }
 
 impl Service {
-    pub fn new(options: Options, reports: ContestedMailQueue) -> Self {
+    pub fn new(options: Options, reports: MailsNeedingRevoteQueue) -> Self {
         Self { options, stuck: reports.0, told: HashMap::new(), turns: RoundScheduler::default() }
     }
 
@@ -130,7 +130,7 @@ impl Service {
         let mut under_way = FuturesUnordered::new();
         let Options { witness, lead, .. } = &self.options;
         let view = Arc::clone(&witness.member().view);
-        let mut looking = pin!(round_validation::watch(view, witness.blame().clone(), lead.entries()));
+        let mut looking = pin!(voting_round_validation::watch(view, witness.blame().clone(), lead.entries()));
         loop {
             tokio::select! {
                 () = &mut looking => {}
@@ -203,9 +203,9 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
     let own = async {
         let statement = options.collector.statement(&exchange, next).await.map_err(|error| fail(&error))?;
         let evidence = options.witness.evidence(&exchange).map_err(|error| fail(&error))?;
-        Ok(RoundChangeReply { statement, evidence })
+        Ok(NewVotingRoundReply { statement, evidence })
     };
-    type Answered = (u16, Result<RoundChangeReply, String>);
+    type Answered = (u16, Result<NewVotingRoundReply, String>);
     let mut answers: FuturesUnordered<BoxFuture<'_, Answered>> = FuturesUnordered::new();
     answers.push(Box::pin(async { (own_index, own.await) }));
     for member in (0..view.quorum().n() as u16).filter(|member| *member != own_index) {
@@ -214,7 +214,7 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
     }
     // What is here is evidence even where the own statement is refused.
     let evidence = options.witness.evidence(&exchange).map_err(|error| fail(&error))?;
-    let mut collected = CollectedRoundChanges { evidence, ..CollectedRoundChanges::default() };
+    let mut collected = CollectedRoundReports { evidence, ..CollectedRoundReports::default() };
     let q = view.quorum().q();
     // Those who don't answer are not waited for where they would be too few; but this node itself is: it tries to get the token first.
     let mut is_own_due = true;
@@ -271,20 +271,20 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
 
 /// What came for one round.
 #[derive(Clone, Debug, Default)]
-pub struct CollectedRoundChanges {
+pub struct CollectedRoundReports {
     /// Statements that hold, by their authors' indices.
     statements: BTreeMap<u16, Signed<RoundChangeStatement>>,
     evidence: Vec<ClientCommand>,
 }
 
-impl CollectedRoundChanges {
+impl CollectedRoundReports {
     /// Adds an answer, if its statement holds for this exchange and round, with the first [`EVIDENCE`] of its evidence.
     pub fn add(
         &mut self,
         view: &View,
         exchange: ExchangeId,
         round: VotingRound,
-        answer: RoundChangeReply,
+        answer: NewVotingRoundReply,
     ) -> Result<(), voting_round::Error> {
         voting_round::holds(view, exchange, round, &answer.statement)?;
         if let Some((index, _)) = view.member_by_key(*answer.statement.signer()) {
@@ -311,7 +311,7 @@ pub fn assemble(
     view: &View,
     exchange: ExchangeId,
     last: VotingRound,
-    collected: &CollectedRoundChanges,
+    collected: &CollectedRoundReports,
     now: Timestamp,
 ) -> Option<(NewRoundJustification, Leaf)> {
     let q = view.quorum().q();
@@ -332,8 +332,7 @@ pub fn assemble(
     let shown: Vec<_> = all.iter().copied().filter(is_shown).collect();
     let all = if shown.len() < q { all } else { shown };
     let certified = |statement: &Signed<RoundChangeStatement>| {
-        let RoundChangeContent { certified, inherited, .. } =
-            RoundChangeContent::of(view, statement.payload());
+        let MemberRoundReport { certified, inherited, .. } = MemberRoundReport::of(view, statement.payload());
         certified.map_or(inherited.is_some().into(), |leaf| leaf.round.get().saturating_add(1))
     };
     let receipt =
@@ -393,13 +392,13 @@ fn openings(
             nros.push((demand.nro.as_slice(), terms.expires));
         }
     }
-    let known: Vec<RoundChangeContent> =
-        set.iter().map(|statement| RoundChangeContent::of(view, statement.payload())).collect();
+    let known: Vec<MemberRoundReport> =
+        set.iter().map(|statement| MemberRoundReport::of(view, statement.payload())).collect();
     let statements: Vec<Vec<u8>> = set.iter().map(|statement| statement.bytes().to_vec()).collect();
     let opening = |(nro, expires): (&[u8], Timestamp)| {
         let (certified, time) = match voting_round::choose(&known, expires, view.quorum().f()) {
-            RoundDecision::Certified(leaf) => (Some(leaf), leaf.time),
-            RoundDecision::Released(time) | RoundDecision::Unreleased(time) => (None, time),
+            OutcomeForNewRound::Certified(leaf) => (Some(leaf), leaf.time),
+            OutcomeForNewRound::Released(time) | OutcomeForNewRound::Unreleased(time) => (None, time),
         };
         let of = |verdict: Verdict| {
             let mut found = evidence.iter().filter(|demand| demand.nro == nro && demand.verdict == verdict);
@@ -429,7 +428,7 @@ mod tests {
 
     use super::*;
     use crate::signing::safety_rules::{
-        GroundsForNewRound, PriorSignatures as HasSigned, VotingRoundStatus, may_state,
+        PriorSignatures as HasSigned, ReasonsToRetryVoting, VotingRoundStatus, may_state,
     };
     use crate::testing::{LIFETIME, World, after};
 
@@ -439,24 +438,24 @@ mod tests {
         world: &World,
         statements: Vec<Signed<RoundChangeStatement>>,
         verdicts: &[Verdict],
-    ) -> CollectedRoundChanges {
-        let mut collected = CollectedRoundChanges::default();
+    ) -> CollectedRoundReports {
+        let mut collected = CollectedRoundReports::default();
         let exchange = world.exchange(1);
         let evidence: Vec<ClientCommand> =
             verdicts.iter().map(|verdict| world.command(1, *verdict)).collect();
         for statement in statements {
-            let answer = RoundChangeReply { statement, evidence: evidence.clone() };
+            let answer = NewVotingRoundReply { statement, evidence: evidence.clone() };
             collected.add(&world.view, exchange, VotingRound::new(2).unwrap(), answer).unwrap();
         }
         collected
     }
 
     /// The leaf that they make when it has long been due.
-    fn assembled(world: &World, collected: &CollectedRoundChanges) -> Option<Leaf> {
+    fn assembled(world: &World, collected: &CollectedRoundReports) -> Option<Leaf> {
         assembled_at(world, collected, 3 * DUE)
     }
 
-    fn assembled_at(world: &World, collected: &CollectedRoundChanges, seconds: u64) -> Option<Leaf> {
+    fn assembled_at(world: &World, collected: &CollectedRoundReports, seconds: u64) -> Option<Leaf> {
         let (exchange, now) = (world.exchange(1), after(seconds));
         let found = assemble(FeatureLevel::NEWEST, &world.view, exchange, VotingRound::FIRST, collected, now);
         found.map(|(opening, leaf)| {
@@ -478,7 +477,7 @@ mod tests {
     }
 
     /// What comes if members state when they first saw a receipt, and their clocks, and have evidence for this verdict.
-    fn said(world: &World, verdict: Verdict, said: &[(Option<u64>, u64)]) -> CollectedRoundChanges {
+    fn said(world: &World, verdict: Verdict, said: &[(Option<u64>, u64)]) -> CollectedRoundReports {
         let state = |(member, (receipt, clock)): (usize, &(Option<u64>, u64))| {
             world.statement(member, (1, 2), after(*clock), |statement| {
                 statement.receipt = receipt.map(after);
@@ -518,12 +517,12 @@ mod tests {
         for verdict in [Verdict::Released, Verdict::Withdrawn, Verdict::Refused] {
             let real = world.command(1, verdict);
             let lie = ClientCommand { evidence: world.command(2, verdict).evidence, ..real.clone() };
-            let mut collected = CollectedRoundChanges::default();
+            let mut collected = CollectedRoundReports::default();
             for (member, demand) in [(3, &lie), (0, &real), (1, &real)] {
                 let statement = world.statement(member, (1, 2), after(20), |statement| {
                     statement.receipt = (verdict == Verdict::Released).then(|| after(10));
                 });
-                let answer = RoundChangeReply { statement, evidence: vec![demand.clone()] };
+                let answer = NewVotingRoundReply { statement, evidence: vec![demand.clone()] };
                 collected.add(&world.view, exchange, round, answer).unwrap();
             }
             let found = assembled(&world, &collected).expect("a leaf");
@@ -559,9 +558,9 @@ mod tests {
     fn a_statement_that_does_not_hold_is_not_taken() {
         let world = World::new();
         let exchange = world.exchange(1);
-        let mut collected = CollectedRoundChanges::default();
+        let mut collected = CollectedRoundReports::default();
         let statement = world.statement(0, (1, 3), after(10), |_| {});
-        let answer = RoundChangeReply { statement, evidence: vec![world.command(1, Verdict::Withdrawn)] };
+        let answer = NewVotingRoundReply { statement, evidence: vec![world.command(1, Verdict::Withdrawn)] };
         let refused = collected.add(&world.view, exchange, VotingRound::new(2).unwrap(), answer).unwrap_err();
         assert!(matches!(refused, voting_round::Error::Round { .. }), "{refused}");
         assert!(collected.statements.is_empty() && collected.evidence.is_empty());
@@ -571,14 +570,14 @@ mod tests {
     fn no_member_can_send_evidence_without_end() {
         let world = World::new();
         let exchange = world.exchange(1);
-        let mut collected = CollectedRoundChanges::default();
+        let mut collected = CollectedRoundReports::default();
         for member in 0..2_usize {
             let demand = |number: usize| ClientCommand {
                 verdict: Verdict::Withdrawn,
                 nro: member.to_be_bytes().to_vec(),
                 evidence: Some(number.to_be_bytes().to_vec()),
             };
-            let answer = RoundChangeReply {
+            let answer = NewVotingRoundReply {
                 statement: world.statement(member, (1, 2), after(10), |_| {}),
                 evidence: (0..10_000).map(demand).collect(),
             };
@@ -594,7 +593,7 @@ mod tests {
         let refusal = [world.command(1, Verdict::Refused)];
         let outlook = |known: &[ClientCommand], clock| {
             let found = (false, Some(after(12)));
-            GroundsForNewRound::of(
+            ReasonsToRetryVoting::of(
                 FeatureLevel::NEWEST,
                 &world.view,
                 after(LIFETIME),
@@ -640,7 +639,7 @@ mod tests {
                 let may_state_at = |clock: u64| {
                     let receipt = seen.map(after);
                     let outlook =
-                        GroundsForNewRound::of(FeatureLevel::NEWEST, &world.view, after(LIFETIME), &known, (false, receipt), after(clock));
+                        ReasonsToRetryVoting::of(FeatureLevel::NEWEST, &world.view, after(LIFETIME), &known, (false, receipt), after(clock));
                     let second = Span::from_seconds(1);
                     let contested =
                         VotingRoundStatus { last: Some(VotingRound::FIRST), waited: second, token: false, outlook };

@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime;
 
-use crate::ledger::{LedgerPosition, Progress, VerdictBlock};
+use crate::ledger::{AppliedEntryRecord, LedgerPosition, Progress};
 use crate::store::PartialReplacementLedger;
 
 /// How long it is kept, on a disk that may have little room.
@@ -20,7 +20,7 @@ pub(super) struct PartialLedger {
     /// Where it ends; none if it is empty.
     pub(super) progress: Option<Progress>,
     pub(super) staging: PartialReplacementLedger,
-    pub(super) last: Option<VerdictBlock>,
+    pub(super) last: Option<AppliedEntryRecord>,
 }
 
 impl PartialLedger {

@@ -8,7 +8,7 @@
 //!
 //! # Relies on
 //!
-//! - The log is not purged beyond that entry (`server::WitnessLogReader`).
+//! - The log is not purged beyond that entry (`server::SignerRaftLogReader`).
 //!
 //! # Guarantees
 //!
@@ -30,14 +30,14 @@ use crate::store::{Ledger, LedgerReadView};
 
 /// Tells up to where snapshots go.
 #[derive(Clone)]
-pub struct SnapshotBoundary {
+pub struct SnapshotEndSelector {
     witness: Store,
     log: LogStore,
     /// The last entry of the one that went furthest.
     furthest: Arc<AtomicU64>,
 }
 
-impl SnapshotBoundary {
+impl SnapshotEndSelector {
     /// By what this witness store has votes for, where this log has the rest.
     pub fn new(witness: Store, log: LogStore) -> Self {
         Self { witness, log, furthest: Arc::default() }

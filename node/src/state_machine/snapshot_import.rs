@@ -46,8 +46,8 @@ use super::partial_snapshot::{PartialLedger, PartialSnapshot};
 use crate::consensus::state_machine_trait::{self, AppliedPosition, SnapshotRecords};
 use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::ledger::{
-    self, DecidedMailRecord, LedgerPosition, LedgerRebuilder, LedgerState, MerkleRootAtEntry, Progress,
-    UnverifiedSnapshotPosition, VerdictBlock, VerifiedBlock,
+    self, AppliedEntryRecord, DecidedMailRecord, LedgerPosition, LedgerRebuilder, LedgerState,
+    MerkleRootAtEntry, Progress, UnverifiedSnapshotPosition, VerifiedEntryRecord,
 };
 use crate::members::Members;
 use crate::signing::{ReceivedVote, checkpoint};
@@ -270,7 +270,7 @@ async fn committed(
 
 /// A record that holds, by all that came before it.
 pub(crate) enum VerifiedRecord {
-    Block(VerifiedBlock),
+    Block(VerifiedEntryRecord),
     Exchange(DecidedMailRecord),
 }
 
@@ -332,7 +332,7 @@ struct Intake {
     /// The last entry in the own ledger when this began.
     own: u64,
     ledger: Ledger,
-    last: Option<VerdictBlock>,
+    last: Option<AppliedEntryRecord>,
 }
 
 impl Intake {

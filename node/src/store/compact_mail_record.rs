@@ -22,7 +22,7 @@ use fairpost_proto::cose;
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
-use crate::ledger::{DecidedMailRecord, DecidedMailStatus, Error, read_place, read_time};
+use crate::ledger::{DecidedMailRecord, Error, RecordedMailOutcome, read_place, read_time};
 
 /// No message has more parts than bytes. Records of before may have a part for every few bytes; those of now have far fewer, by
 /// [`SHORTEST`].
@@ -103,11 +103,11 @@ fn split(message: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
 }
 
 /// What the record of the exchange with this id says without its evidence.
-pub(super) fn standing(exchange: ExchangeId, record: &[u8]) -> Result<DecidedMailStatus, Error> {
+pub(super) fn standing(exchange: ExchangeId, record: &[u8]) -> Result<RecordedMailOutcome, Error> {
     let mut reader = Reader::new(record);
     let _parts = reader.array("a mail's record", 8)?;
     let (round, verdict, _time, sequence, place) = read_head(&mut reader)?;
-    Ok(DecidedMailStatus { exchange, verdict, sequence, place, round })
+    Ok(RecordedMailOutcome { exchange, verdict, sequence, place, round })
 }
 
 /// The exchange with this id, from its record; `certificate` gives what was taken out.
@@ -215,7 +215,7 @@ mod tests {
         let held: HashMap<Digest, Vec<u8>> =
             packed.certificates.iter().map(|(digest, der)| (*digest, der.to_vec())).collect();
         let id = exchange.leaf.exchange;
-        assert_eq!(standing(id, &packed.record).unwrap(), DecidedMailStatus::from(exchange));
+        assert_eq!(standing(id, &packed.record).unwrap(), RecordedMailOutcome::from(exchange));
         let mut find = |digest: &Digest| Ok::<_, Error>(held[digest].clone());
         unpack(id, &packed.record, &mut find).unwrap()
     }

@@ -10,8 +10,8 @@ use rocksdb::{
     DBRecoveryMode, IteratorMode, PrefixRange, ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions,
 };
 
-use super::caching::{read_options, without_caching};
-use super::options::{Filters, MemoryBudget};
+use super::block_cache_bypass::{read_options, without_caching};
+use super::options::{BloomFilterPolicy, MemoryBudget};
 use super::write_batch::WriteOp;
 use super::{Durability, Error, WriteBatchSink, WriteOps, torn_writes};
 use crate::host::background_work::BackgroundThrottle;
@@ -22,24 +22,24 @@ pub type KeyValue = (Box<[u8]>, Box<[u8]>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ColumnFamilySpec {
     name: &'static str,
-    filters: Filters,
+    filters: BloomFilterPolicy,
 }
 
 impl ColumnFamilySpec {
     pub const fn new(name: &'static str) -> Self {
-        Self { name, filters: Filters::Files }
+        Self { name, filters: BloomFilterPolicy::Files }
     }
 
     /// A column that every request searches, mostly in vain. A memtable's filter counts against the write buffers even
     /// while the memtable is empty, so other columns have none.
     pub const fn searched_often(name: &'static str) -> Self {
-        Self { name, filters: Filters::FilesAndMemtable }
+        Self { name, filters: BloomFilterPolicy::FilesAndMemtable }
     }
 
     /// The same, where keys that are looked up are there, or lie beyond all that are, or where only ranges are read: it has no filter that
     /// tells which keys are not there.
     pub const fn unfiltered(name: &'static str) -> Self {
-        Self { name, filters: Filters::None }
+        Self { name, filters: BloomFilterPolicy::None }
     }
 
     /// Its name on disk.
@@ -68,7 +68,7 @@ struct Inner {
     db: DB,
     columns: Vec<ColumnFamilySpec>,
     /// What each batch begins with.
-    stamp: torn_writes::RecordMarker,
+    stamp: torn_writes::WalRecordMarker,
 }
 
 impl fmt::Debug for Database {

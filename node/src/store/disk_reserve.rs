@@ -24,7 +24,7 @@ const NAME: &str = "reserve";
 
 /// What a node takes in, as there is room for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum WriteMode {
+pub enum LowDiskWritePolicy {
     #[default]
     All,
     /// No exchange that is not decided.

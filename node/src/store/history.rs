@@ -9,7 +9,7 @@
 //! | `frontiers` | epoch, sequence | the log's right edge after every 256th entry |
 //! | `records` | epoch, time, exchange | a verdict that is not in this copy of the log |
 //! | `index` | exchange | where its verdict is |
-//! | `epochs` | epoch | [`EpochState`] |
+//! | `epochs` | epoch | [`ArchivedEpochMetadata`] |
 //!
 //! # Relies on
 //!
@@ -44,7 +44,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     ColumnFamilySpec, Database, Durability, Error, IdPage, MemoryBudget, Order, WriteBatchSink as _, WriteOps,
 };
-pub use import::AppendMode;
+pub use import::LogExtensionPolicy;
 
 const ENTRIES: ColumnFamilySpec = ColumnFamilySpec::unfiltered("entries");
 const KEPT: ColumnFamilySpec = ColumnFamilySpec::unfiltered("kept");
@@ -58,7 +58,7 @@ const FRONTIER_EVERY: u64 = 256;
 
 /// An entry, with what is kept of each of its leaves.
 #[derive(Clone, Debug)]
-pub struct LoggedEntry {
+pub struct ArchivedLogEntry {
     pub entry: Entry,
     pub kept: Vec<StoredVerdictRecord>,
 }
@@ -123,7 +123,7 @@ impl StoredVerdictRecord {
 /// How much of an epoch is here.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum EpochCompleteness {
+pub enum EpochImportStatus {
     /// No import has come to its end.
     #[default]
     Unfinished,
@@ -134,8 +134,8 @@ pub enum EpochCompleteness {
 
 /// What the store has of one epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EpochState {
-    pub completeness: EpochCompleteness,
+pub struct ArchivedEpochMetadata {
+    pub completeness: EpochImportStatus,
     /// The member of the epoch whose ledger the log comes from; none without a log.
     pub origin: Option<String>,
     /// Sequence of the last entry.
@@ -155,7 +155,7 @@ pub struct EpochState {
     retention: retention::Cursor,
 }
 
-impl EpochState {
+impl ArchivedEpochMetadata {
     pub fn log_root(&self) -> Digest {
         if self.log_size == 0 { MerkleFrontier::new().root() } else { Digest::new(self.log_root) }
     }
@@ -201,18 +201,18 @@ fn record_key(epoch: u32, millis: u64, exchange: &ExchangeId) -> Vec<u8> {
 
 /// The database. Clones are the same.
 #[derive(Clone)]
-pub struct History(Arc<Inner>);
+pub struct PastEpochStore(Arc<Inner>);
 
 struct Inner {
     database: Database,
-    epochs: RwLock<BTreeMap<u32, EpochState>>,
+    epochs: RwLock<BTreeMap<u32, ArchivedEpochMetadata>>,
     /// Held from reading what a write depends on until it is on disk.
     writing: Mutex<()>,
     /// The right edge of the log that was appended to last. Recomputing it rereads up to 255 entries.
     last_frontier: Mutex<MerkleFrontier>,
 }
 
-impl History {
+impl PastEpochStore {
     /// Where it is in a member's data directory.
     pub fn path(data: &Path) -> PathBuf {
         data.join("history")
@@ -234,7 +234,7 @@ impl History {
         Ok(store)
     }
 
-    pub fn state(&self, epoch: u32) -> EpochState {
+    pub fn state(&self, epoch: u32) -> ArchivedEpochMetadata {
         self.0.epochs.read().get(&epoch).cloned().unwrap_or_default()
     }
 
@@ -291,11 +291,11 @@ impl History {
         bytes.map(|bytes| StoredVerdictRecord::parse(&bytes).map_err(|error| self.corrupt(error))).transpose()
     }
 
-    fn logged(&self, epoch: u32, sequence: u64) -> Result<LoggedEntry, Error> {
+    fn logged(&self, epoch: u32, sequence: u64) -> Result<ArchivedLogEntry, Error> {
         let missing = || self.corrupt(format!("a part of entry {sequence} of epoch {epoch} is missing"));
         let entry = self.entry(epoch, sequence)?.ok_or_else(missing)?;
         let kept = (entry.first()..entry.log_size).map(|index| self.kept(epoch, index)?.ok_or_else(missing));
-        Ok(LoggedEntry { kept: kept.collect::<Result<_, _>>()?, entry })
+        Ok(ArchivedLogEntry { kept: kept.collect::<Result<_, _>>()?, entry })
     }
 
     /// The log's right edge after this entry; none if the log is shorter.
@@ -336,7 +336,7 @@ impl History {
     }
 
     /// Notes that an import has brought all of the epoch, or all of a backup of it.
-    pub fn finish(&self, epoch: u32, completeness: EpochCompleteness) -> Result<(), Error> {
+    pub fn finish(&self, epoch: u32, completeness: EpochImportStatus) -> Result<(), Error> {
         self.update(epoch, |state, _| {
             state.completeness = state.completeness.max(completeness);
             Ok(())
@@ -355,7 +355,7 @@ impl History {
     fn update<T>(
         &self,
         epoch: u32,
-        change: impl FnOnce(&mut EpochState, &mut WriteOps) -> Result<T, Error>,
+        change: impl FnOnce(&mut ArchivedEpochMetadata, &mut WriteOps) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let _writing = self.0.writing.lock();
         let (before, mut ops) = (self.state(epoch), WriteOps::new());

@@ -32,21 +32,21 @@ use tokio::sync::{Mutex, MutexGuard, watch};
 
 pub use self::read_view::{LedgerReadView, Record};
 use self::records::{
-    BLOCKS, CERTIFICATES, EARLIER, EXCHANGES, MEMBERSHIP, META, NODES, POSITION, PROBE, TAKEN, TOKENS, Tree,
-    VOUCHERS, block, check_end, exchange, of_round, parse_block, progress, put_applied, read, standing,
-    stored_state, token_key,
+    BLOCKS, CERTIFICATES, EARLIER, EXCHANGES, MEMBERSHIP, META, MerkleNodeStore, NODES, POSITION, PROBE,
+    TAKEN, TOKENS, VOUCHERS, block, check_end, exchange, of_round, parse_block, progress, put_applied, read,
+    standing, stored_state, token_key,
 };
 pub use self::retention::RetentionProgress;
-use super::ledger_replacement::Generation;
+use super::ledger_replacement::LedgerDatabaseInstance;
 use super::revocations::{self, RevokedCertificates};
 use super::{
-    ColumnFamilySpec, Durability, Error, LedgerOpenOptions, Order, PartialReplacementLedger, WriteMode,
-    WriteOps,
+    ColumnFamilySpec, Durability, Error, LedgerOpenOptions, LowDiskWritePolicy, Order,
+    PartialReplacementLedger, WriteOps,
 };
 use crate::host::background_work::BackgroundThrottle;
 use crate::ledger::{
-    AppliedEntry, DecidedMailRecord, DecidedMailStatus, DecidedMails, EpochOwnership, LedgerPosition,
-    LedgerState, Progress, VerdictBlock,
+    AppliedEntry, AppliedEntryRecord, DecidedMailRecord, EpochMailScope, LedgerPosition, LedgerState,
+    MailOutcomeLookup, Progress, RecordedMailOutcome,
 };
 
 /// A token that this node has verified, in its encoding: whoever is given it verifies it anew, so here it is not parsed
@@ -71,7 +71,7 @@ pub struct Ledger(Arc<Inner>);
 
 struct Inner {
     home: LedgerOpenOptions,
-    current: ArcSwap<Generation>,
+    current: ArcSwap<LedgerDatabaseInstance>,
     state: RwLock<LedgerState>,
     sequence: watch::Sender<u64>,
     /// Snapshots that are being read: meanwhile nothing that they may still read is dropped.
@@ -84,8 +84,8 @@ struct Inner {
     /// Held by whoever writes an exchange's record that it has read before: else the older of two would stay.
     changing: Mutex<()>,
     /// For what there is room, and how many MiB are free.
-    room: RwLock<(WriteMode, u64)>,
-    tenure: EpochOwnership,
+    room: RwLock<(LowDiskWritePolicy, u64)>,
+    tenure: EpochMailScope,
     revoked: RevokedCertificates,
     /// While certificates are swept: those for which no record has been found yet.
     unused: parking_lot::Mutex<HashSet<Digest>>,
@@ -118,7 +118,7 @@ impl Ledger {
             staging,
             changing,
             room,
-            tenure: EpochOwnership::default(),
+            tenure: EpochMailScope::default(),
             revoked,
             unused: parking_lot::Mutex::default(),
             advanced: AtomicU64::default(),
@@ -144,7 +144,7 @@ impl Ledger {
     }
 
     /// Which exchanges it decides.
-    pub fn tenure(&self) -> &EpochOwnership {
+    pub fn tenure(&self) -> &EpochMailScope {
         &self.0.tenure
     }
 
@@ -161,7 +161,7 @@ impl Ledger {
         self.0.unused.lock()
     }
 
-    pub(super) fn generation(&self) -> Arc<Generation> {
+    pub(super) fn generation(&self) -> Arc<LedgerDatabaseInstance> {
         self.0.current.load_full()
     }
 
@@ -186,7 +186,11 @@ impl Ledger {
     }
 
     /// Puts another generation in the place of this one, which it gives.
-    pub(super) fn replace(&self, generation: Generation, state: LedgerState) -> Arc<Generation> {
+    pub(super) fn replace(
+        &self,
+        generation: LedgerDatabaseInstance,
+        state: LedgerState,
+    ) -> Arc<LedgerDatabaseInstance> {
         let sequence = state.sequence;
         let old = {
             let mut held = self.0.state.write();
@@ -268,7 +272,7 @@ impl Ledger {
     }
 
     /// The exchange with its evidence, as it stood then.
-    pub fn with_evidence(&self, stood: &DecidedMailStatus) -> Result<DecidedMailRecord, Error> {
+    pub fn with_evidence(&self, stood: &RecordedMailOutcome) -> Result<DecidedMailRecord, Error> {
         let current = self.generation();
         let missing = || Error::Corrupt {
             path: current.database.path().to_owned(),
@@ -293,12 +297,12 @@ impl Ledger {
     }
 
     /// What the entry with this sequence added.
-    pub fn block(&self, sequence: u64) -> Result<Option<VerdictBlock>, Error> {
+    pub fn block(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, Error> {
         block(&self.generation().database, sequence)
     }
 
     /// The same, for whoever reads many of them once.
-    pub fn block_once(&self, sequence: u64) -> Result<Option<VerdictBlock>, Error> {
+    pub fn block_once(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, Error> {
         let current = self.generation();
         parse_block(&current.database, current.database.get_once(BLOCKS, sequence.to_be_bytes())?)
     }
@@ -328,7 +332,7 @@ impl Ledger {
 
     /// Keeps tokens that were verified. They can always be made again, or come from other members: so they are not synced.
     pub async fn put_tokens(&self, tokens: &[(ExchangeId, Verdict, Token)]) -> Result<(), Error> {
-        self.check_room(WriteMode::NothingNew)?;
+        self.check_room(LowDiskWritePolicy::NothingNew)?;
         let mut ops = WriteOps::new();
         for (exchange, verdict, token) in tokens {
             ops.put(TOKENS, token_key(exchange, *verdict), token.to_bytes().to_vec());
@@ -376,7 +380,7 @@ impl Ledger {
     }
 
     /// From now on there is room for this, with so many MiB free: where there is little, what can be done without is not written.
-    pub fn has_room(&self, takes: WriteMode, free_mib: u64) {
+    pub fn has_room(&self, takes: LowDiskWritePolicy, free_mib: u64) {
         *self.0.room.write() = (takes, free_mib);
     }
 
@@ -386,9 +390,9 @@ impl Ledger {
     }
 
     /// That there is room for this, and for what takes more.
-    pub(super) fn check_room(&self, least: WriteMode) -> Result<(), Error> {
+    pub(super) fn check_room(&self, least: LowDiskWritePolicy) -> Result<(), Error> {
         let (takes, free_mib) = *self.0.room.read();
-        if takes == WriteMode::All || takes == least {
+        if takes == LowDiskWritePolicy::All || takes == least {
             return Ok(());
         }
         Err(Error::NoRoom { path: self.generation().database.path().to_owned(), free_mib })
@@ -396,7 +400,7 @@ impl Ledger {
 
     /// Writes something, synced: whether the disk takes writes. All that was written before is synced with it.
     pub async fn probe(&self) -> Result<(), Error> {
-        self.check_room(WriteMode::All)?;
+        self.check_room(LowDiskWritePolicy::All)?;
         let mut ops = WriteOps::new();
         ops.put(META, PROBE, Bytes::new());
         self.write(ops, Durability::Synced).await
@@ -407,10 +411,10 @@ impl Ledger {
     }
 }
 
-impl DecidedMails for Ledger {
+impl MailOutcomeLookup for Ledger {
     type Error = Error;
 
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailStatus>, Error> {
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<RecordedMailOutcome>, Error> {
         standing(&self.generation().database, exchange)
     }
 
@@ -425,6 +429,6 @@ impl DecidedMails for Ledger {
 
 impl MerkleNodeSource for Ledger {
     fn node(&self, level: u8, index: u64) -> Option<Digest> {
-        Tree(&self.generation().database).node(level, index)
+        MerkleNodeStore(&self.generation().database).node(level, index)
     }
 }

@@ -14,7 +14,7 @@
 //! - A snapshot is installed only if it agrees with the entries applied during its transfer
 //!   ([`CompleteReplacementLedger::check`];
 //!   `a_snapshot_that_has_something_else_than_came_meanwhile_does_not_take_the_ledgers_place`).
-//! - Other generations are removed at start-up, and when their last reader is gone ([`Generation`]).
+//! - Other generations are removed at start-up, and when their last reader is gone ([`LedgerDatabaseInstance`]).
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -37,7 +37,7 @@ use super::{
     ColumnFamilySpec, DataDir, Database, DatabaseKind, Durability, Error, Handle, Ledger, MemoryBudget,
     Order, WriteOps, Writer,
 };
-use crate::ledger::{DecidedMailRecord, LedgerState, Progress, VerifiedBlock};
+use crate::ledger::{DecidedMailRecord, LedgerState, Progress, VerifiedEntryRecord};
 
 /// How many bytes of a snapshot are written at once.
 const BATCH_BYTES: usize = 2 << 20;
@@ -66,7 +66,7 @@ impl LedgerOpenOptions {
     }
 
     /// The generation that is the ledger; others are removed.
-    pub(super) fn current(&self) -> Result<Generation, Error> {
+    pub(super) fn current(&self) -> Result<LedgerDatabaseInstance, Error> {
         let number = self.folder.generation()?;
         self.folder.remove_other_generations(number)?;
         let generation = self.open(number)?;
@@ -74,19 +74,19 @@ impl LedgerOpenOptions {
         Ok(generation)
     }
 
-    fn open(&self, number: u32) -> Result<Generation, Error> {
+    fn open(&self, number: u32) -> Result<LedgerDatabaseInstance, Error> {
         let path = self.folder.ledger(number);
         let database = Database::open_up_to_damage(&path, Ledger::COLUMNS, &self.memory)?;
         let on_fatal = Arc::clone(&self.on_fatal);
         let (writer, thread) =
             Writer::start(database.clone(), DatabaseKind::Ledger, move |error| on_fatal(error))?;
         let (thread, leftover) = (Mutex::new(Some(thread)), Leftover(AtomicBool::new(true), path));
-        Ok(Generation { number, database, writer, thread, leftover })
+        Ok(LedgerDatabaseInstance { number, database, writer, thread, leftover })
     }
 }
 
 /// One database of the ledger. It is removed when it is dropped, unless it is the ledger.
-pub(super) struct Generation {
+pub(super) struct LedgerDatabaseInstance {
     pub(super) number: u32,
     pub(super) database: Database,
     pub(super) writer: Handle,
@@ -95,7 +95,7 @@ pub(super) struct Generation {
     leftover: Leftover,
 }
 
-impl Generation {
+impl LedgerDatabaseInstance {
     /// It is not the ledger, or has ceased to be.
     fn retire(&self) {
         self.leftover.0.store(true, Ordering::SeqCst);
@@ -130,7 +130,7 @@ impl Drop for Leftover {
 /// A generation on its way. Dropped before `PartialReplacementLedger::install`, it is removed.
 pub struct PartialReplacementLedger {
     ledger: Ledger,
-    generation: Generation,
+    generation: LedgerDatabaseInstance,
     ops: WriteOps,
     /// The exchanges in `ops`, and their last rounds.
     fresh: HashMap<ExchangeId, VotingRound>,
@@ -182,7 +182,7 @@ impl PartialReplacementLedger {
         }
     }
 
-    pub async fn put_block(&mut self, verified: &VerifiedBlock) -> Result<(), Error> {
+    pub async fn put_block(&mut self, verified: &VerifiedEntryRecord) -> Result<(), Error> {
         put_block(&mut self.ops, &verified.block);
         put_nodes(&mut self.ops, &verified.nodes);
         self.write_if_large().await
@@ -271,7 +271,7 @@ impl PartialReplacementLedger {
 /// A generation that is whole and synced. Dropped before [`CompleteReplacementLedger::install`], it is removed.
 pub struct CompleteReplacementLedger {
     ledger: Ledger,
-    generation: Generation,
+    generation: LedgerDatabaseInstance,
     state: LedgerState,
     /// The ledger's last entry that was compared, or was there when this began.
     checked: AtomicU64,

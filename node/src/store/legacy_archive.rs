@@ -1,5 +1,5 @@
 //! The archive of version 0.1.0-2: verdicts of retired epochs, record by record. It is only read, until the
-//! [history store](super::History) has its content.
+//! [history store](super::PastEpochStore) has its content.
 
 use std::path::{Path, PathBuf};
 

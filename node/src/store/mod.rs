@@ -33,14 +33,14 @@
 //!   ([`Ledger::has_room`]).
 //! - Block cache and write buffers are bounded, whatever the size of the data ([`MemoryBudget`]).
 
-mod caching;
+mod block_cache_bypass;
 mod compact_mail_record;
 #[cfg(test)]
 mod compatibility;
+mod complete_proofs_watermark;
 mod data_dir;
 mod database;
 mod disk_reserve;
-mod erasure;
 mod error;
 mod history;
 mod id_pagination;
@@ -49,28 +49,31 @@ mod ledger_replacement;
 mod legacy_archive;
 pub mod metrics;
 mod options;
-mod provable_verdicts_watermark;
 mod revocations;
 mod search;
+mod secure_deletion;
 mod torn_writes;
 mod undo_ledger_entries;
 mod write_batch;
 mod writer;
 
-pub use caching::without_caching;
+pub use block_cache_bypass::without_caching;
 #[cfg(test)]
 pub(crate) use compact_mail_record::pack;
 pub use data_dir::{DataDir, DataDirOwner};
 pub use database::{ColumnFamilySpec, Database, KeyValue, KeyValueIterator, Order, ReadSnapshot};
-pub use disk_reserve::{DiskReserve, DiskSpace, WriteMode};
-pub use erasure::CompletedErasure;
+pub use disk_reserve::{DiskReserve, DiskSpace, LowDiskWritePolicy};
 pub use error::Error;
-pub use history::{AppendMode, EpochCompleteness, EpochState, History, LoggedEntry, StoredVerdictRecord};
+pub use history::{
+    ArchivedEpochMetadata, ArchivedLogEntry, EpochImportStatus, LogExtensionPolicy, PastEpochStore,
+    StoredVerdictRecord,
+};
 pub use id_pagination::IdPage;
 pub use ledger::{Ledger, LedgerReadView, Record, RetentionProgress, VerifiedVerdictSignature};
 pub use ledger_replacement::{CompleteReplacementLedger, LedgerOpenOptions, PartialReplacementLedger};
 pub use legacy_archive::LegacyArchive;
 pub use options::MemoryBudget;
+pub use secure_deletion::LastSecureDeletion;
 pub use write_batch::WriteOps;
 pub(crate) use writer::WriteBatchSink;
 pub use writer::{Durability, Handle, Writer};

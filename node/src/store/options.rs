@@ -12,7 +12,7 @@ const BUFFER_SHARES: usize = 12;
 
 /// Where a column has Bloom filters, which speed up lookups of absent keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Filters {
+pub(super) enum BloomFilterPolicy {
     None,
     Files,
     FilesAndMemtable,
@@ -37,7 +37,7 @@ impl MemoryBudget {
     }
 
     pub(super) fn database_options(&self) -> Options {
-        let mut options = self.column_options(Filters::Files);
+        let mut options = self.column_options(BloomFilterPolicy::Files);
         // Not shared: a manager only flushes the database that is being written. If others had used up its limit, that
         // one would flush after every write. Charged to the cache, so that one number bounds both.
         let (bytes, cache) = (self.bytes / BUFFER_SHARES, self.cache.clone());
@@ -48,11 +48,11 @@ impl MemoryBudget {
     }
 
     /// What is not set here keeps RocksDB's default: checksums are written and verified, and paranoid checks are on.
-    pub(super) fn column_options(&self, filters: Filters) -> Options {
+    pub(super) fn column_options(&self, filters: BloomFilterPolicy) -> Options {
         let mut blocks = BlockBasedOptions::default();
         blocks.set_block_cache(&self.cache);
         blocks.set_cache_index_and_filter_blocks(true);
-        if filters != Filters::None {
+        if filters != BloomFilterPolicy::None {
             blocks.set_bloom_filter(10.0, false);
         }
         // Partitioned, so that only the parts in use are cached. Whole indexes and filters would outgrow the cache.
@@ -69,7 +69,7 @@ impl MemoryBudget {
         options.set_write_buffer_size(8 << 20);
         // Memtables are charged by whole blocks. At the default of 1 MiB, almost empty columns would use up the limit.
         options.set_arena_block_size(64 << 10);
-        if filters == Filters::FilesAndMemtable {
+        if filters == BloomFilterPolicy::FilesAndMemtable {
             options.set_memtable_whole_key_filtering(true);
             options.set_memtable_prefix_bloom_ratio(0.005);
         }

@@ -5,7 +5,7 @@ use fairpost_proto::verdict_leaf::VotingRound;
 
 use super::ledger::records::of_round;
 use super::{Error, Ledger};
-use crate::ledger::{DecidedMailRecord, LedgerState, VerdictBlock};
+use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState};
 
 impl Ledger {
     /// The exchange as this round had it.
@@ -32,7 +32,7 @@ impl Ledger {
 
     /// Sequence of the first entry of which `reached` is true, where it stays true from some entry on; one above the last if
     /// there is none. Looks at as many entries as their number has bits.
-    pub fn first_entry(&self, reached: impl Fn(&VerdictBlock) -> bool) -> Result<u64, Error> {
+    pub fn first_entry(&self, reached: impl Fn(&AppliedEntryRecord) -> bool) -> Result<u64, Error> {
         let (mut from, mut to) = (1, self.state().sequence.saturating_add(1));
         while from < to {
             let middle = from.midpoint(to);

@@ -58,7 +58,7 @@ const FIRST: u8 = 2;
 const LAST: u8 = 4;
 
 /// What each record of a database begins with.
-pub(super) type RecordMarker = [u8; 16];
+pub(super) type WalRecordMarker = [u8; 16];
 
 /// The file in a database's folder that has its stamp.
 pub(super) const STAMP: &str = "stamp.json";
@@ -66,13 +66,13 @@ pub(super) const STAMP: &str = "stamp.json";
 const STAMP_AT: usize = HEADER + 8 + 4 + 2;
 
 /// The stamp of the database at `path`, if it has one that can be read.
-pub(super) fn stamp(path: &Path) -> Result<Option<RecordMarker>, Error> {
+pub(super) fn stamp(path: &Path) -> Result<Option<WalRecordMarker>, Error> {
     Ok(read_file(&path.join(STAMP))?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
 }
 
 /// Gives the database at `path` a stamp: when it is open, and before anything is written.
-pub(super) fn make_stamp(path: &Path) -> Result<RecordMarker, Error> {
-    let stamp: RecordMarker = rand::random();
+pub(super) fn make_stamp(path: &Path) -> Result<WalRecordMarker, Error> {
+    let stamp: WalRecordMarker = rand::random();
     write_file(path, STAMP, &stamp)?;
     Ok(stamp)
 }
@@ -102,7 +102,7 @@ fn read(log: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// Where records are missing in the logs of the database at `path`, and others begin behind them; none if there is no such place.
-pub(super) fn hole(path: &Path, stamp: Option<RecordMarker>) -> io::Result<Option<String>> {
+pub(super) fn hole(path: &Path, stamp: Option<WalRecordMarker>) -> io::Result<Option<String>> {
     for path in logs(path)? {
         let log = read(&path)?;
         let (end, _) = ends(&log);
@@ -136,7 +136,7 @@ pub(super) fn mark(path: &Path) -> io::Result<()> {
 }
 
 /// Cuts a torn record off the newest log of the database at `path`; whether there was one.
-pub(super) fn cut(path: &Path, stamp: Option<RecordMarker>) -> io::Result<bool> {
+pub(super) fn cut(path: &Path, stamp: Option<WalRecordMarker>) -> io::Result<bool> {
     let Some(newest) = logs(path)?.pop() else { return Ok(false) };
     let log = fs::read(&newest)?;
     let Some(begin) = torn(&log, stamp) else { return Ok(false) };
@@ -152,7 +152,7 @@ pub(super) fn cut(path: &Path, stamp: Option<RecordMarker>) -> io::Result<bool> 
 }
 
 /// Where the last record begins, if it is torn.
-fn torn(log: &[u8], stamp: Option<RecordMarker>) -> Option<usize> {
+fn torn(log: &[u8], stamp: Option<WalRecordMarker>) -> Option<usize> {
     let (mut begin, mut next) = (0, 0);
     while let Some((kind, end)) = fragment(log, next) {
         next = end;
@@ -169,7 +169,7 @@ fn torn(log: &[u8], stamp: Option<RecordMarker>) -> Option<usize> {
 }
 
 /// Whether another record begins behind the one at this place: anywhere, since the length that leads to the next one may be what is damaged.
-fn is_followed(log: &[u8], record: usize, stamp: Option<RecordMarker>) -> bool {
+fn is_followed(log: &[u8], record: usize, stamp: Option<WalRecordMarker>) -> bool {
     let Some(stamp) = stamp else {
         return (record + 1..log.len()).any(|place| matches!(fragment(log, place), Some((WHOLE | FIRST, _))));
     };

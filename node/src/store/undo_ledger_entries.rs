@@ -1,4 +1,4 @@
-//! Undoes the ledger's last entries when a fork is truncated ([`crate::recovery::fork`]).
+//! Undoes the ledger's last entries when a fork is truncated ([`crate::recovery::log_fork`]).
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,9 @@ use fairpost_proto::verdict_leaf::VotingRound;
 use super::ledger::records::{
     BLOCKS, DROPPED, EARLIER, EXCHANGES, MEMBERSHIP, META, POSITION, STATE, TAKEN, VOUCHERS, state_at,
 };
-use super::{Durability, Error, Ledger, Order, WriteOps, provable_verdicts_watermark, revocations};
-use crate::consensus::log_reset_numbering::PositionAfterLogReset;
-use crate::ledger::VerdictBlock;
+use super::{Durability, Error, Ledger, Order, WriteOps, complete_proofs_watermark, revocations};
+use crate::consensus::log_reset_term_encoding::PositionAfterLogReset;
+use crate::ledger::AppliedEntryRecord;
 
 impl Ledger {
     /// Undoes all entries after `to`, and says that Raft's log was applied as far as `position`: together or not at all, and synced. Tokens stay,
@@ -46,7 +46,7 @@ impl Ledger {
         let state = state_at(database, to)?;
         let mut undone: BTreeMap<ExchangeId, VotingRound> = BTreeMap::new();
         for sequence in to.saturating_add(1)..=self.state().sequence {
-            let VerdictBlock { leaves, revocations, .. } = block(sequence)?;
+            let AppliedEntryRecord { leaves, revocations, .. } = block(sequence)?;
             ops.delete(BLOCKS, sequence.to_be_bytes());
             for revocation in revocations {
                 if let Some(key) = revocations::key(&revocation) {
@@ -78,8 +78,8 @@ impl Ledger {
         }
         ops.put(META, STATE, state.to_bytes()).put(META, POSITION, position);
         let next = to.saturating_add(1);
-        if provable_verdicts_watermark::from(database)? > next {
-            provable_verdicts_watermark::put(&mut ops, next, &state.history);
+        if complete_proofs_watermark::from(database)? > next {
+            complete_proofs_watermark::put(&mut ops, next, &state.history);
         }
         for (key, most) in [(DROPPED, next), (TAKEN, to)] {
             let held = database.get(META, key)?.and_then(|bytes| bytes.try_into().ok());

@@ -8,8 +8,8 @@ use tokio::sync::Mutex;
 
 use super::cluster_health::{Report, StatusQuery, StatusResponse};
 use super::local_status::LocalStatus;
-use super::members::{self, Members};
-use super::verdict_counts;
+use super::mail_outcome_counts;
+use super::member_status_polling::{self, MemberStatusCache};
 use crate::host::clock;
 use crate::telemetry::health::Check;
 
@@ -62,12 +62,12 @@ pub struct RunningState {
     pub(super) own: LocalStatus,
     pub(super) view: Arc<View>,
     index: u16,
-    pub(super) verdicts: verdict_counts::Handle,
-    members: Mutex<Members>,
+    pub(super) verdicts: mail_outcome_counts::Handle,
+    members: Mutex<MemberStatusCache>,
 }
 
 impl RunningState {
-    pub fn new(index: u16, own: LocalStatus, verdicts: verdict_counts::Handle) -> Self {
+    pub fn new(index: u16, own: LocalStatus, verdicts: mail_outcome_counts::Handle) -> Self {
         let view = Arc::clone(&own.contact.view);
         Self { own, view, index, verdicts, members: Mutex::default() }
     }
@@ -96,7 +96,7 @@ impl RunningState {
             async move {
                 match own {
                     Some(own) => own,
-                    None => members::ask(peers.admin(member), patience).await,
+                    None => member_status_polling::ask(peers.admin(member), patience).await,
                 }
             }
         };

@@ -25,7 +25,7 @@ pub struct LocalStatus {
     pub tls: TlsFile,
     pub data: PathBuf,
     pub history: crate::history_replication::Handle,
-    pub succession: std::sync::Arc<crate::reconfiguration::next_epoch::SharedEpochState>,
+    pub succession: std::sync::Arc<crate::reconfiguration::next_epoch::StateSharedAcrossEpochs>,
     pub hand_over: EpochHandover,
     /// Of which alarms operators know.
     pub acknowledgements: Acknowledgements,
@@ -37,7 +37,7 @@ impl LocalStatus {
         let before = self.history.state(self.contact.view.epoch().checked_sub(1)?);
         self.hand_over
             .last_deadline_before()
-            .filter(|_| before.completeness != crate::store::EpochCompleteness::Complete)
+            .filter(|_| before.completeness != crate::store::EpochImportStatus::Complete)
     }
 
     pub fn status(&self) -> Result<NodeStatus, signing::Error> {

@@ -16,22 +16,22 @@
 //! # Guarantees
 //!
 //! It is read-only and reveals no secret: GET and HEAD only (`routes`). Connections are few and short, with one request
-//! each (`listener`). Members are polled only while somebody views the page (`members`).
+//! each (`listener`). Members are polled only while somebody views the page (`member_status_polling`).
 //!
 //! Each component defines its own metrics.
 
-pub(crate) mod acknowledgements;
+pub(crate) mod alarm_acknowledgements;
 pub mod cluster_health;
 pub mod health;
 mod lifecycle;
 mod listener;
 mod local_status;
-mod members;
-mod page;
+mod mail_outcome_counts;
+mod member_status_polling;
 mod recorder;
 mod routes;
 pub mod sampled_gauges;
-mod verdict_counts;
+mod status_page;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -41,11 +41,11 @@ use arc_swap::ArcSwap;
 use metrics_exporter_prometheus::BuildError;
 use tokio::net::TcpListener;
 
-pub use acknowledgements::Acknowledgements;
+pub use alarm_acknowledgements::Acknowledgements;
 pub use lifecycle::{Lifecycle, RunningState};
 pub use local_status::LocalStatus;
+pub use mail_outcome_counts::{Handle as Verdicts, Service as CountVerdicts};
 pub use recorder::{Exporter, Gauges};
-pub use verdict_counts::{Handle as Verdicts, Service as CountVerdicts};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -3,8 +3,8 @@
 //! # Guarantees
 //!
 //! On loopback, a request must name a loopback address or `localhost` ([`host`]), which prevents DNS rebinding. The
-//! status page loads no external resource, cannot be framed, and sends no data elsewhere ([`page::Document::policy`]).
-//! Nothing is cached.
+//! status page loads no external resource, cannot be framed, and sends no data elsewhere
+//! ([`status_page::Document::policy`]). Nothing is cached.
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -19,8 +19,8 @@ use serde::Serialize;
 use tower::ServiceExt as _;
 
 use super::cluster_health::{self, MemberStatus};
-use super::verdict_counts::Counts;
-use super::{Handle, Lifecycle, page};
+use super::mail_outcome_counts::Counts;
+use super::{Handle, Lifecycle, status_page};
 use crate::host::clock;
 use crate::telemetry::health::Check;
 
@@ -183,7 +183,7 @@ struct Kinds {
 }
 
 impl From<Counts> for Kinds {
-    /// In the order of [`super::verdict_counts::KINDS`].
+    /// In the order of [`super::mail_outcome_counts::KINDS`].
     fn from([released, refused, withdrawn, expired]: Counts) -> Self {
         Self { released, refused, withdrawn, expired }
     }
@@ -231,7 +231,7 @@ async fn status_page(State(node): State<Handle>) -> Response<Body> {
         _ => (None, None, None),
     };
     let options = &node.0.options;
-    let document = page::Document {
+    let document = status_page::Document {
         node: &options.name,
         stage: life.word(),
         not_ready: not_ready.as_deref(),
@@ -243,7 +243,7 @@ async fn status_page(State(node): State<Handle>) -> Response<Body> {
         made: clock::now(),
     };
     let mut response = respond(StatusCode::OK, HTML, document.to_string());
-    if let Ok(policy) = HeaderValue::from_str(page::Document::policy()) {
+    if let Ok(policy) = HeaderValue::from_str(status_page::Document::policy()) {
         response.headers_mut().insert(CONTENT_SECURITY_POLICY, policy);
     }
     response

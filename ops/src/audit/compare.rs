@@ -8,7 +8,7 @@ use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
 use super::log_reader::AuditedEntry;
-use super::vote_equivocation::{Votes, holds};
+use super::vote_equivocation::{ConflictingVoteDetector, holds};
 
 /// How many places where logs part are shown.
 const SHOWN: usize = 20;
@@ -21,12 +21,12 @@ pub struct LogDivergence {
     /// Index of the first leaf that differs, as far as both have one.
     pub index: Option<u64>,
     /// Who has what.
-    pub groups: Vec<MatchingLogs>,
+    pub groups: Vec<AgreeingLogGroup>,
 }
 
 /// Logs that agree with each other at a divergence.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct MatchingLogs {
+pub struct AgreeingLogGroup {
     pub logs: Vec<String>,
     /// The size after that entry.
     pub size: u64,
@@ -101,19 +101,19 @@ pub(super) struct LogComparison {
     pub(super) apart: Vec<String>,
 }
 
-pub(super) struct Comparison<'t> {
+pub(super) struct LogComparator<'t> {
     trust: &'t Trust,
     /// How many groups there were at the last entry that several logs had.
     groups: usize,
     compared: LogComparison,
     /// What logs go on from that begin later than others, until one of those comes there.
     later: Vec<(String, AuditedEntry)>,
-    votes: Votes<'t>,
+    votes: ConflictingVoteDetector<'t>,
     /// Of the epoch.
     quorum: usize,
 }
 
-impl<'t> Comparison<'t> {
+impl<'t> LogComparator<'t> {
     pub(super) fn new(trust: &'t Trust, epoch: u32) -> Self {
         Self {
             trust,
@@ -125,7 +125,7 @@ impl<'t> Comparison<'t> {
                 apart: Vec::new(),
             },
             later: Vec::new(),
-            votes: Votes::new(trust),
+            votes: ConflictingVoteDetector::new(trust),
             quorum: trust.view_of(epoch).unwrap_or(trust.view()).quorum().q(),
         }
     }
@@ -207,7 +207,7 @@ impl<'t> Comparison<'t> {
                 .collect();
             signers.sort_unstable();
             signers.dedup();
-            Some(MatchingLogs {
+            Some(AgreeingLogGroup {
                 logs: group.iter().map(|(name, _)| (*name).to_owned()).collect(),
                 size: entry.log_size,
                 root: entry.log_root.to_string(),

@@ -17,14 +17,14 @@ use super::AuditInput;
 use crate::backup::verdict_records;
 
 #[derive(Default)]
-pub(super) struct VerdictIndex {
+pub(super) struct SignedOutcomeIndex {
     /// Exchanges with a token.
     verdicts: HashMap<ExchangeId, Verdict>,
     /// Exchanges with tokens for two verdicts, as some file says.
     twice: HashSet<ExchangeId>,
 }
 
-impl VerdictIndex {
+impl SignedOutcomeIndex {
     /// Notes that some file has a token for this leaf.
     pub(super) fn add(&mut self, leaf: &Leaf) {
         if *self.verdicts.entry(leaf.exchange).or_insert(leaf.verdict) != leaf.verdict {

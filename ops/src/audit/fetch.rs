@@ -114,11 +114,11 @@ pub struct FetchedLogs {
     /// Current members that say that they have no copy.
     pub not_held_by: Vec<String>,
     /// What the members say of it, if it has ended.
-    pub(super) past: Option<PastEpoch>,
+    pub(super) past: Option<PastEpochLogExtent>,
 }
 
 #[derive(Debug)]
-pub(super) struct PastEpoch {
+pub(super) struct PastEpochLogExtent {
     pub(super) final_size: Option<u64>,
     /// Whether all copies are of a backup that ends before the epoch did.
     pub(super) is_partial: bool,
@@ -219,7 +219,10 @@ async fn fetch_past(
             None => fetched.not_held_by.push(node),
         }
     }
-    Ok(FetchedLogs { past: Some(PastEpoch { final_size: holders.final_size(epoch), is_partial }), ..fetched })
+    Ok(FetchedLogs {
+        past: Some(PastEpochLogExtent { final_size: holders.final_size(epoch), is_partial }),
+        ..fetched
+    })
 }
 
 /// Fetches these copies of one epoch into the folder, all at once. A log that is there already is taken as it is.

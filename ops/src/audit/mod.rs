@@ -52,15 +52,15 @@ use fairpost_proto::misconduct::Misconduct;
 use fairpost_proto::trust::Trust;
 use rand::rngs::OsRng;
 
-pub use compare::{LogDivergence, MatchingLogs, ProvenMisconduct};
+pub use compare::{AgreeingLogGroup, LogDivergence, ProvenMisconduct};
 pub use fetch::{FetchedLogs, LogDirectory, fetch};
 pub use render::table;
-pub use report::{AuditResult, AuditedEpoch, AuditedLog, AuditedRecords, MissingLog, Report};
+pub use report::{AuditResult, AuditedEpoch, AuditedLog, AuditedOutcomeRecords, MissingLog, Report};
 
 use crate::backup::verdict_records;
 use crate::evidence::IncompleteEpoch;
-use compare::{Comparison, LogComparison};
-use conflicting_verdicts::VerdictIndex;
+use compare::{LogComparator, LogComparison};
+use conflicting_verdicts::SignedOutcomeIndex;
 use log_reader::LogReader;
 
 /// A log to audit, or a file of verdict records.
@@ -140,7 +140,7 @@ fn audit_epochs(
     mut gaps: Vec<IncompleteEpoch>,
     progress: &dyn Fn(u64),
 ) -> Result<Report, Error> {
-    let (mut decided, mut audited, mut convicted) = (VerdictIndex::default(), Vec::new(), Vec::new());
+    let (mut decided, mut audited, mut convicted) = (SignedOutcomeIndex::default(), Vec::new(), Vec::new());
     for fetched in epochs {
         let (record_files, log_files): (Vec<_>, Vec<_>) =
             fetched.sources.iter().partition(|source| verdict_records::is_named_so(&source.path));
@@ -162,7 +162,7 @@ fn compare_logs(
     trust: &Trust,
     epoch: u32,
     sources: &[&AuditInput],
-    decided: &mut VerdictIndex,
+    decided: &mut SignedOutcomeIndex,
     progress: &dyn Fn(u64),
 ) -> Result<(Vec<AuditedLog>, LogComparison), Error> {
     let mut tokens = PendingSignatures::new(trust.cluster(), trust.public_key());
@@ -170,7 +170,7 @@ fn compare_logs(
     for (place, source) in sources.iter().enumerate() {
         logs.push(LogReader::open(source, trust, place)?);
     }
-    let mut comparison = Comparison::new(trust, epoch);
+    let mut comparison = LogComparator::new(trust, epoch);
     comparison.begin(logs.iter().filter_map(LogReader::beginning).collect());
     for log in &mut logs {
         log.advance(&mut tokens)?;
@@ -196,8 +196,8 @@ fn compare_logs(
 fn verify_records(
     trust: &Trust,
     source: &AuditInput,
-    decided: &mut VerdictIndex,
-) -> Result<AuditedRecords, Error> {
+    decided: &mut SignedOutcomeIndex,
+) -> Result<AuditedOutcomeRecords, Error> {
     let verified = verdict_records::verify(&source.path, trust, |record| decided.add(&record.leaf));
     let verdict_records::VerifiedRecords { records, replaces_log, problem } = verified.map_err(|error| {
         let cause = match error {
@@ -206,7 +206,7 @@ fn verify_records(
         };
         Error { path: source.path.clone(), source: cause }
     })?;
-    Ok(AuditedRecords { name: source.name.clone(), records, replaces_log, problem })
+    Ok(AuditedOutcomeRecords { name: source.name.clone(), records, replaces_log, problem })
 }
 
 fn check(tokens: &mut PendingSignatures, logs: &mut [LogReader<'_>]) {

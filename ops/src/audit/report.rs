@@ -72,7 +72,7 @@ pub struct AuditedEpoch {
     pub compared_size: u64,
     pub logs: Vec<AuditedLog>,
     /// The verdict records beside them, or in their place.
-    pub records: Vec<AuditedRecords>,
+    pub records: Vec<AuditedOutcomeRecords>,
     /// Current members that have no copy of it to audit.
     pub not_held_by: Vec<String>,
     /// Nodes whose logs could not be had.
@@ -85,7 +85,7 @@ pub struct AuditedEpoch {
 
 /// One member's verdict records of an epoch.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct AuditedRecords {
+pub struct AuditedOutcomeRecords {
     /// The node, or the file.
     pub name: String,
     /// How many are valid, up to the first problem.
@@ -133,7 +133,7 @@ impl AuditedEpoch {
     pub(super) fn new(
         fetched: &FetchedLogs,
         mut logs: Vec<AuditedLog>,
-        records: Vec<AuditedRecords>,
+        records: Vec<AuditedOutcomeRecords>,
         compared: LogComparison,
     ) -> Self {
         let longest = logs.iter().map(AuditedLog::size).max().unwrap_or_default();

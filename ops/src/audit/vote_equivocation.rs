@@ -24,7 +24,7 @@ const ROOTS: usize = 16_384;
 const LEAVES: usize = 200_000;
 
 /// Votes that hold, by log.
-pub(super) struct Votes<'t> {
+pub(super) struct ConflictingVoteDetector<'t> {
     trust: &'t Trust,
     logs: BTreeMap<String, Log>,
     /// Who signed two roots for one size: one proof is enough.
@@ -55,7 +55,7 @@ pub(super) fn holds(trust: &Trust, vote: &Signed<Vote>) -> bool {
     member.is_some_and(|(_, member)| vote.verify(&member.identity).is_ok())
 }
 
-impl<'t> Votes<'t> {
+impl<'t> ConflictingVoteDetector<'t> {
     pub(super) fn new(trust: &'t Trust) -> Self {
         Self { trust, logs: BTreeMap::new(), two_roots: HashSet::new(), two_leaves: HashSet::new() }
     }

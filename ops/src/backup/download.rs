@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use fairpost_proto::cluster_view::Member;
 
-use super::coverage::LeafCoverage;
+use super::proof_coverage::OutcomeProofCoverage;
 use super::segments::{LogSegment, file_name, name, parts};
 use super::summary::EpochSize;
 use super::{Error, verdict_records};
@@ -38,7 +38,7 @@ pub(super) struct EpochFiles<'a> {
     parts: Vec<LogSegment>,
     records: Vec<PathBuf>,
     /// Of all parts, once they have been read.
-    coverage: Option<LeafCoverage>,
+    coverage: Option<OutcomeProofCoverage>,
     pub(super) new: Vec<DownloadedFile>,
 }
 
@@ -95,11 +95,11 @@ impl<'a> EpochFiles<'a> {
         Ok(amount)
     }
 
-    fn coverage(&mut self) -> Result<&LeafCoverage, Error> {
+    fn coverage(&mut self) -> Result<&OutcomeProofCoverage, Error> {
         let coverage = match self.coverage.take() {
             Some(coverage) => coverage,
             None => {
-                let mut coverage = LeafCoverage::new(0, self.quorum, now());
+                let mut coverage = OutcomeProofCoverage::new(0, self.quorum, now());
                 self.parts.iter().try_for_each(|part| coverage.add(part).map(drop))?;
                 coverage
             }
@@ -111,7 +111,7 @@ impl<'a> EpochFiles<'a> {
     /// first of these members that answers.
     pub(super) async fn continue_log(&mut self, members: &[&Member]) -> Result<(), Error> {
         let last = self.parts.iter().max_by_key(|part| part.header.size);
-        let mut coverage = LeafCoverage::new(last.map_or(0, LogSegment::from), self.quorum, now());
+        let mut coverage = OutcomeProofCoverage::new(last.map_or(0, LogSegment::from), self.quorum, now());
         last.map(|last| coverage.add(last)).transpose()?;
         let (node, part) = self.download(members, coverage.first_recent_lacking()).await?;
         if coverage.add(&part)? || self.parts.is_empty() {

@@ -24,8 +24,8 @@
 //! - A new backup has all epochs, or reports the missing ones (`a_new_backup_has_all_epochs`, `lost_epochs_are_named`).
 //! - Saving only adds files. An interrupted save resumes on the next run ([`BackupWriter`]).
 
-mod coverage;
 mod download;
+mod proof_coverage;
 mod render;
 mod restore;
 mod save;
@@ -49,7 +49,7 @@ pub(crate) use restore::take_folder;
 pub use restore::{RestoreSummary, restore};
 pub use save::{BackupWriter, SavedEpoch};
 pub use segments::{LogSegment, parts};
-pub use verify::{Epoch, Report, VerifiedFile, verify};
+pub use verify::{EpochBackupReport, Report, VerifiedFile, verify};
 
 /// Why a backup is not made or used.
 #[derive(Debug, thiserror::Error)]

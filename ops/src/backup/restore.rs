@@ -9,7 +9,8 @@ use fairpost_node::config::Config;
 use fairpost_node::history_replication::completeness;
 use fairpost_node::reconfiguration::joining::{self, JoinStage};
 use fairpost_node::store::{
-    AppendMode, DataDir, DataDirOwner, EpochCompleteness, History, LoggedEntry, MemoryBudget,
+    ArchivedLogEntry, DataDir, DataDirOwner, EpochImportStatus, LogExtensionPolicy, MemoryBudget,
+    PastEpochStore,
 };
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::evidence_log::{Entry, Record};
@@ -64,7 +65,7 @@ pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<R
         return Err(Error::Nothing { epoch });
     }
     let _stopped = take_folder(&newest, &trust)?;
-    let history = History::open(&first.data, &MemoryBudget::default())?;
+    let history = PastEpochStore::open(&first.data, &MemoryBudget::default())?;
     let (mut restored, mut epochs) = (RestoreSummary { exchanges: 0, open: 0, bytes: 0 }, BTreeMap::new());
     for (view, part) in &parts {
         restored.open += put_part(&history, view, part)?;
@@ -76,7 +77,7 @@ pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<R
     for (view, path) in &files {
         put_records(&history, view, path)?;
         if verdict_records::Reader::open(path)?.header.replaces_log {
-            epochs.insert(view.epoch(), EpochCompleteness::Complete);
+            epochs.insert(view.epoch(), EpochImportStatus::Complete);
         }
     }
     for (epoch, completeness) in epochs {
@@ -122,13 +123,13 @@ fn own_epoch(config: &Config) -> Result<(Trust, u32), Error> {
 }
 
 /// Returns how many of its leaves have no token.
-fn put_part(history: &History, view: &View, part: &LogSegment) -> Result<u64, Error> {
-    let (mut reader, append) = (part.open()?, AppendMode::From(&part.header.node));
+fn put_part(history: &PastEpochStore, view: &View, part: &LogSegment) -> Result<u64, Error> {
+    let (mut reader, append) = (part.open()?, LogExtensionPolicy::From(&part.header.node));
     put_skipped(history, view, part)?;
-    let (mut entries, mut size, mut open) = (Vec::<LoggedEntry>::new(), 0, 0);
+    let (mut entries, mut size, mut open) = (Vec::<ArchivedLogEntry>::new(), 0, 0);
     while let Some(record) = reader.next().map_err(|source| part.failed(source))? {
         match (record, entries.last_mut()) {
-            (Record::Entry(entry), _) => entries.push(LoggedEntry { entry, kept: Vec::new() }),
+            (Record::Entry(entry), _) => entries.push(ArchivedLogEntry { entry, kept: Vec::new() }),
             (Record::Kept(kept), Some(last)) => {
                 open += u64::from(kept.token.is_none());
                 last.kept.push(kept.into());
@@ -147,7 +148,7 @@ fn put_part(history: &History, view: &View, part: &LogSegment) -> Result<u64, Er
 
 /// A part begins with the entry of its first leaf, so entries that decided nothing may be missing before it. Without
 /// them it would not continue the stored log.
-fn put_skipped(history: &History, view: &View, part: &LogSegment) -> Result<(), Error> {
+fn put_skipped(history: &PastEpochStore, view: &View, part: &LogSegment) -> Result<(), Error> {
     let (epoch, state) = (view.epoch(), history.state(view.epoch()));
     let (log_size, log_root) = (part.from(), part.header.log.root());
     if (state.log_size, state.log_root()) != (log_size, log_root) {
@@ -155,15 +156,16 @@ fn put_skipped(history: &History, view: &View, part: &LogSegment) -> Result<(), 
     }
     let time = history.entry(epoch, state.sequence)?.map_or(Timestamp::EPOCH, |entry| entry.time);
     // The number is not signed, so it must not make the restore write without end.
-    let skipped = (state.sequence + 1..=part.header.sequence).take(MAX_SKIPPED).map(|sequence| LoggedEntry {
-        entry: Entry { sequence, time, log_size, log_root, leaves: Vec::new(), votes: Vec::new() },
-        kept: Vec::new(),
-    });
-    history.put_entries(view, AppendMode::From(&part.header.node), skipped.collect())?;
+    let skipped =
+        (state.sequence + 1..=part.header.sequence).take(MAX_SKIPPED).map(|sequence| ArchivedLogEntry {
+            entry: Entry { sequence, time, log_size, log_root, leaves: Vec::new(), votes: Vec::new() },
+            kept: Vec::new(),
+        });
+    history.put_entries(view, LogExtensionPolicy::From(&part.header.node), skipped.collect())?;
     Ok(())
 }
 
-fn put_records(history: &History, view: &View, path: &Path) -> Result<(), Error> {
+fn put_records(history: &PastEpochStore, view: &View, path: &Path) -> Result<(), Error> {
     let mut batch = Vec::new();
     verdict_records::read(path, |record| {
         batch.push(record);
@@ -189,7 +191,7 @@ mod tests {
         let log = bytes(&logs[0]["log"]);
         let mut reader = Reader::new(log.as_slice());
         let whole = reader.header().unwrap();
-        let history = History::open(folder.path(), &MemoryBudget::default()).unwrap();
+        let history = PastEpochStore::open(folder.path(), &MemoryBudget::default()).unwrap();
         for (until, size) in [(1, 4), (2, 4), (3, 6)] {
             let (sequence, log) = (reader.position().sequence, reader.position().log.clone());
             let mut writer = Writer::new(Vec::new());

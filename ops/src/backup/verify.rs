@@ -28,14 +28,14 @@ pub struct Report {
     /// The trusted cluster's id.
     pub cluster: String,
     /// The epochs of which it has anything.
-    pub epochs: Vec<Epoch>,
+    pub epochs: Vec<EpochBackupReport>,
     /// The epochs that are missing, or end early.
     pub incomplete_epochs: Vec<IncompleteEpoch>,
 }
 
 /// What there is of one epoch.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub struct Epoch {
+pub struct EpochBackupReport {
     pub epoch: u32,
     /// How many leaves of its log there are, from the first on.
     pub size: u64,
@@ -85,7 +85,7 @@ pub fn verify(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<Re
     let (mut epochs, mut gaps) = (Vec::new(), Vec::new());
     for number in numbers {
         let parts: Vec<&LogSegment> = parts.iter().filter(|part| part.header.epoch == number).collect();
-        let mut epoch = Epoch { epoch: number, ..Epoch::default() };
+        let mut epoch = EpochBackupReport { epoch: number, ..EpochBackupReport::default() };
         verify_log(&mut epoch, &parts, trust, progress)?;
         let mut replaces_log = false;
         for (_, path) in record_files.iter().filter(|(epoch, _)| *epoch == number) {
@@ -112,7 +112,7 @@ pub fn verify(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<Re
 
 /// Verifies the parts of one epoch, reading each once.
 fn verify_log(
-    epoch: &mut Epoch,
+    epoch: &mut EpochBackupReport,
     parts: &[&LogSegment],
     trust: &Trust,
     progress: Progress<'_>,
@@ -159,7 +159,7 @@ fn verify_log(
 
 /// Returns whether the records stand in for the log.
 fn verify_records(
-    epoch: &mut Epoch,
+    epoch: &mut EpochBackupReport,
     path: &Path,
     trust: &Trust,
     progress: Progress<'_>,

@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use fairpost_proto::cluster_view::View;
 
-use super::load::CompletedExchange;
+use super::load::CompletedTestMail;
 use super::report::{self, Report};
 use super::sampler::ServerSample;
 use super::{Options, crypto_throughput_limit, percentiles};
 
 /// What was measured during the timed part of a run.
-pub(super) struct TimedResults {
+pub(super) struct MeasurementWindowSamples {
     pub(super) started: Instant,
     pub(super) stopped: Instant,
     /// Each node when it started.
@@ -28,14 +28,14 @@ pub(super) struct TimedResults {
 /// All measurements of a run.
 pub(super) struct RunMeasurements {
     /// The exchanges that were answered while the clock ran.
-    pub(super) counted: Vec<CompletedExchange>,
+    pub(super) counted: Vec<CompletedTestMail>,
     /// How many were answered at all.
     pub(super) answered: usize,
     /// How many calls were made again.
     pub(super) again: u64,
-    pub(super) open_loop: Option<report::OpenLoop>,
-    pub(super) clock: TimedResults,
-    pub(super) checked: report::VerifiedCounts,
+    pub(super) open_loop: Option<report::OpenLoopLoadResult>,
+    pub(super) clock: MeasurementWindowSamples,
+    pub(super) checked: report::VerifiedProofCounts,
     /// Seconds for a synced write.
     pub(super) sync: f64,
     /// How many certificates the people have.
@@ -105,7 +105,7 @@ pub(super) fn report(
 }
 
 /// Exchanges in an entry: what the node that decided most has added to its log.
-fn batch(clock: &TimedResults) -> f64 {
+fn batch(clock: &MeasurementWindowSamples) -> f64 {
     let grown = clock.before.iter().zip(&clock.after).map(|(before, after)| {
         let entries = after.status.sequence.saturating_sub(before.status.sequence);
         (entries, after.status.evidence_log_size.saturating_sub(before.status.evidence_log_size))
@@ -125,7 +125,7 @@ fn node(before: &ServerSample, after: &ServerSample, rate: f64) -> report::Node 
     }
 }
 
-impl TimedResults {
+impl MeasurementWindowSamples {
     /// What all nodes measured while it ran.
     fn histograms(&self) -> percentiles::Histograms {
         let mut all = percentiles::Histograms::new();
@@ -154,7 +154,7 @@ pub(super) fn whole(size: f64) -> usize {
     (size.round() as usize).clamp(1, crypto_throughput_limit::MOST_TOKENS)
 }
 
-fn stages(clock: &TimedResults) -> Vec<report::StageLatency> {
+fn stages(clock: &MeasurementWindowSamples) -> Vec<report::StageLatency> {
     let durations = clock.histograms().into_iter().filter(|(name, histogram)| {
         let name = name.split('{').next().unwrap_or_default();
         name.ends_with("_seconds") && histogram.count > 0.0

@@ -43,7 +43,7 @@ use fairpost_proto::vote::Vote;
 use rand::rngs::OsRng;
 
 use super::aggregate::cores;
-use super::prepare::{PreparedExchange, random};
+use super::prepare::{PreparedTestMail, random};
 use super::report::{CriticalPathStep, OperationCost};
 use super::users::TestUsers;
 
@@ -206,7 +206,7 @@ impl<'a> CryptoBenchmark<'a> {
     pub(super) fn new(
         view: &'a View,
         people: &TestUsers,
-        prepared: &PreparedExchange,
+        prepared: &PreparedTestMail,
         now: Timestamp,
     ) -> Result<Self, Error> {
         let (_, recipient) = people.pair(prepared.number).ok_or(Error::Nothing)?;

@@ -23,7 +23,7 @@ use futures::future::try_join_all;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use super::prepare::{PreparedExchange, random};
+use super::prepare::{PreparedTestMail, random};
 use super::users::TestUsers;
 use crate::operator;
 
@@ -64,7 +64,7 @@ pub enum Error {
 }
 
 /// An exchange that was answered.
-pub(super) struct CompletedExchange {
+pub(super) struct CompletedTestMail {
     /// Its place among the exchanges that were prepared.
     pub(super) place: usize,
     /// When the last answer was there.
@@ -77,7 +77,7 @@ pub(super) struct CompletedExchange {
     pub(super) token: Vec<u8>,
 }
 
-impl CompletedExchange {
+impl CompletedTestMail {
     /// The token has come just now.
     fn new(place: usize, started: Instant, token: Vec<u8>) -> Self {
         let at = Instant::now();
@@ -98,7 +98,7 @@ pub(super) struct ServerConnections {
 
 /// Exchanges to be taken, each once, and when to stop.
 pub(super) struct WorkQueue<'a> {
-    exchanges: &'a [PreparedExchange],
+    exchanges: &'a [PreparedTestMail],
     next: Cell<usize>,
     /// Calls that were made again.
     pub(super) again: Cell<u64>,
@@ -110,7 +110,7 @@ pub(super) struct WorkQueue<'a> {
 }
 
 impl<'a> WorkQueue<'a> {
-    pub(super) fn new(exchanges: &'a [PreparedExchange]) -> Self {
+    pub(super) fn new(exchanges: &'a [PreparedTestMail]) -> Self {
         Self {
             exchanges,
             next: Cell::new(0),
@@ -132,7 +132,7 @@ impl<'a> WorkQueue<'a> {
         let _ = self.stop.subscribe().wait_for(|stop| *stop).await;
     }
 
-    fn take(&self) -> Option<(usize, &'a PreparedExchange)> {
+    fn take(&self) -> Option<(usize, &'a PreparedTestMail)> {
         if *self.stop.borrow() {
             return None;
         }
@@ -170,7 +170,7 @@ impl ServerConnections {
         work: &WorkQueue<'_>,
         clients: usize,
         proof: bool,
-    ) -> Result<Vec<CompletedExchange>, Error> {
+    ) -> Result<Vec<CompletedTestMail>, Error> {
         let done = try_join_all((0..clients).map(|client| self.client(people, work, client, proof))).await?;
         Ok(done.into_iter().flatten().collect())
     }
@@ -181,7 +181,7 @@ impl ServerConnections {
         work: &WorkQueue<'_>,
         client: usize,
         proof: bool,
-    ) -> Result<Vec<CompletedExchange>, Error> {
+    ) -> Result<Vec<CompletedTestMail>, Error> {
         let mut all = Vec::new();
         // Each client goes round the nodes, and they do not all begin with the same.
         let mut turn = client;
@@ -189,7 +189,7 @@ impl ServerConnections {
             let Some((sender, recipient)) = people.pair(exchange.number) else { break };
             let started = Instant::now();
             let token = self.redeem(work, recipient, exchange, &mut turn).await?;
-            let mut done = CompletedExchange::new(place, started, token);
+            let mut done = CompletedTestMail::new(place, started, token);
             if proof {
                 self.prove(work, sender, exchange, &mut done, &mut turn).await?;
             }
@@ -204,8 +204,8 @@ impl ServerConnections {
         &self,
         work: &WorkQueue<'_>,
         sender: &Identity,
-        exchange: &PreparedExchange,
-        done: &mut CompletedExchange,
+        exchange: &PreparedTestMail,
+        done: &mut CompletedTestMail,
         turn: &mut usize,
     ) -> Result<(), Error> {
         if self.proof(work, sender, exchange, turn).await?.token != done.token {
@@ -226,7 +226,7 @@ impl ServerConnections {
         &self,
         work: &WorkQueue<'_>,
         recipient: &Identity,
-        exchange: &PreparedExchange,
+        exchange: &PreparedTestMail,
         turn: &mut usize,
     ) -> Result<Vec<u8>, Error> {
         let ask = async |mut client: ExchangeClient<Channel>, request| client.redeem(request).await;
@@ -236,7 +236,7 @@ impl ServerConnections {
         self.token(*turn, exchange, answer)
     }
 
-    fn token(&self, turn: usize, exchange: &PreparedExchange, answer: Outcome) -> Result<Vec<u8>, Error> {
+    fn token(&self, turn: usize, exchange: &PreparedTestMail, answer: Outcome) -> Result<Vec<u8>, Error> {
         match answer.state() {
             State::Released => Ok(answer.token),
             other => Err(self.fault(
@@ -253,7 +253,7 @@ impl ServerConnections {
         &self,
         work: &WorkQueue<'_>,
         sender: &Identity,
-        exchange: &PreparedExchange,
+        exchange: &PreparedTestMail,
         turn: &mut usize,
     ) -> Result<ProofParts, Error> {
         let ask = async |mut client: ExchangeClient<Channel>, request| client.get_proof(request).await;
@@ -269,7 +269,7 @@ impl ServerConnections {
         &self,
         work: &WorkQueue<'_>,
         signer: &Identity,
-        exchange: &PreparedExchange,
+        exchange: &PreparedTestMail,
         method: Method,
         body: Digest,
         evidence: &[u8],
@@ -305,7 +305,7 @@ impl ServerConnections {
     fn request(
         &self,
         signer: &Identity,
-        exchange: &PreparedExchange,
+        exchange: &PreparedTestMail,
         method: Method,
         body: Digest,
         evidence: &[u8],
@@ -333,7 +333,7 @@ impl ServerConnections {
         node.clients.get(turn / self.nodes.len().max(1) % node.clients.len().max(1)).cloned()
     }
 
-    fn fault(&self, turn: usize, method: Method, exchange: &PreparedExchange, problem: String) -> Error {
+    fn fault(&self, turn: usize, method: Method, exchange: &PreparedTestMail, problem: String) -> Error {
         let node = self.node(turn).map(|node| node.name.clone()).unwrap_or_default();
         Error::Call { node, method, exchange: exchange.exchange, problem }
     }

@@ -42,10 +42,10 @@ use fairpost_proto::trust::Trust;
 use crate::cluster::{Cluster, OperatorKeyRejected};
 use crate::operator;
 use crate::status;
-use aggregate::{RunMeasurements, TimedResults};
-use load::{CompletedExchange, ServerConnections, WorkQueue};
+use aggregate::{MeasurementWindowSamples, RunMeasurements};
+use load::{CompletedTestMail, ServerConnections, WorkQueue};
 pub use percentiles::latency;
-use prepare::PreparedExchange;
+use prepare::PreparedTestMail;
 pub use render::table;
 pub use report::Report;
 use sampler::MetricsSampler;
@@ -169,14 +169,14 @@ pub fn run(options: &Options, cluster: &Cluster, progress: Progress) -> Result<R
 
 /// What became of exchanges that were prepared.
 struct Run {
-    exchanges: Vec<PreparedExchange>,
-    done: Vec<CompletedExchange>,
+    exchanges: Vec<PreparedTestMail>,
+    done: Vec<CompletedTestMail>,
     /// How many calls were made again.
     again: u64,
     /// When exchanges of an open loop failed, and whether they were shed.
     lost: Vec<(Instant, bool)>,
     began: Instant,
-    clock: TimedResults,
+    clock: MeasurementWindowSamples,
 }
 
 /// A bench that is set up.
@@ -225,8 +225,8 @@ impl<'a> CryptoBenchmark<'a> {
             return Err(crypto_throughput_limit::Error::Nothing.into());
         };
         bound.measure_tokens(aggregate::whole(clock.token_batch()))?;
-        let clock = TimedResults { stopped: self.last(&done, clock.stopped), ..clock };
-        let counted: Vec<CompletedExchange> =
+        let clock = MeasurementWindowSamples { stopped: self.last(&done, clock.stopped), ..clock };
+        let counted: Vec<CompletedTestMail> =
             done.into_iter().filter(|done| done.at >= clock.started && done.at <= clock.stopped).collect();
         if counted.is_empty() {
             return Err(no_result(self.options.until, clock.stopped - clock.started, exchanges.len()));
@@ -234,8 +234,11 @@ impl<'a> CryptoBenchmark<'a> {
         let (sync, certificates) = (crypto_throughput_limit::median(&syncs), self.people.certificates());
         lost.retain(|(at, _)| (clock.started..=clock.stopped).contains(at));
         let shed = lost.iter().filter(|(_, was_shed)| *was_shed).count();
-        let open_loop =
-            self.options.rate.map(|rate| report::OpenLoop { rate, shed, failed: lost.len() - shed });
+        let open_loop = self.options.rate.map(|rate| report::OpenLoopLoadResult {
+            rate,
+            shed,
+            failed: lost.len() - shed,
+        });
         let seen =
             RunMeasurements { counted, answered, again, open_loop, clock, checked, sync, certificates };
         Ok(aggregate::report(self.options, view, &seen, &bound))
@@ -271,7 +274,7 @@ impl<'a> CryptoBenchmark<'a> {
         Ok(())
     }
 
-    async fn prepare(&self, first: usize, count: usize) -> Result<Vec<PreparedExchange>, Error> {
+    async fn prepare(&self, first: usize, count: usize) -> Result<Vec<PreparedTestMail>, Error> {
         let (people, trust, progress) =
             (Arc::clone(&self.people), Arc::clone(&self.trust), Arc::clone(&self.progress));
         // Beside the runtime, which keeps connections alive meanwhile.
@@ -292,7 +295,7 @@ impl<'a> CryptoBenchmark<'a> {
         &self,
         nodes: &ServerConnections,
         watch: &MetricsSampler,
-        exchanges: Vec<PreparedExchange>,
+        exchanges: Vec<PreparedTestMail>,
     ) -> Result<Run, Error> {
         let (work, began) = (WorkQueue::new(&exchanges), Instant::now());
         let (people, clients, proof) = (&self.people, self.options.clients, self.options.proof);
@@ -337,7 +340,11 @@ impl<'a> CryptoBenchmark<'a> {
     }
 
     /// Starts the clock when the load is warm, and stops it and the load.
-    async fn watch(&self, watch: &MetricsSampler, work: &WorkQueue<'_>) -> Result<TimedResults, Error> {
+    async fn watch(
+        &self,
+        watch: &MetricsSampler,
+        work: &WorkQueue<'_>,
+    ) -> Result<MeasurementWindowSamples, Error> {
         let length = match self.options.until {
             StopCondition::Elapsed(length) => {
                 (self.progress)("warming up", 0, 0);
@@ -374,7 +381,7 @@ impl<'a> CryptoBenchmark<'a> {
         let busy = ticks.zip(cpu_usage::CpuTicks::now()).map(|(before, now)| now.busy_since(before, cores));
         let after = watch.look().await?;
         work.stop();
-        Ok(TimedResults {
+        Ok(MeasurementWindowSamples {
             started,
             stopped,
             before,
@@ -386,15 +393,19 @@ impl<'a> CryptoBenchmark<'a> {
     }
 
     /// When the clock stops: with the last answer, if a number of exchanges was asked for.
-    fn last(&self, done: &[CompletedExchange], stopped: Instant) -> Instant {
+    fn last(&self, done: &[CompletedTestMail], stopped: Instant) -> Instant {
         match self.options.until {
             StopCondition::Elapsed(_) => stopped,
             StopCondition::Answered(_) => done.iter().map(|done| done.at).max().unwrap_or(stopped),
         }
     }
 
-    async fn check(&self, nodes: &ServerConnections, runs: &[Run]) -> Result<report::VerifiedCounts, Error> {
-        let mut checked = report::VerifiedCounts::default();
+    async fn check(
+        &self,
+        nodes: &ServerConnections,
+        runs: &[Run],
+    ) -> Result<report::VerifiedProofCounts, Error> {
+        let mut checked = report::VerifiedProofCounts::default();
         for run in runs {
             (self.progress)("verifying tokens", 0, run.done.len());
             checked.tokens += verify::tokens(&self.trust, &run.exchanges, &run.done)?;

@@ -48,7 +48,7 @@ pub enum Error {
 }
 
 /// An exchange that is ready to be redeemed.
-pub(super) struct PreparedExchange {
+pub(super) struct PreparedTestMail {
     /// Its number, by which [`TestUsers::pair`] finds who signs.
     pub(super) number: usize,
     pub(super) exchange: ExchangeId,
@@ -70,10 +70,10 @@ pub(super) fn prepare(
     count: usize,
     now: Timestamp,
     done: &(dyn Fn(usize) + Sync),
-) -> Result<Vec<PreparedExchange>, Error> {
+) -> Result<Vec<PreparedTestMail>, Error> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let ready = AtomicUsize::new(0);
-    let work = |numbers: std::ops::Range<usize>| -> Result<Vec<PreparedExchange>, Error> {
+    let work = |numbers: std::ops::Range<usize>| -> Result<Vec<PreparedTestMail>, Error> {
         numbers
             .filter_map(|number| {
                 let made = one(people, trust, number, now).transpose()?;
@@ -100,7 +100,7 @@ fn one(
     trust: &Trust,
     number: usize,
     now: Timestamp,
-) -> Result<Option<PreparedExchange>, Error> {
+) -> Result<Option<PreparedTestMail>, Error> {
     let Some((sender, recipient)) = people.pair(number) else { return Ok(None) };
     let rules = trust.view().parameters();
     let lifetime = LIFETIME.clamp(rules.shortest_lifetime, rules.longest_lifetime);
@@ -126,7 +126,7 @@ fn one(
         (sender.sign(Nro { terms, sealed: Digest::new(random()) })?, None)
     };
     let nrr = recipient.sign(Nrr(MailReference::to(&nro)))?.bytes().to_vec();
-    Ok(Some(PreparedExchange {
+    Ok(Some(PreparedTestMail {
         number,
         exchange: nro.payload().terms.exchange(),
         redeem_body: request::body_digest(nro.bytes(), Some(&nrr)),

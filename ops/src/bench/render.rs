@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::report::{Latency, OpenLoop, Report};
+use super::report::{Latency, OpenLoopLoadResult, Report};
 
 /// The whole report as a text.
 pub fn table(report: &Report) -> String {
@@ -16,7 +16,7 @@ fn write(text: &mut String, report: &Report) -> std::fmt::Result {
     let Report { clients, seconds, exchanges, .. } = report;
     let (entry, tokens) = (report.batch, report.token_batch);
     match report.open_loop {
-        Some(OpenLoop { rate, shed, failed }) => {
+        Some(OpenLoopLoadResult { rate, shed, failed }) => {
             write!(text, "{rate} offered per second, {shed} shed, {failed} failed, ")?
         }
         None => write!(text, "{clients} clients, ")?,

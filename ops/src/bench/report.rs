@@ -16,7 +16,7 @@ pub struct Report {
     pub clients: usize,
     /// Only with `--rate`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub open_loop: Option<OpenLoop>,
+    pub open_loop: Option<OpenLoopLoadResult>,
     /// How long the clock ran.
     pub seconds: f64,
     /// Exchanges that were answered in full while the clock ran.
@@ -55,12 +55,12 @@ pub struct Report {
     /// not known.
     pub others_cpu: Option<f64>,
     /// What was looked at after the clock had stopped, and held.
-    pub checked: VerifiedCounts,
+    pub checked: VerifiedProofCounts,
 }
 
 /// What an open loop has offered, and lost while the clock ran.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub struct OpenLoop {
+pub struct OpenLoopLoadResult {
     /// Exchanges a second.
     pub rate: u32,
     /// Receipts that a node refused as overloaded.
@@ -170,7 +170,7 @@ pub struct Client {
 
 /// How many tokens and proofs were verified after the run.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub struct VerifiedCounts {
+pub struct VerifiedProofCounts {
     /// Tokens: all.
     pub tokens: usize,
     /// Proofs with the mails that they open.

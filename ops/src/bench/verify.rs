@@ -11,8 +11,8 @@ use fairpost_proto::verify::{self, ContentCheck};
 use fairpost_proto::vote::{self, QuorumCertificate};
 use rand::rngs::OsRng;
 
-use super::load::CompletedExchange;
-use super::prepare::PreparedExchange;
+use super::load::CompletedTestMail;
+use super::prepare::PreparedTestMail;
 
 /// How many tokens are verified together.
 const TOGETHER: usize = 128;
@@ -49,13 +49,13 @@ pub enum Error {
 /// Verifies the token of every exchange, on all processors; gives how many there were.
 pub(super) fn tokens(
     trust: &Trust,
-    exchanges: &[PreparedExchange],
-    done: &[CompletedExchange],
+    exchanges: &[PreparedTestMail],
+    done: &[CompletedTestMail],
 ) -> Result<usize, Error> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let part = done.len().div_ceil(threads).max(1);
     std::thread::scope(|scope| {
-        let work = |part: &[CompletedExchange]| {
+        let work = |part: &[CompletedTestMail]| {
             part.chunks(TOGETHER).try_for_each(|some| together(trust, exchanges, some))
         };
         let workers: Vec<_> = done.chunks(part).map(|part| scope.spawn(move || work(part))).collect();
@@ -65,7 +65,7 @@ pub(super) fn tokens(
 }
 
 /// Verifies them together, and each by itself only to find the wrong one.
-fn together(trust: &Trust, exchanges: &[PreparedExchange], done: &[CompletedExchange]) -> Result<(), Error> {
+fn together(trust: &Trust, exchanges: &[PreparedTestMail], done: &[CompletedTestMail]) -> Result<(), Error> {
     let mut signed = Vec::with_capacity(done.len());
     for done in done {
         let Some(prepared) = exchanges.get(done.place) else { continue };
@@ -88,7 +88,7 @@ fn together(trust: &Trust, exchanges: &[PreparedExchange], done: &[CompletedExch
 /// Has the judge look at a proof and the mail that it is about.
 pub(super) fn proof(
     trust: &Trust,
-    prepared: &PreparedExchange,
+    prepared: &PreparedTestMail,
     mail: &[u8],
     parts: ProofParts,
 ) -> Result<(), Error> {
@@ -126,8 +126,8 @@ mod tests {
     struct Paper {
         _folder: tempfile::TempDir,
         trust: Trust,
-        exchanges: Vec<PreparedExchange>,
-        done: Vec<CompletedExchange>,
+        exchanges: Vec<PreparedTestMail>,
+        done: Vec<CompletedTestMail>,
     }
 
     fn paper(count: usize) -> Paper {
@@ -147,7 +147,7 @@ mod tests {
         let exchanges = prepare(&people, &trust, 1, count, now, &|_| {}).unwrap();
         assert_eq!(exchanges.len(), count);
         let token = |exchange| sign(Message::released(trust.cluster(), exchange)).to_bytes().to_vec();
-        let done = exchanges.iter().enumerate().map(|(place, prepared)| CompletedExchange {
+        let done = exchanges.iter().enumerate().map(|(place, prepared)| CompletedTestMail {
             place,
             at: Instant::now(),
             redeem: Duration::ZERO,

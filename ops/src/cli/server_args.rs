@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use fairpost_ops::cluster::Cluster;
-use fairpost_ops::key_share::{AdminConnection, Error, LocalShare};
+use fairpost_ops::key_share::{AdminConnection, Error, LocalServerKeyShare};
 use fairpost_ops::{local_servers, member};
 
 use super::{ClusterFileArgs, ERROR, ExitError, TEMPORARY_FAILURE};
@@ -34,7 +34,9 @@ impl ServerArgs {
     /// The node, wherever it is: on its own machine its identity key is enough.
     pub(crate) fn door(&self) -> anyhow::Result<AdminConnection> {
         match &self.config {
-            Some(config) => Ok(LocalShare::open(&local_servers::newest(config)?, self.patience())?.door),
+            Some(config) => {
+                Ok(LocalServerKeyShare::open(&local_servers::newest(config)?, self.patience())?.door)
+            }
             None => self.far(),
         }
     }

@@ -7,16 +7,16 @@ use clap::Parser;
 use fairpost_ops::reconfiguration::ConfigEdit;
 
 use crate::RunCommand;
-use crate::commands::change::{PROPOSE_HELP, ProposeChangeArgs};
+use crate::commands::change::{PROPOSE_HELP, ReconfigurationArgs};
 
 /// Add or remove the CAs that the cluster trusts for user certificates.
 #[derive(Debug, Parser)]
-pub(crate) enum Authority {
+pub(crate) enum TrustedCaCommand {
     /// Propose trusting an additional CA.
     #[command(after_help = format!("Example:\n  fairpostctl authority add --cluster cluster.trust --operator ada.key next-ca.crt > cluster.change\n\n{PROPOSE_HELP}"))]
     Add {
         #[command(flatten)]
-        proposing: ProposeChangeArgs,
+        proposing: ReconfigurationArgs,
         /// The CA's certificate.
         certificate: PathBuf,
     },
@@ -24,13 +24,13 @@ pub(crate) enum Authority {
     #[command(after_help = format!("Example:\n  fairpostctl authority remove --cluster cluster.trust --operator ada.key old-ca.crt > cluster.change\n\n{PROPOSE_HELP}"))]
     Remove {
         #[command(flatten)]
-        proposing: ProposeChangeArgs,
+        proposing: ReconfigurationArgs,
         /// The CA's certificate.
         certificate: PathBuf,
     },
 }
 
-impl RunCommand for Authority {
+impl RunCommand for TrustedCaCommand {
     fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::Add { proposing, certificate } => proposing.propose(&ConfigEdit::AddAuthority(certificate)),

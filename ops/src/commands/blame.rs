@@ -15,7 +15,7 @@ use crate::cli::{ClusterArgs, DEGRADED, ExitError, OutputArgs, TEMPORARY_FAILURE
 
 /// List, export and clear accusations of Byzantine behaviour.
 #[derive(Debug, Parser)]
-pub(crate) enum Blame {
+pub(crate) enum MisbehaviorCommand {
     /// List the accusations that each member has recorded.
     #[command(after_help = "Example:\n  fairpostctl blame list --dir demo\n\n\
         Exit codes: 0 no member is blamed, 1 error, 2 a member is blamed, or some servers did not answer, 64 wrong \
@@ -53,7 +53,7 @@ pub(crate) enum Blame {
     },
 }
 
-impl RunCommand for Blame {
+impl RunCommand for MisbehaviorCommand {
     fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::List { cluster, output } => {

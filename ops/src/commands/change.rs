@@ -9,7 +9,9 @@ use anyhow::anyhow;
 use clap::{Args, Parser};
 use fairpost_node::keys::non_secret_file;
 use fairpost_ops::operator::{self, Operator};
-use fairpost_ops::reconfiguration::{self, ApplyError, ConfigEdit, Options, Plan, Summary, Thresholds};
+use fairpost_ops::reconfiguration::{
+    self, ApplyError, ConfigEdit, FaultAndApprovalThresholds, Options, Plan, Summary,
+};
 use fairpost_ops::{cluster, evidence, settings};
 use fairpost_proto::armor;
 use fairpost_proto::config_change::ApprovedChange;
@@ -24,7 +26,7 @@ use crate::cli::{
 /// Reconfigure the cluster: its members, parameters or key shares. The cluster keeps its key and id, and all proofs
 /// remain valid.
 #[derive(Debug, Parser)]
-pub(crate) enum Change {
+pub(crate) enum ReconfigurationCommand {
     /// Write an unapproved change file, which describes a reconfiguration, to standard output.
     #[command(
         after_help = "Example:\n  fairpostctl change new --cluster cluster.trust --card n1-next.card --card \
@@ -139,7 +141,7 @@ pub(crate) enum Change {
 
 /// Options shared by all subcommands that propose a change.
 #[derive(Debug, Args)]
-pub(crate) struct ProposeChangeArgs {
+pub(crate) struct ReconfigurationArgs {
     #[command(flatten)]
     files: ClusterFileArgs,
     /// Number of Byzantine servers to tolerate after the change [default: unchanged, or the maximum if the cluster size
@@ -159,13 +161,13 @@ pub(crate) const PROPOSE_HELP: &str = "This only writes the proposed reconfigura
     Operators approve it with `fairpostctl change approve`, and `fairpostctl change apply` carries it out while the \
     cluster stays available.";
 
-impl ProposeChangeArgs {
+impl ReconfigurationArgs {
     /// Writes the change that differs so.
     pub(crate) fn propose(&self, edit: &ConfigEdit) -> anyhow::Result<ExitCode> {
         let files = self.files.or_exported();
         let (trust, operator) = (files.newest_trust()?, Operator::open(&files.operator()?)?);
         let until = operator::now().plus(Span::from_seconds(self.days * 86_400));
-        let numbers = Thresholds { faults: self.faults, agreeing: self.agreeing };
+        let numbers = FaultAndApprovalThresholds { faults: self.faults, agreeing: self.agreeing };
         let made = block_on(Box::pin(reconfiguration::edit(&trust, &operator, edit, numbers, until)))?;
         let made = made.map_err(failure)?;
         let _ = write!(io::stderr(), "{}", Summary::new(&made, &trust)?.table());
@@ -185,7 +187,7 @@ fn failure(error: reconfiguration::Error) -> anyhow::Error {
     ExitError::new(code, error).into()
 }
 
-impl RunCommand for Change {
+impl RunCommand for ReconfigurationCommand {
     fn run(self) -> anyhow::Result<ExitCode> {
         print(&match self {
             Self::New { files, cards, faults, operators, agreeing, anchors, loss, days } => {

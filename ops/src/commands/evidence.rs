@@ -14,7 +14,7 @@ use crate::cli::{ClusterArgs, DEGRADED, ExitError, INVALID, OutputArgs, Progress
 
 /// Export a server's evidence log, or verify an exported one.
 #[derive(Debug, Parser)]
-pub(crate) enum Evidence {
+pub(crate) enum EvidenceLogCommand {
     /// Export a server's evidence log to a file. It contains statements signed by users: treat it as personal data.
     #[command(
         after_help = "Example:\n  fairpostctl evidence export --dir demo --node n2 --out n2.evidence\n\n\
@@ -56,7 +56,7 @@ pub(crate) enum Evidence {
     },
 }
 
-impl RunCommand for Evidence {
+impl RunCommand for EvidenceLogCommand {
     fn run(self) -> anyhow::Result<ExitCode> {
         let bar = ProgressBar::default();
         match self {

@@ -13,7 +13,7 @@ use crate::cli::{ClusterArgs, ERROR, ExitError, OutputArgs, TEMPORARY_FAILURE, U
 
 /// List or inspect exchanges (an exchange is one certified mail).
 #[derive(Debug, Parser)]
-pub(crate) enum Exchange {
+pub(crate) enum InspectMailsCommand {
     /// Show every member's record of one exchange, from any epoch.
     #[command(after_help = "Example:\n  fairpostctl exchange show --dir demo 3b0c…e1\n\n\
         Exit codes: 0 all that answered agree, 1 error or not found, 2 servers disagree or do not answer, or an \
@@ -45,7 +45,7 @@ pub(crate) enum Exchange {
         undecided: bool,
         /// Only exchanges with this verdict.
         #[arg(long, value_enum)]
-        verdict: Option<VerdictName>,
+        verdict: Option<MailOutcomeArg>,
         /// Only exchanges logged at or after this time: 2026-06-01, 2026-06-01T12:00:00Z, or an age such as 90s, 30m,
         /// 2h, 3d.
         #[arg(long, value_name = "TIME", value_parser = parse_time)]
@@ -66,7 +66,7 @@ pub(crate) enum Exchange {
 
 /// A verdict on the command line.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-pub(crate) enum VerdictName {
+pub(crate) enum MailOutcomeArg {
     /// The receipt was recorded in time.
     Released,
     /// The sender withdrew the mail.
@@ -81,7 +81,7 @@ pub(crate) enum VerdictName {
 #[derive(Clone, Debug)]
 pub(crate) struct Cursor(Vec<u8>);
 
-impl RunCommand for Exchange {
+impl RunCommand for InspectMailsCommand {
     fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::Show { cluster, exchange, addresses, output } => {
@@ -123,13 +123,13 @@ impl RunCommand for Exchange {
     }
 }
 
-impl From<VerdictName> for Verdict {
-    fn from(name: VerdictName) -> Self {
+impl From<MailOutcomeArg> for Verdict {
+    fn from(name: MailOutcomeArg) -> Self {
         match name {
-            VerdictName::Released => Self::Released,
-            VerdictName::Withdrawn => Self::Withdrawn,
-            VerdictName::Refused => Self::Refused,
-            VerdictName::Expired => Self::Expired,
+            MailOutcomeArg::Released => Self::Released,
+            MailOutcomeArg::Withdrawn => Self::Withdrawn,
+            MailOutcomeArg::Refused => Self::Refused,
+            MailOutcomeArg::Expired => Self::Expired,
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::RunCommand;
 use crate::cli::{
     ClusterFileArgs, ERROR, ExitError, INVALID, OutputArgs, TEMPORARY_FAILURE, USAGE, block_on, print,
 };
-use crate::commands::change::{PROPOSE_HELP, ProposeChangeArgs};
+use crate::commands::change::{PROPOSE_HELP, ReconfigurationArgs};
 
 /// How long one node may take for an answer.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -36,7 +36,7 @@ pub(crate) enum Key {
     )]
     Ceremony {
         #[command(flatten)]
-        about: ProposalArgs,
+        about: ClusterProposalArgs,
         /// Where to write the trust file [default: cluster.trust in --dir].
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
@@ -69,13 +69,13 @@ pub(crate) enum Key {
     #[command(after_help = format!("Example:\n  fairpostctl key refresh --cluster cluster.trust --operator ada.key > cluster.change\n\n{PROPOSE_HELP}"))]
     Refresh {
         #[command(flatten)]
-        proposing: ProposeChangeArgs,
+        proposing: ReconfigurationArgs,
     },
 }
 
 /// Options that select the proposal and the operator key.
 #[derive(Debug, Args)]
-pub(crate) struct ProposalArgs {
+pub(crate) struct ClusterProposalArgs {
     /// A directory created by `fairpostctl init`, with all required files [env: FAIRPOSTCTL_DIR].
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
@@ -91,7 +91,7 @@ impl RunCommand for Key {
     fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::Ceremony {
-                about: ProposalArgs { dir, proposal, operator },
+                about: ClusterProposalArgs { dir, proposal, operator },
                 out,
                 without,
                 again,

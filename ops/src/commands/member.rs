@@ -13,7 +13,7 @@ use crate::RunCommand;
 use crate::cli::{
     ClusterArgs, DEGRADED, ERROR, ExitError, NO_QUORUM, OutputArgs, TEMPORARY_FAILURE, USAGE, block_on,
 };
-use crate::commands::change::{PROPOSE_HELP, ProposeChangeArgs};
+use crate::commands::change::{PROPOSE_HELP, ReconfigurationArgs};
 
 /// List, drain, add, remove or replace members, or transfer leadership.
 #[derive(Debug, Parser)]
@@ -78,7 +78,7 @@ pub(crate) enum Member {
     )]
     Replace {
         #[command(flatten)]
-        proposing: ProposeChangeArgs,
+        proposing: ReconfigurationArgs,
         /// The member to replace.
         member: String,
         /// The new server's card, from `fairpostctl node init --joins`.
@@ -89,7 +89,7 @@ pub(crate) enum Member {
     #[command(after_help = format!("Example:\n  fairpostctl member add --cluster cluster.trust --operator ada.key n5.card n6.card n7.card > cluster.change\n\n{PROPOSE_HELP}"))]
     Add {
         #[command(flatten)]
-        proposing: ProposeChangeArgs,
+        proposing: ReconfigurationArgs,
         /// The new servers' cards, from `fairpostctl node init --joins`.
         #[arg(required = true)]
         cards: Vec<PathBuf>,
@@ -98,7 +98,7 @@ pub(crate) enum Member {
     #[command(after_help = format!("Example:\n  fairpostctl member remove --cluster cluster.trust --operator ada.key n6 n7 > cluster.change\n\n{PROPOSE_HELP}"))]
     Remove {
         #[command(flatten)]
-        proposing: ProposeChangeArgs,
+        proposing: ReconfigurationArgs,
         /// The members to remove.
         #[arg(required = true)]
         members: Vec<String>,

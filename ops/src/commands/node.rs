@@ -9,7 +9,7 @@ use anyhow::anyhow;
 use clap::Parser;
 use fairpost_ops::node::{self, JoinMode, Options};
 use fairpost_ops::operator;
-use fairpost_ops::retire_epoch::{self, Plan};
+use fairpost_ops::retire_epoch::{self, RetirementOptions};
 
 use crate::RunCommand;
 use crate::cli::{ERROR, ExitError, ProgressBar, TEMPORARY_FAILURE, print, whole};
@@ -118,7 +118,13 @@ impl RunCommand for Node {
             }
             Self::Retire { config, epoch, force, even_so, dry_run, backup } => {
                 let force = force || even_so;
-                retire(&Plan { config: &config, epoch, backup: backup.as_deref(), force, dry_run })?;
+                retire(&RetirementOptions {
+                    config: &config,
+                    epoch,
+                    backup: backup.as_deref(),
+                    force,
+                    dry_run,
+                })?;
             }
         }
         Ok(ExitCode::SUCCESS)
@@ -137,7 +143,7 @@ fn init(options: &Options, joins: Option<&JoinMode>) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn retire(plan: &Plan<'_>) -> anyhow::Result<()> {
+fn retire(plan: &RetirementOptions<'_>) -> anyhow::Result<()> {
     let bar = ProgressBar::default();
     let draw = |what: &str, done: u64, all: u64| bar.draw(what, done, all);
     let retired = retire_epoch::retire(plan, operator::now(), &draw);

@@ -16,7 +16,7 @@ use rand::rngs::OsRng;
 
 use crate::RunCommand;
 use crate::cli::print;
-use crate::commands::change::{PROPOSE_HELP, ProposeChangeArgs};
+use crate::commands::change::{PROPOSE_HELP, ReconfigurationArgs};
 
 /// Create an operator key, or add or remove operators.
 #[derive(Debug, Parser)]
@@ -33,7 +33,7 @@ pub(crate) enum Operator {
     #[command(after_help = format!("Example:\n  fairpostctl operator add --cluster cluster.trust --operator ada.key cleo.pub > cluster.change\n\n{PROPOSE_HELP}"))]
     Add {
         #[command(flatten)]
-        proposing: ProposeChangeArgs,
+        proposing: ReconfigurationArgs,
         /// The public key, PEM.
         key: PathBuf,
     },
@@ -41,7 +41,7 @@ pub(crate) enum Operator {
     #[command(after_help = format!("Example:\n  fairpostctl operator remove --cluster cluster.trust --operator ada.key KEY > cluster.change\n\n{PROPOSE_HELP}"))]
     Remove {
         #[command(flatten)]
-        proposing: ProposeChangeArgs,
+        proposing: ReconfigurationArgs,
         /// The key's id, as shown by `fairpostctl operator new` and `fairpostctl change show`.
         key: String,
     },

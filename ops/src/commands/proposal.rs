@@ -15,7 +15,7 @@ use crate::cli::{ExitError, print};
 
 /// Create and approve a proposal: the members and parameters of a new cluster.
 #[derive(Debug, Parser)]
-pub(crate) enum Proposal {
+pub(crate) enum ClusterProposalCommand {
     /// Write an unapproved proposal to standard output.
     #[command(
         after_help = "Example:\n  fairpostctl proposal new --name post --card n1.card --card n2.card --card n3.card \
@@ -106,7 +106,7 @@ fn level(text: &str) -> Result<FeatureLevel, String> {
     text.parse().ok().and_then(FeatureLevel::new).ok_or_else(known)
 }
 
-impl RunCommand for Proposal {
+impl RunCommand for ClusterProposalCommand {
     fn run(self) -> anyhow::Result<ExitCode> {
         print(&match self {
             Self::New { name, cards, faults, operators, agreeing, anchors, auditors, rules } => {

@@ -11,7 +11,7 @@ use anyhow::bail;
 use clap::{Args, Parser};
 use fairpost::interrupt;
 use fairpost_node::keys::{Passphrase, read_passphrase};
-use fairpost_ops::key_share::{self, AdminConnection, LocalShare};
+use fairpost_ops::key_share::{self, AdminConnection, LocalServerKeyShare};
 use fairpost_ops::{local_servers, operator};
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
@@ -24,7 +24,7 @@ const PASSPHRASE: u64 = 1026;
 
 /// Lock, unlock or back up a server's share of the cluster's key.
 #[derive(Debug, Parser)]
-pub(crate) enum Share {
+pub(crate) enum KeyShareCommand {
     /// Unlock a server's key share, so that it can sign.
     #[command(
         after_help = "Examples:\n  fairpostctl share open --config /etc/fairpost/n1/fairpostd.toml\n  \
@@ -37,7 +37,7 @@ pub(crate) enum Share {
     )]
     Open {
         #[command(flatten)]
-        which: ShareArgs,
+        which: KeyShareArgs,
         /// Also remove the passphrase from the share file.
         #[arg(long, requires = "config", conflicts_with = "member")]
         decrypt_file: bool,
@@ -54,7 +54,7 @@ pub(crate) enum Share {
     )]
     Close {
         #[command(flatten)]
-        which: ShareArgs,
+        which: KeyShareArgs,
         /// Only encrypt the file; leave the share unlocked.
         #[arg(long, requires = "config", conflicts_with = "member")]
         keep_open: bool,
@@ -100,7 +100,7 @@ pub(crate) enum Share {
 
 /// Options that select the server and the passphrase.
 #[derive(Debug, Args)]
-pub(crate) struct ShareArgs {
+pub(crate) struct KeyShareArgs {
     #[command(flatten)]
     node: ServerArgs,
     /// A file of mode 0600 with the passphrase; - for standard input [default: ask on the terminal].
@@ -110,13 +110,13 @@ pub(crate) struct ShareArgs {
     given: OnceCell<Passphrase>,
 }
 
-impl RunCommand for Share {
+impl RunCommand for KeyShareCommand {
     fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::Open { which, decrypt_file } => open(&which, decrypt_file)?,
             Self::Close { which, keep_open } => close(&which, keep_open)?,
             Self::Copy { config, passphrase_file, for_operators } => {
-                let here = LocalShare::open(&local_servers::newest(&config)?, Duration::ZERO)?;
+                let here = LocalServerKeyShare::open(&local_servers::newest(&config)?, Duration::ZERO)?;
                 let is_new = !here.is_encrypted()?;
                 let given =
                     (!is_new || !for_operators).then(|| passphrase(passphrase_file.as_deref(), is_new));
@@ -140,7 +140,7 @@ impl RunCommand for Share {
     }
 }
 
-fn open(which: &ShareArgs, decrypt_file: bool) -> anyhow::Result<()> {
+fn open(which: &KeyShareArgs, decrypt_file: bool) -> anyhow::Result<()> {
     let opened = |door: &AdminConnection, passphrase: Option<&Passphrase>| {
         block_on(door.open(passphrase))?.map_err(ExitError::from)?;
         anyhow::Ok(print(
@@ -167,7 +167,7 @@ fn open(which: &ShareArgs, decrypt_file: bool) -> anyhow::Result<()> {
     })
 }
 
-fn close(which: &ShareArgs, keep_open: bool) -> anyhow::Result<()> {
+fn close(which: &KeyShareArgs, keep_open: bool) -> anyhow::Result<()> {
     let closed = |door: &AdminConnection| {
         block_on(door.close())?.map_err(ExitError::from)?;
         anyhow::Ok(print(
@@ -195,19 +195,19 @@ fn close(which: &ShareArgs, keep_open: bool) -> anyhow::Result<()> {
     })
 }
 
-impl ShareArgs {
+impl KeyShareArgs {
     /// Does this for each of a member's servers, also where it fails for one: each epoch has a share of its own.
     fn each(
         &self,
         configs: &[PathBuf],
-        work: impl Fn(&LocalShare) -> anyhow::Result<()>,
+        work: impl Fn(&LocalServerKeyShare) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let mut done = Ok(());
         for config in configs {
             if configs.len() > 1 {
                 print(&format!("{}:\n", config.display()))?;
             }
-            let here = LocalShare::open(config, self.node.patience()).map_err(anyhow::Error::from);
+            let here = LocalServerKeyShare::open(config, self.node.patience()).map_err(anyhow::Error::from);
             done = done.and(here.and_then(|here| {
                 if here.is_erased() {
                     Ok(print("the key share was erased, because its epoch has ended in a reconfiguration\n")?)

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use fairpost_node::config::{Config, credential};
 use fairpost_node::key_ceremony::Paths;
-use fairpost_node::keys::ShareFile;
+use fairpost_node::keys::KeyShareFile;
 use fairpost_node::reconfiguration::joining;
 use fairpost_node::store::DatabaseKind;
 use fairpost_proto::ids::Timestamp;
@@ -96,7 +96,7 @@ fn share(config: &Config) -> Finding {
             "install the trust file at the configured path",
         );
     };
-    let share = match ShareFile::open(&config.share, trust.view(), name) {
+    let share = match KeyShareFile::open(&config.share, trust.view(), name) {
         Ok(share) => share,
         Err(error) => {
             let advice =
@@ -104,7 +104,7 @@ fn share(config: &Config) -> Finding {
             return Finding::new(Severity::Failure, what, name, error.to_string(), advice);
         }
     };
-    use fairpost_node::keys::{KeySource as _, ShareAvailability};
+    use fairpost_node::keys::{KeyShareAvailability, KeyShareProvider as _};
     if share.is_erased() {
         return Finding::ok(
             what,
@@ -133,7 +133,7 @@ fn share(config: &Config) -> Finding {
         }
     }
     match (share.held(), &config.passphrase) {
-        (ShareAvailability::Open, _) => Finding::new(
+        (KeyShareAvailability::Open, _) => Finding::new(
             Severity::Note,
             what,
             name,

@@ -24,7 +24,7 @@ pub use past_epoch_replicas::IncompleteEpoch;
 pub(crate) use past_epoch_replicas::{EpochReplicas, StoredEpochSize, is_archived};
 pub use render::table;
 pub(crate) use render::{findings_text, numbered};
-pub use report::{CheckCount, Checkpoint, FindingLine, Log, Report};
+pub use report::{Checkpoint, PerCheckStatistics, Report, ReportedProblem, VerifiedLogSummary};
 pub use time::parse_time;
 pub use trust_file::newer_trust;
 pub(crate) use trust_file::{TRUST, keep as keep_trust};

@@ -1,6 +1,6 @@
 //! Formats the verification report as text.
 
-use super::report::{FindingLine, Log, Report};
+use super::report::{Report, ReportedProblem, VerifiedLogSummary};
 use crate::table;
 
 /// How many findings a table shows.
@@ -43,7 +43,7 @@ pub fn table(report: &Report) -> String {
     text
 }
 
-fn head(report: &Report, log: &Log) -> String {
+fn head(report: &Report, log: &VerifiedLogSummary) -> String {
     let vouched = match &log.vouched {
         Some(vouched) => format!("{} members signed size {}", vouched.members, vouched.size),
         None => "no root hash in the log is signed by a quorum".into(),
@@ -75,7 +75,7 @@ fn head(report: &Report, log: &Log) -> String {
 }
 
 /// The first findings, one a line.
-pub(crate) fn findings_text(what: &str, findings: &[FindingLine], count: u64) -> String {
+pub(crate) fn findings_text(what: &str, findings: &[ReportedProblem], count: u64) -> String {
     if count == 0 {
         return String::new();
     }

@@ -22,22 +22,22 @@ pub struct Report {
     /// The trusted cluster's id.
     pub cluster: String,
     /// What the file is of; null if it was not read at all.
-    pub log: Option<Log>,
+    pub log: Option<VerifiedLogSummary>,
     /// What was checked.
-    pub checked: Vec<CheckCount>,
+    pub checked: Vec<PerCheckStatistics>,
     /// How many findings there are.
     pub findings_count: u64,
     /// The first of them.
-    pub findings: Vec<FindingLine>,
+    pub findings: Vec<ReportedProblem>,
     /// How many notes there are.
     pub notes_count: u64,
     /// The first of them: what is noteworthy, and not wrong.
-    pub notes: Vec<FindingLine>,
+    pub notes: Vec<ReportedProblem>,
 }
 
 /// What a file is of.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Log {
+pub struct VerifiedLogSummary {
     pub node: String,
     /// The epoch of the view.
     pub epoch: u32,
@@ -81,7 +81,7 @@ pub struct Checkpoint {
 
 /// What was checked, and how many.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct CheckCount {
+pub struct PerCheckStatistics {
     /// The check, in a word.
     pub check: &'static str,
     /// How many things were looked at.
@@ -94,7 +94,7 @@ pub struct CheckCount {
 
 /// A finding.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct FindingLine {
+pub struct ReportedProblem {
     pub check: &'static str,
     /// The entry's sequence, where that is known.
     pub sequence: Option<u64>,
@@ -106,8 +106,8 @@ pub struct FindingLine {
 }
 
 /// A finding, as a line of a report.
-fn line(finding: &Finding) -> FindingLine {
-    FindingLine {
+fn line(finding: &Finding) -> ReportedProblem {
+    ReportedProblem {
         check: finding.check.word(),
         sequence: finding.mark.sequence,
         index: finding.mark.index,
@@ -117,7 +117,7 @@ fn line(finding: &Finding) -> FindingLine {
 }
 
 /// Findings, as lines of a report.
-pub(crate) fn findings(findings: &Findings) -> Vec<FindingLine> {
+pub(crate) fn findings(findings: &Findings) -> Vec<ReportedProblem> {
     findings.first.iter().map(line).collect()
 }
 
@@ -150,7 +150,7 @@ impl Report {
         Self {
             valid,
             problem,
-            log: Some(Log::of(verified)),
+            log: Some(VerifiedLogSummary::of(verified)),
             checked: checked(verified),
             findings_count: verified.findings.count,
             findings: findings(&verified.findings),
@@ -161,7 +161,7 @@ impl Report {
     }
 }
 
-impl Log {
+impl VerifiedLogSummary {
     fn of(verified: &VerificationResult) -> Self {
         let counts = &verified.counts;
         let of = |verdict: Verdict| {
@@ -194,7 +194,7 @@ impl Log {
     }
 }
 
-fn checked(verified: &VerificationResult) -> Vec<CheckCount> {
+fn checked(verified: &VerificationResult) -> Vec<PerCheckStatistics> {
     let counts = &verified.counts;
     let rows = [
         (CheckKind::Order, counts.entries, "entries and their timestamps are in order"),
@@ -216,7 +216,7 @@ fn checked(verified: &VerificationResult) -> Vec<CheckCount> {
     ];
     let rows = rows.map(|(check, count, what)| {
         let findings = verified.findings.first.iter().filter(|finding| finding.check == check).count();
-        CheckCount { check: check.word(), count, what, findings: findings as u64 }
+        PerCheckStatistics { check: check.word(), count, what, findings: findings as u64 }
     });
     rows.into()
 }

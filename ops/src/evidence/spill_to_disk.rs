@@ -9,7 +9,7 @@ use fairpost_proto::evidence_log::LeafSummary;
 /// Exchange ids are hashes, so their first byte spreads the leaves evenly.
 const BUCKETS: usize = 256;
 
-pub(super) struct Spill {
+pub(super) struct DiskSpillBuffer {
     /// How many leaves stay in memory at most.
     capacity: usize,
     buffered: usize,
@@ -26,7 +26,7 @@ struct Bucket {
     spilled: Vec<(u64, usize)>,
 }
 
-impl Spill {
+impl DiskSpillBuffer {
     pub(super) fn new(capacity: usize) -> Self {
         Self { capacity, buffered: 0, buckets: vec![Bucket::default(); BUCKETS], file: None, length: 0 }
     }

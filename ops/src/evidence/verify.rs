@@ -14,7 +14,7 @@ use rand::rngs::OsRng;
 
 use super::parallel_jobs;
 use super::report::Report;
-use super::spill_to_disk::Spill;
+use super::spill_to_disk::DiskSpillBuffer;
 use crate::operator::now;
 
 /// How many bytes of a file are read at once.
@@ -82,7 +82,7 @@ pub(crate) fn verify_observed(
     };
     let (time, bytes) = (Timestamp::EPOCH, limits.section);
     let mut sections = Sections { reader, header, time, bytes, observe, end: None, is_done: false };
-    let mut spill = Spill::new(limits.leaves);
+    let mut spill = DiskSpillBuffer::new(limits.leaves);
     let read = parallel_jobs::in_order(
         sections.by_ref(),
         |section| section.verify(trust),

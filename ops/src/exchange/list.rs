@@ -43,14 +43,14 @@ pub struct ExchangeList {
     /// The epoch of that ledger. Past epochs are not listed.
     pub epoch: u32,
     /// The exchanges, in the order of the evidence log.
-    pub exchanges: Vec<ExchangeRow>,
+    pub exchanges: Vec<MailListRow>,
     /// Where to go on; null at the end.
     pub cursor: Option<String>,
 }
 
 /// An exchange in a line.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct ExchangeRow {
+pub struct MailListRow {
     /// Its id.
     pub exchange: String,
     /// Index of its leaf.
@@ -116,7 +116,7 @@ pub async fn list(cluster: &Cluster, list: &ListFilter) -> Result<ExchangeList, 
                     break;
                 }
             };
-            exchanges.extend(answer.exchanges.iter().map(ExchangeRow::new));
+            exchanges.extend(answer.exchanges.iter().map(MailListRow::new));
             // The log only grows, and so does the place in it.
             if !answer.cursor.is_empty() && answer.cursor <= cursor {
                 return Err((
@@ -143,7 +143,7 @@ pub async fn list(cluster: &Cluster, list: &ListFilter) -> Result<ExchangeList, 
     Err((format!("no server answers: {}", silent.join(", ")), true))
 }
 
-impl ExchangeRow {
+impl MailListRow {
     fn new(summary: &ExchangeSummary) -> Self {
         Self {
             exchange: hex::encode(&summary.exchange),

@@ -10,7 +10,7 @@ mod show;
 
 pub use list::{ExchangeList, ListFilter, list};
 pub use render::{list_table, show_table};
-pub use show::{ExchangeReport, Outcome, Round, ServerAnswer, show};
+pub use show::{LookupResult, MailStatusOnServer, MailStatusReport, VotingRoundReport, show};
 
 use fairpost_api::v1::ExchangeStage;
 use fairpost_proto::ids::Verdict;

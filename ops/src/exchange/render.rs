@@ -1,26 +1,26 @@
 //! Formats the exchange reports as text.
 
 use super::list::ExchangeList;
-use super::show::{ExchangeReport, Outcome, ServerAnswer};
+use super::show::{LookupResult, MailStatusOnServer, MailStatusReport};
 use crate::evidence::numbered;
 use crate::misbehavior::silent;
 use crate::table;
 
 /// One exchange, on all nodes.
-pub fn show_table(show: &ExchangeReport) -> String {
+pub fn show_table(show: &MailStatusReport) -> String {
     let mut text = format!("exchange  {}\n", show.exchange);
     match show.outcome() {
-        Outcome::Unreached => text.push_str("no server answered\n"),
-        Outcome::NotSearched => text.push_str(&format!(
+        LookupResult::Unreached => text.push_str("no server answered\n"),
+        LookupResult::NotSearched => text.push_str(&format!(
             "found     not in the epochs that were searched, but {} could not be searched\n",
             numbered(&show.missing_epochs)
         )),
-        Outcome::NotFound => text.push_str(&format!(
+        LookupResult::NotFound => text.push_str(&format!(
             "found     nowhere: {} of {} servers answered, and none has this exchange\n",
             show.nodes.len(),
             show.nodes.len() + show.unreached.len()
         )),
-        Outcome::Found | Outcome::Partly => text.push_str(&found(show)),
+        LookupResult::Found | LookupResult::Partly => text.push_str(&found(show)),
     }
     for difference in &show.differences {
         text.push_str(&format!("DIFFERS   {difference}\n"));
@@ -28,7 +28,7 @@ pub fn show_table(show: &ExchangeReport) -> String {
     text + &silent(&show.unreached)
 }
 
-fn found(show: &ExchangeReport) -> String {
+fn found(show: &MailStatusReport) -> String {
     let mut text = format!(
         "verdict   {}\n",
         match (show.verdict, show.decided) {
@@ -78,7 +78,7 @@ fn found(show: &ExchangeReport) -> String {
 }
 
 /// A line for each round.
-fn lines(node: &ServerAnswer) -> Vec<[String; 12]> {
+fn lines(node: &MailStatusOnServer) -> Vec<[String; 12]> {
     let dash = || "-".to_owned();
     let or_dash = |text: Option<String>| text.unwrap_or_else(dash);
     let kept = match (&node.dropped, node.kept_bytes) {

@@ -14,7 +14,7 @@ use crate::misbehavior::{UnreachableServer, answers, printable, unreached};
 
 /// Serialised, the JSON form of `fairpostctl exchange show`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct ExchangeReport {
+pub struct MailStatusReport {
     /// Version of this form: 1.
     pub version: u32,
     /// The cluster's id.
@@ -32,7 +32,7 @@ pub struct ExchangeReport {
     /// Why it is not, in words; null if it is, or no node knows of it.
     pub why_undecided: Option<String>,
     /// What the nodes say.
-    pub nodes: Vec<ServerAnswer>,
+    pub nodes: Vec<MailStatusOnServer>,
     /// How they differ, in words.
     pub differences: Vec<String>,
     /// Nodes that did not answer.
@@ -41,11 +41,11 @@ pub struct ExchangeReport {
 
 /// What one node says.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct ServerAnswer {
+pub struct MailStatusOnServer {
     pub node: String,
     /// How far the exchange has come there: "unknown", "seen", "recorded", "certified", "decided".
     pub stage: &'static str,
-    pub rounds: Vec<Round>,
+    pub rounds: Vec<VotingRoundReport>,
     /// "CMP1" or "CMP2"; null where the signed statements are not there.
     pub protocol: Option<String>,
     /// When the terms were made.
@@ -69,7 +69,7 @@ pub struct ServerAnswer {
 
 /// A round of an exchange, as one node has it.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Round {
+pub struct VotingRoundReport {
     /// Its number, from 1.
     pub round: u32,
     pub verdict: Option<&'static str>,
@@ -97,7 +97,7 @@ pub struct Round {
 
 /// What the answers amount to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum LookupResult {
     /// All know of it, and agree.
     Found,
     /// Some are silent, or they differ.
@@ -110,7 +110,7 @@ pub enum Outcome {
     Unreached,
 }
 
-impl Outcome {
+impl LookupResult {
     /// What the command exits with.
     pub const fn exit_code(self) -> u8 {
         match self {
@@ -131,11 +131,11 @@ pub async fn show(
     cluster: &Cluster,
     exchange: &ExchangeId,
     addresses: bool,
-) -> Result<ExchangeReport, OperatorKeyRejected> {
+) -> Result<MailStatusReport, OperatorKeyRejected> {
     let mut said = ask(cluster, exchange, addresses).await?;
     let newest = cluster.view().epoch();
     if newest == 0 || answers(&said).any(|(_, details)| details.stage() > ExchangeStage::Unknown) {
-        return Ok(ExchangeReport::new(cluster.view(), exchange, &said));
+        return Ok(MailStatusReport::new(cluster.view(), exchange, &said));
     }
     // Versions before 0.2.0 search only their own epoch, and don't say so.
     let holders = EpochReplicas::ask(cluster).await?;
@@ -146,15 +146,15 @@ pub async fn show(
             details.missing_epochs = (0..newest).collect();
         }
     }
-    let mut show = ExchangeReport::new(cluster.view(), exchange, &said);
+    let mut show = MailStatusReport::new(cluster.view(), exchange, &said);
     // The servers of an epoch that no member holds may still run.
     for former in show.missing_epochs.clone().into_iter().rev().filter_map(|epoch| cluster.at(epoch)) {
         let epoch = former.view().epoch();
         let said = ask(&former, exchange, addresses).await.unwrap_or_default();
         if answers(&said).any(|(_, details)| !details.rounds.is_empty()) {
             show.missing_epochs.retain(|missing| *missing != epoch);
-            let found = ExchangeReport::new(former.view(), exchange, &said);
-            return Ok(ExchangeReport {
+            let found = MailStatusReport::new(former.view(), exchange, &said);
+            return Ok(MailStatusReport {
                 epoch: found.epoch.or(Some(epoch)),
                 missing_epochs: show.missing_epochs,
                 ..found
@@ -178,7 +178,7 @@ async fn ask(
         .await
 }
 
-impl ExchangeReport {
+impl MailStatusReport {
     /// What these answers amount to.
     pub fn new(view: &View, exchange: &ExchangeId, said: &[MemberResponse<ExchangeDetails>]) -> Self {
         let answers: Vec<(&str, &ExchangeDetails)> = answers(said).collect();
@@ -205,24 +205,28 @@ impl ExchangeReport {
             missing_epochs: named.copied().filter(is_unsearched).collect(),
             decided,
             why_undecided: if decided { None } else { why(view, &answers) },
-            nodes: answers.iter().map(|(node, details)| ServerAnswer::new(node, details)).collect(),
+            nodes: answers.iter().map(|(node, details)| MailStatusOnServer::new(node, details)).collect(),
             differences,
             unreached: unreached(said),
         }
     }
 
     /// What they amount to.
-    pub fn outcome(&self) -> Outcome {
+    pub fn outcome(&self) -> LookupResult {
         if self.nodes.is_empty() {
-            return Outcome::Unreached;
+            return LookupResult::Unreached;
         }
         if self.nodes.iter().all(|node| node.stage == "unknown") {
-            return if self.missing_epochs.is_empty() { Outcome::NotFound } else { Outcome::NotSearched };
+            return if self.missing_epochs.is_empty() {
+                LookupResult::NotFound
+            } else {
+                LookupResult::NotSearched
+            };
         }
         if self.differences.is_empty() && self.unreached.is_empty() {
-            Outcome::Found
+            LookupResult::Found
         } else {
-            Outcome::Partly
+            LookupResult::Partly
         }
     }
 }
@@ -356,13 +360,13 @@ fn why(view: &View, answers: &[(&str, &ExchangeDetails)]) -> Option<String> {
     Some(text)
 }
 
-impl ServerAnswer {
+impl MailStatusOnServer {
     fn new(node: &str, details: &ExchangeDetails) -> Self {
         let text = |text: &str| (!text.is_empty()).then(|| printable(text));
         Self {
             node: node.to_owned(),
             stage: stage(details.stage()),
-            rounds: details.rounds.iter().map(Round::new).collect(),
+            rounds: details.rounds.iter().map(VotingRoundReport::new).collect(),
             protocol: text(&details.protocol),
             created: time(details.created_millis),
             expires: time(details.expires_millis),
@@ -377,7 +381,7 @@ impl ServerAnswer {
     }
 }
 
-impl Round {
+impl VotingRoundReport {
     fn new(round: &ExchangeRound) -> Self {
         let names = |names: &[String]| names.iter().map(|name| printable(name)).collect();
         Self {

@@ -55,18 +55,18 @@ fn unknown() -> ExchangeDetails {
 }
 
 /// What four answers amount to; none: no answer.
-fn shown(answers: [Option<ExchangeDetails>; 4]) -> ExchangeReport {
+fn shown(answers: [Option<ExchangeDetails>; 4]) -> MailStatusReport {
     let said = answers.into_iter().zip(1..).map(|(answer, number)| {
         (format!("n{number}"), answer.ok_or_else(|| "connection refused".to_owned()))
     });
-    ExchangeReport::new(&view(), &ExchangeId::new([7; 32]), &said.collect::<Vec<_>>())
+    MailStatusReport::new(&view(), &ExchangeId::new([7; 32]), &said.collect::<Vec<_>>())
 }
 
 #[test]
 fn nodes_that_agree_are_fine_though_one_alone_has_the_token() {
     let token = ExchangeDetails { stage: ExchangeStage::Decided.into(), token_verdict: 1, ..answer() };
     let show = shown([Some(token), Some(answer()), Some(answer()), Some(answer())]);
-    assert_eq!((show.outcome(), show.outcome().exit_code()), (Outcome::Found, 0));
+    assert_eq!((show.outcome(), show.outcome().exit_code()), (LookupResult::Found, 0));
     assert_eq!((show.verdict, show.decided, show.why_undecided), (Some("released"), true, None));
 }
 
@@ -93,7 +93,7 @@ fn a_silent_node_and_one_that_differs_are_pointed_out() {
 #[test]
 fn what_nobody_knows_is_not_found_and_nobody_is_nobody() {
     let show = shown([Some(unknown()), None, Some(unknown()), Some(unknown())]);
-    assert_eq!((show.outcome(), show.outcome().exit_code()), (Outcome::NotFound, 1));
+    assert_eq!((show.outcome(), show.outcome().exit_code()), (LookupResult::NotFound, 1));
     let text = show_table(&show);
     assert!(text.contains("3 of 4 servers answered, and none has this exchange"), "{text}");
     assert_eq!(shown([None, None, None, None]).outcome().exit_code(), 75);
@@ -136,21 +136,21 @@ fn what_a_node_says_steers_no_terminal() {
 fn epochs_that_nobody_could_search_are_named() {
     let show = |answers: [ExchangeDetails; 2]| {
         let said: Vec<_> = names(&[1, 2]).into_iter().zip(answers.map(Ok)).collect();
-        ExchangeReport::new(&view(), &ExchangeId::new([7; 32]), &said)
+        MailStatusReport::new(&view(), &ExchangeId::new([7; 32]), &said)
     };
     let lacking =
         |epochs: &[u32]| ExchangeDetails { missing_epochs: epochs.to_vec(), ..ExchangeDetails::default() };
     let lost = show([lacking(&[0, 1]), lacking(&[1])]);
-    assert_eq!((lost.outcome(), &lost.missing_epochs[..]), (Outcome::NotSearched, &[1][..]));
+    assert_eq!((lost.outcome(), &lost.missing_epochs[..]), (LookupResult::NotSearched, &[1][..]));
     let text = show_table(&lost);
     assert!(
         text.contains("epoch 1 could not be searched") && !text.contains("none has this exchange"),
         "{text}"
     );
-    assert_eq!(show([lacking(&[0]), lacking(&[1])]).outcome(), Outcome::NotFound);
+    assert_eq!(show([lacking(&[0]), lacking(&[1])]).outcome(), LookupResult::NotFound);
 
     // A newcomer that is still fetching is no contradiction, and a member that holds the epoch is.
     let found = ExchangeDetails { epoch: Some(0), ..answer() };
-    assert_eq!(show([found.clone(), lacking(&[0])]).outcome(), Outcome::Found);
-    assert_eq!(show([found, lacking(&[1])]).outcome(), Outcome::Partly);
+    assert_eq!(show([found.clone(), lacking(&[0])]).outcome(), LookupResult::Found);
+    assert_eq!(show([found, lacking(&[1])]).outcome(), LookupResult::Partly);
 }

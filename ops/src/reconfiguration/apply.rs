@@ -4,7 +4,7 @@
 //!
 //! 1. Unless departing members are still [needed](super::replica_check), the change is sent to all servers of the next
 //!    epoch.
-//! 2. Those servers generate new key shares among themselves ([`super::resharing`]).
+//! 2. Those servers generate new key shares among themselves ([`super::key_resharing`]).
 //! 3. The current servers sign the next view and its start time, and `q` of their signature shares form its token.
 //!    After a loss of quorum the new servers sign it, and the approved change sets the start time
 //!    ([`super::next_config_signing`]).
@@ -12,14 +12,14 @@
 //!
 //! The command can be rerun from any machine until it completes: the transcript is stored next to the change file, and
 //! servers repeat their answers. Once one server has signed, the servers complete the change on their own
-//! ([`fairpost_node::reconfiguration::change_driver`]).
+//! ([`fairpost_node::reconfiguration::driver`]).
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{BeginEpochRequest, CancelChangeRequest, NodeStatus};
-use fairpost_node::reconfiguration::epoch_files::ConfirmedConfig;
+use fairpost_node::reconfiguration::epoch_files::ClusterSignedConfig;
 use fairpost_node::reconfiguration::next_config_signatures;
 use fairpost_proto::config_change::{self, ApprovedChange, Change};
 use fairpost_proto::epoch;
@@ -30,9 +30,9 @@ use fairpost_proto::trust::{self, Trust};
 use futures::future::join_all;
 use tonic::{Code, Status};
 
+use super::key_resharing::reshare;
 use super::next_config_signing::{end, found, propose, signed};
 use super::replica_check;
-use super::resharing::reshare;
 use super::servers::{CONNECT_TIMEOUT, RETRY_INTERVAL, Server, connect, prepare, statuses, timed};
 use crate::cluster;
 use crate::operator::{self, Operator};
@@ -102,7 +102,7 @@ pub struct Plan<'a> {
 }
 
 /// A cluster in its next epoch.
-pub struct AppliedChange {
+pub struct ReconfigurationResult {
     /// The new trust file's content.
     pub trust: Trust,
     /// From when on its servers decide.
@@ -125,7 +125,7 @@ pub async fn apply(
     operator: &Operator,
     key: &SigningKey,
     mut tell: impl FnMut(&str),
-) -> Result<AppliedChange, Error> {
+) -> Result<ReconfigurationResult, Error> {
     let change = plan.change.agreed(plan.trust)?;
     let (lost, epoch) = (change.loss().is_some(), change.epoch());
     if epoch <= plan.trust.view().epoch() {
@@ -141,7 +141,7 @@ pub async fn apply(
     let revocations =
         if lost { Ok(Vec::new()) } else { Box::pin(revocation::list(plan.trust.view(), operator)).await };
     let known = Box::pin(signed(plan, &old)).await?;
-    let ConfirmedConfig { trust, starts, from } = if let Some(request) = known {
+    let ClusterSignedConfig { trust, starts, from } = if let Some(request) = known {
         tell("the current servers have already started signing the new configuration");
         prepare(plan, &old, &new).await;
         Box::pin(end(plan, &old, request, key)).await?
@@ -150,7 +150,7 @@ pub async fn apply(
         let shares = Box::pin(make_shares(plan, operator, key, &mut tell)).await?;
         if lost {
             tell("the new servers are signing the new configuration");
-            ConfirmedConfig::new(Box::pin(found(plan, &new, &shares)).await?, plan.change.to_bytes())?
+            ClusterSignedConfig::new(Box::pin(found(plan, &new, &shares)).await?, plan.change.to_bytes())?
         } else {
             tell("the current servers are signing the new configuration");
             let request = Box::pin(propose(plan, &old, &shares, key)).await?;
@@ -167,11 +167,11 @@ pub async fn apply(
         tell,
     ))
     .await;
-    Ok(AppliedChange { trust, from })
+    Ok(ReconfigurationResult { trust, from })
 }
 
 /// The result, if the change's epoch runs already: the epoch before may have retired since.
-async fn applied_before(plan: &Plan<'_>, new: &[Server]) -> Result<Option<AppliedChange>, Error> {
+async fn applied_before(plan: &Plan<'_>, new: &[Server]) -> Result<Option<ReconfigurationResult>, Error> {
     let (change, trust) =
         (plan.change.change(), cluster::newest_trust(plan.trust.clone(), CONNECT_TIMEOUT).await);
     if trust.view().epoch() < change.epoch() {
@@ -185,7 +185,7 @@ async fn applied_before(plan: &Plan<'_>, new: &[Server]) -> Result<Option<Applie
         ready.filter_map(|status| Timestamp::from_millis(status.epoch_from_millis?)).collect();
     times.sort_unstable();
     let from = times.get(times.len() / 2).filter(|_| times.len() >= trust.view().quorum().q());
-    Ok(from.copied().map(|from| AppliedChange { trust, from }))
+    Ok(from.copied().map(|from| ReconfigurationResult { trust, from }))
 }
 
 /// Has the servers of the next epoch started, and make their shares. Nothing has begun by that: it can be left so.

@@ -48,7 +48,7 @@ pub enum ConfigEdit {
 
 /// How many may be compromised, and how many operators agree; none: as many as so many servers stand, and as before.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Thresholds {
+pub struct FaultAndApprovalThresholds {
     /// Compromised servers.
     pub faults: Option<usize>,
     /// Operators.
@@ -64,7 +64,7 @@ pub async fn edit(
     trust: &Trust,
     operator: &Operator,
     edit: &ConfigEdit,
-    numbers: Thresholds,
+    numbers: FaultAndApprovalThresholds,
     until: Timestamp,
 ) -> Result<ApprovedChange, Error> {
     let mut draft = trust.view().constitution().draft();

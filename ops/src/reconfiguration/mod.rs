@@ -4,9 +4,9 @@ mod apply;
 mod cost_estimate;
 mod dry_run;
 mod edit;
+mod key_resharing;
 mod next_config_signing;
 mod replica_check;
-mod resharing;
 mod servers;
 mod summary;
 
@@ -21,9 +21,9 @@ use fairpost_proto::ids::Timestamp;
 use fairpost_proto::quorum::Quorum;
 use fairpost_proto::trust::Trust;
 
-pub use self::apply::{AppliedChange, Error as ApplyError, Plan, apply, cancel, make_shares};
+pub use self::apply::{Error as ApplyError, Plan, ReconfigurationResult, apply, cancel, make_shares};
 pub use self::dry_run::check;
-pub use self::edit::{ConfigEdit, Thresholds, edit};
+pub use self::edit::{ConfigEdit, FaultAndApprovalThresholds, edit};
 pub use self::next_config_signing::end_request;
 pub use self::summary::Summary;
 use crate::cluster_proposal::{self, read_anchors, read_public_key};

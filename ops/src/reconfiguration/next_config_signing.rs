@@ -2,7 +2,7 @@
 
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{EndEpochRequest, EndEpochResponse, ShareState};
-use fairpost_node::reconfiguration::epoch_files::ConfirmedConfig;
+use fairpost_node::reconfiguration::epoch_files::ClusterSignedConfig;
 use fairpost_node::reconfiguration::next_config_signatures::{self, ConfigSignature};
 use fairpost_node::reconfiguration::sign_next_config;
 use fairpost_proto::cert_chain::key_id;
@@ -60,7 +60,7 @@ pub(super) async fn end(
     servers: &[Server],
     request: EndEpochRequest,
     key: &SigningKey,
-) -> Result<ConfirmedConfig, Error> {
+) -> Result<ClusterSignedConfig, Error> {
     let needed = plan.trust.view().quorum().q();
     let all: Vec<(u16, &Server)> = (0..).zip(servers).collect();
     let mut said = ask(plan.trust.view(), &all, request.clone()).await;

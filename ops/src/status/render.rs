@@ -1,7 +1,8 @@
 //! Formats the status report as text.
 
 use fairpost_node::telemetry::cluster_health::{
-    Alarm, ChangeUnderWay, EarlierEpoch, EpochHistory, FetchProgress, MemberStatus, Report,
+    Alarm, EpochHandoverStatus, FetchProgress, MemberStatus, PastEpochReplicaStatus, PendingReconfiguration,
+    Report,
 };
 
 use crate::table;
@@ -48,7 +49,7 @@ pub fn table(report: &Report) -> String {
             report.epoch.saturating_add(1)
         ));
     }
-    if let Some(ChangeUnderWay { change, members, last_step, is_stalled }) = &report.change {
+    if let Some(PendingReconfiguration { change, members, last_step, is_stalled }) = &report.change {
         let state = if *is_stalled { "has stalled" } else { "is in progress" };
         text.push_str(&format!(
             "change   {change} {state} at {}; last step at {last_step}\n",
@@ -66,7 +67,9 @@ pub fn table(report: &Report) -> String {
     text
 }
 
-fn hand_over(EarlierEpoch { epoch, until, is_handed_over, shares_left, .. }: &EarlierEpoch) -> String {
+fn hand_over(
+    EpochHandoverStatus { epoch, until, is_handed_over, shares_left, .. }: &EpochHandoverStatus,
+) -> String {
     let state = match (is_handed_over, &shares_left[..]) {
         (false, _) => format!("has not yet transferred its pending mails, which expire by {until}"),
         (true, []) => "has transferred its pending mails; all its key shares are erased".into(),
@@ -80,7 +83,10 @@ fn hand_over(EarlierEpoch { epoch, until, is_handed_over, shares_left, .. }: &Ea
     format!("earlier  epoch {epoch} {state}\n")
 }
 
-fn history(EpochHistory { epoch, holders, verdicts, fetching, .. }: &EpochHistory, members: usize) -> String {
+fn history(
+    PastEpochReplicaStatus { epoch, holders, verdicts, fetching, .. }: &PastEpochReplicaStatus,
+    members: usize,
+) -> String {
     let mut text = format!(
         "history  epoch {epoch}: {} of {members} members store it, {verdicts} verdicts",
         holders.len()

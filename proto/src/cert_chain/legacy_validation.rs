@@ -16,10 +16,10 @@
 //! - An SCT list that is not exactly one OCTET STRING that fills its extension.
 //! - `CRLDistributionPoints` or `NameConstraints` that are not exactly one SEQUENCE that fills the extension.
 
-mod anchor;
 mod certificate;
 pub(super) mod der_lengths;
 pub(super) mod der_sets;
+mod trust_anchor;
 
 use core::cell::Cell;
 use core::time::Duration;
@@ -27,8 +27,8 @@ use core::time::Duration;
 use rustls_pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
 use webpki::{EndEntityCert, VerifiedPath};
 
-pub(super) use anchor::Anchor;
 pub(super) use certificate::Certificate;
+pub(super) use trust_anchor::Anchor;
 
 use super::Error;
 use crate::ids::Timestamp;

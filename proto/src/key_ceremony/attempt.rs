@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::message::{AttemptContext, digest_of_dealings, digest_of_set};
-use super::plan::{DealtSecret, KeyResult, Plan};
+use super::plan::{ContributionValidity, KeyGenerationPlan, NewKeyOrNewShares};
 use super::{
     AttemptFailure, AwaitedMessage, BeginAttempt, ComplaintAboutDealer, ComplaintAnswer, Dealing,
     DealingReport, JoinAttempt, KeyShareProof, Kind, MisbehaviorKind, QualifiedSetVote, Refusal, Step,
@@ -14,7 +14,7 @@ use crate::threshold_signing::{self, PolynomialRow, SignatureShare, Token, combi
 
 /// A dealing that the log has.
 #[derive(Clone)]
-pub(super) struct LoggedDealing {
+pub(super) struct LoggedKeyContribution {
     pub(super) dealer: u16,
     pub(super) signed: Signed<Dealing>,
     pub(super) digest: Digest,
@@ -27,14 +27,14 @@ pub(super) struct LoggedDealing {
 
 /// The dealings that make the key.
 #[derive(Clone)]
-pub(super) struct QualifiedSet {
+pub(super) struct AcceptedKeyContributions {
     pub(super) digest: Digest,
     /// Their places among all dealings.
     pub(super) places: Vec<usize>,
 }
 
 /// What an accepted message says of its author.
-pub(super) type Verdict = Result<Option<MisbehaviorKind>, Refusal>;
+pub(super) type MessageCheckResult = Result<Option<MisbehaviorKind>, Refusal>;
 
 /// One attempt.
 #[derive(Clone)]
@@ -42,14 +42,14 @@ pub(super) struct Attempt {
     pub(super) context: AttemptContext,
     pub(super) participants: Vec<u16>,
     pub(super) joins: BTreeMap<u16, Signed<JoinAttempt>>,
-    pub(super) dealings: Vec<LoggedDealing>,
+    pub(super) dealings: Vec<LoggedKeyContribution>,
     /// The digest of all dealings, once they are all there.
     pub(super) dealings_digest: Option<Digest>,
     pub(super) reports: BTreeMap<u16, Signed<DealingReport>>,
-    pub(super) set: Option<QualifiedSet>,
+    pub(super) set: Option<AcceptedKeyContributions>,
     pub(super) signatures: BTreeMap<u16, Signed<QualifiedSetVote>>,
     /// What the signed set makes, or why it makes nothing.
-    pub(super) made: Option<Result<KeyResult, String>>,
+    pub(super) made: Option<Result<NewKeyOrNewShares, String>>,
     pub(super) proofs: BTreeMap<u16, Signed<KeyShareProof>>,
     working: BTreeMap<u16, SignatureShare>,
     pub(super) token: Option<Token>,
@@ -57,7 +57,7 @@ pub(super) struct Attempt {
     contradicted: BTreeSet<(Kind, u16)>,
 }
 
-fn name(plan: &Plan, member: u16) -> String {
+fn name(plan: &KeyGenerationPlan, member: u16) -> String {
     let member_of = plan.proposal.member(member);
     member_of.map_or_else(|| format!("member {member}"), |(member, _)| member.name.clone())
 }
@@ -83,7 +83,7 @@ impl Attempt {
     }
 
     /// How many dealings are awaited.
-    fn wanted_dealings(&self, plan: &Plan) -> usize {
+    fn wanted_dealings(&self, plan: &KeyGenerationPlan) -> usize {
         let dealers = self.participants.iter().filter(|member| plan.may_deal(**member));
         plan.wanted_dealings(dealers.count())
     }
@@ -114,7 +114,12 @@ impl Attempt {
         Ok(Some(MisbehaviorKind::Equivocation { kind, first, second }))
     }
 
-    pub(super) fn join(&mut self, plan: &Plan, author: u16, signed: &Signed<JoinAttempt>) -> Verdict {
+    pub(super) fn join(
+        &mut self,
+        plan: &KeyGenerationPlan,
+        author: u16,
+        signed: &Signed<JoinAttempt>,
+    ) -> MessageCheckResult {
         let before = self.joins.get(&author).cloned();
         let before = before.as_ref().map(|before| (before, name(plan, author)));
         let offence = self.contradiction(Kind::Join, author, before, signed)?;
@@ -124,7 +129,12 @@ impl Attempt {
         Ok(offence)
     }
 
-    pub(super) fn deal(&mut self, plan: &Plan, author: u16, signed: &Signed<Dealing>) -> Verdict {
+    pub(super) fn deal(
+        &mut self,
+        plan: &KeyGenerationPlan,
+        author: u16,
+        signed: &Signed<Dealing>,
+    ) -> MessageCheckResult {
         let member = name(plan, author);
         if !self.all_joined() {
             return Err(Refusal::Early { kind: Kind::Dealing, member, step: self.step() });
@@ -152,23 +162,28 @@ impl Attempt {
             return Err(Refusal::Late { member, dealings: self.dealings.len() });
         }
         let constant = plan.constant(author, commitment);
-        self.dealings.push(LoggedDealing {
+        self.dealings.push(LoggedKeyContribution {
             dealer: author,
             signed: signed.clone(),
             digest: signed.digest(),
             complaints: Vec::new(),
             opened: BTreeMap::new(),
-            out: constant != DealtSecret::Right,
+            out: constant != ContributionValidity::Right,
         });
         if self.dealings.len() >= self.wanted_dealings(plan) {
             let digests: Vec<_> = self.dealings.iter().map(|dealt| dealt.digest).collect();
             self.dealings_digest = Some(digest_of_dealings(&digests));
         }
-        let wrong = constant == DealtSecret::Wrong;
+        let wrong = constant == ContributionValidity::Wrong;
         Ok(wrong.then(|| MisbehaviorKind::WrongConstant { dealing: signed.bytes().to_vec() }))
     }
 
-    pub(super) fn report(&mut self, plan: &Plan, author: u16, signed: &Signed<DealingReport>) -> Verdict {
+    pub(super) fn report(
+        &mut self,
+        plan: &KeyGenerationPlan,
+        author: u16,
+        signed: &Signed<DealingReport>,
+    ) -> MessageCheckResult {
         let member = name(plan, author);
         let Some(expected) = self.dealings_digest else {
             return Err(Refusal::Early { kind: Kind::Report, member, step: self.step() });
@@ -200,16 +215,16 @@ impl Attempt {
     }
 
     /// Whether the dealer has to open the row of `reader`: it complained, among the first `f`.
-    pub(super) fn is_to_open(plan: &Plan, dealt: &LoggedDealing, reader: u16) -> bool {
+    pub(super) fn is_to_open(plan: &KeyGenerationPlan, dealt: &LoggedKeyContribution, reader: u16) -> bool {
         !dealt.out && dealt.complaints.iter().take(plan.proposal.quorum().f()).any(|asking| *asking == reader)
     }
 
     /// The dealings of this dealer with the complaints that wait for an opening.
     pub(super) fn to_open<'a>(
         &'a self,
-        plan: &'a Plan,
-    ) -> impl Iterator<Item = (&'a LoggedDealing, u16)> + 'a {
-        let waiting = move |dealt: &&LoggedDealing, reader: &u16| {
+        plan: &'a KeyGenerationPlan,
+    ) -> impl Iterator<Item = (&'a LoggedKeyContribution, u16)> + 'a {
+        let waiting = move |dealt: &&LoggedKeyContribution, reader: &u16| {
             Self::is_to_open(plan, dealt, *reader) && !dealt.opened.contains_key(reader)
         };
         self.dealings.iter().flat_map(move |dealt| {
@@ -218,7 +233,12 @@ impl Attempt {
         })
     }
 
-    pub(super) fn open(&mut self, plan: &Plan, author: u16, signed: &Signed<ComplaintAnswer>) -> Verdict {
+    pub(super) fn open(
+        &mut self,
+        plan: &KeyGenerationPlan,
+        author: u16,
+        signed: &Signed<ComplaintAnswer>,
+    ) -> MessageCheckResult {
         let (member, kind) = (name(plan, author), Kind::Opening);
         let ComplaintAnswer { dealing, reader, row, .. } = signed.payload();
         let place = self.dealings.iter().position(|dealt| dealt.dealer == author && dealt.digest == *dealing);
@@ -261,11 +281,11 @@ impl Attempt {
 
     /// Closes the set as soon as it can be: `q + f` members reported, and enough dealings are there of which every
     /// reporter has its row.
-    fn close(&mut self, plan: &Plan) {
+    fn close(&mut self, plan: &KeyGenerationPlan) {
         if self.set.is_some() || self.reporters().count() < plan.needed_members() {
             return;
         }
-        let clean = |dealt: &LoggedDealing| {
+        let clean = |dealt: &LoggedKeyContribution| {
             !dealt.out && dealt.complaints.iter().all(|reader| dealt.opened.contains_key(reader))
         };
         let clean = self.dealings.iter().enumerate().filter(|(_, dealt)| clean(dealt));
@@ -275,29 +295,34 @@ impl Attempt {
             for (place, dealt) in self.dealings.iter_mut().enumerate() {
                 dealt.out = !places.contains(&place);
             }
-            self.set = Some(QualifiedSet { digest: digest_of_set(&digests), places });
+            self.set = Some(AcceptedKeyContributions { digest: digest_of_set(&digests), places });
         }
     }
 
     /// The qualified dealings.
-    pub(super) fn qualified(&self) -> impl Iterator<Item = &LoggedDealing> {
+    pub(super) fn qualified(&self) -> impl Iterator<Item = &LoggedKeyContribution> {
         let places = self.set.iter().flat_map(|set| &set.places);
         places.filter_map(|place| self.dealings.get(*place))
     }
 
     /// Whether this member has its row of the dealing: it confirmed it, or the row was opened. For a dealing as the log
     /// has it: what the member itself knows may be more.
-    fn has_row(&self, member: u16, dealt: &LoggedDealing) -> bool {
+    fn has_row(&self, member: u16, dealt: &LoggedKeyContribution) -> bool {
         dealt.opened.contains_key(&member)
             || (!dealt.complaints.contains(&member) && self.reporters().any(|by| by == member))
     }
 
     /// The dealer of a qualified dealing of which this member lacks its row.
-    pub(super) fn lacking(&self, member: u16) -> Option<&LoggedDealing> {
+    pub(super) fn lacking(&self, member: u16) -> Option<&LoggedKeyContribution> {
         self.qualified().find(|dealt| !self.has_row(member, dealt))
     }
 
-    pub(super) fn sign(&mut self, plan: &Plan, author: u16, signed: &Signed<QualifiedSetVote>) -> Verdict {
+    pub(super) fn sign(
+        &mut self,
+        plan: &KeyGenerationPlan,
+        author: u16,
+        signed: &Signed<QualifiedSetVote>,
+    ) -> MessageCheckResult {
         let (member, kind) = (name(plan, author), Kind::Qualified);
         let Some(expected) = self.set.as_ref().map(|set| set.digest) else {
             return Err(Refusal::Early { kind, member, step: self.step() });
@@ -330,7 +355,12 @@ impl Attempt {
         self.signatures.iter().filter(agrees).map(|(member, _)| *member)
     }
 
-    pub(super) fn prove(&mut self, plan: &Plan, author: u16, signed: &Signed<KeyShareProof>) -> Verdict {
+    pub(super) fn prove(
+        &mut self,
+        plan: &KeyGenerationPlan,
+        author: u16,
+        signed: &Signed<KeyShareProof>,
+    ) -> MessageCheckResult {
         let (member, kind) = (name(plan, author), plan.proof());
         let Some(Ok(made)) = self.made.clone() else {
             return Err(Refusal::Early { kind, member, step: self.step() });
@@ -361,14 +391,18 @@ impl Attempt {
         self.working.iter().map(|(member, share)| (*member, *share))
     }
 
-    fn combine(&self, plan: &Plan, made: &KeyResult) -> Result<Token, threshold_signing::Error> {
+    fn combine(
+        &self,
+        plan: &KeyGenerationPlan,
+        made: &NewKeyOrNewShares,
+    ) -> Result<Token, threshold_signing::Error> {
         let shares: Vec<(u16, SignatureShare)> = self.working().collect();
         let token = combine(plan.proposal.quorum().q(), &shares)?;
         made.public_key().verify(&made.message(), &token).map(|()| token)
     }
 
     /// The row that was published for this member.
-    pub(super) fn opened_row(dealt: &LoggedDealing, member: u16) -> Option<PolynomialRow> {
+    pub(super) fn opened_row(dealt: &LoggedKeyContribution, member: u16) -> Option<PolynomialRow> {
         dealt.opened.get(&member).map(|signed| signed.payload().row.clone())
     }
 
@@ -389,7 +423,7 @@ impl Attempt {
     }
 
     /// Who has yet to say what, and how many of them must.
-    pub(super) fn awaited(&self, plan: &Plan) -> (Vec<AwaitedMessage>, usize) {
+    pub(super) fn awaited(&self, plan: &KeyGenerationPlan) -> (Vec<AwaitedMessage>, usize) {
         let needed = plan.needed_members();
         let without = |kind: Kind, said: &dyn Fn(u16) -> bool| {
             let silent = self.participants.iter().filter(|member| !said(**member));
@@ -430,7 +464,7 @@ impl Attempt {
     }
 
     /// Why the attempt can't finish, whatever is still said in it.
-    pub(super) fn dead(&self, plan: &Plan) -> Option<AttemptFailure> {
+    pub(super) fn dead(&self, plan: &KeyGenerationPlan) -> Option<AttemptFailure> {
         let needed = plan.needed_members();
         let silent = |said: &dyn Fn(u16) -> bool| {
             // Whose row can't be opened any more never has its share.
@@ -468,7 +502,7 @@ impl Attempt {
     }
 
     pub(super) fn complaints(&self) -> Vec<ComplaintAboutDealer> {
-        let of = |dealt: &LoggedDealing| {
+        let of = |dealt: &LoggedKeyContribution| {
             let complaint = |by: &u16| ComplaintAboutDealer {
                 by: *by,
                 dealer: dealt.dealer,

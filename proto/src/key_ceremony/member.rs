@@ -4,9 +4,9 @@ use ed25519_dalek::SigningKey;
 use rand::{CryptoRng, RngCore};
 use zeroize::Zeroizing;
 
-use super::attempt::{Attempt, LoggedDealing};
+use super::attempt::{Attempt, LoggedKeyContribution};
 use super::message::AttemptContext;
-use super::plan::Plan;
+use super::plan::KeyGenerationPlan;
 use super::secrets::SeededRng;
 use super::{
     Ceremony, ComplaintAnswer, Dealing, DealingReport, JoinAttempt, KeyShareProof, Kind, MemberSecrets,
@@ -79,7 +79,7 @@ pub(super) fn info(context: &AttemptContext, dealer: KeyId, reader: KeyId) -> Ve
 
 /// One member's turn in an attempt.
 struct Turn<'a> {
-    plan: &'a Plan,
+    plan: &'a KeyGenerationPlan,
     attempt: &'a Attempt,
     /// What it has to deal, if that is not a fresh secret.
     secret: Option<KeyShare>,
@@ -247,7 +247,7 @@ impl Turn<'_> {
     }
 
     /// This member's row of a dealing: published, or sealed to it, and checked against the commitment.
-    fn row(&self, dealt: &LoggedDealing) -> Option<PolynomialRow> {
+    fn row(&self, dealt: &LoggedKeyContribution) -> Option<PolynomialRow> {
         if let Some(row) = Attempt::opened_row(dealt, self.me) {
             return Some(row);
         }
@@ -258,7 +258,7 @@ impl Turn<'_> {
     }
 
     fn report(&self, dealings: Digest) -> DealingReport {
-        let without = |(_, dealt): &(u16, &LoggedDealing)| self.row(dealt).is_none();
+        let without = |(_, dealt): &(u16, &LoggedKeyContribution)| self.row(dealt).is_none();
         let complaints = (0..).zip(&self.attempt.dealings).filter(without).map(|(place, _)| place).collect();
         DealingReport { context: self.attempt.context, dealings, complaints }
     }
@@ -266,7 +266,7 @@ impl Turn<'_> {
     /// Opens the rows of those that complain. At most `f` of each dealing, which is for the log to say:
     /// [`Attempt::is_to_open`].
     fn open(&mut self) -> Result<(), MemberError> {
-        let asked: Vec<(&LoggedDealing, u16)> =
+        let asked: Vec<(&LoggedKeyContribution, u16)> =
             self.attempt.to_open(self.plan).filter(|(dealt, _)| dealt.dealer == self.me).collect();
         let Some((dealt, _)) = asked.first() else { return Ok(()) };
         let polynomial = self.polynomial()?;
@@ -290,7 +290,7 @@ impl Turn<'_> {
         if self.kept.made().is_some_and(|share| key.is_none_or(|key| key == share.public_share())) {
             return Ok(true);
         }
-        let row = |dealt: &LoggedDealing| Some((dealt.dealer, self.row(dealt)?));
+        let row = |dealt: &LoggedKeyContribution| Some((dealt.dealer, self.row(dealt)?));
         let rows: Option<Vec<(u16, PolynomialRow)>> = self.attempt.qualified().map(row).collect();
         let Some(rows) = rows else { return Ok(false) };
         self.kept.share = Some(self.plan.share(rows)?.to_bytes());

@@ -81,7 +81,7 @@ pub use message::{
     AttemptContext, BeginAttempt, ComplaintAnswer, Dealing, DealingReport, JoinAttempt, KeyShareProof, Kind,
     Message, QualifiedSetVote, digest_of_dealings, digest_of_set,
 };
-use plan::{KeyResult, Plan};
+use plan::{KeyGenerationPlan, NewKeyOrNewShares};
 pub use progress::{
     AttemptFailure, AwaitedMessage, ComplaintAboutDealer, KeyGenerationProgress, Misbehavior,
     MisbehaviorKind, Step,
@@ -113,7 +113,7 @@ const LEAP: u32 = 100;
 /// A key ceremony, as far as its log goes.
 #[derive(Clone)]
 pub struct Ceremony {
-    plan: Plan,
+    plan: KeyGenerationPlan,
     attempt: Option<Attempt>,
     misdeeds: Vec<Misbehavior>,
 }
@@ -131,10 +131,10 @@ pub struct CeremonyOutput<'a> {
 impl Ceremony {
     /// The ceremony for this proposal, before its first message. The proposal is one that its operators agreed to.
     pub const fn new(proposal: Proposal) -> Self {
-        Self::of(Plan::key(proposal))
+        Self::of(KeyGenerationPlan::key(proposal))
     }
 
-    const fn of(plan: Plan) -> Self {
+    const fn of(plan: KeyGenerationPlan) -> Self {
         Self { plan, attempt: None, misdeeds: Vec::new() }
     }
 
@@ -212,7 +212,7 @@ impl Ceremony {
         &mut self,
         signed: &Signed<P>,
         context: &AttemptContext,
-        judge: impl FnOnce(&mut Attempt, &Plan, u16, &Signed<P>) -> attempt::Verdict,
+        judge: impl FnOnce(&mut Attempt, &KeyGenerationPlan, u16, &Signed<P>) -> attempt::MessageCheckResult,
     ) -> Result<(u16, Option<MisbehaviorKind>), Refusal> {
         self.plan.check(context.proposal)?;
         let (expected, found) = (self.number(), context.attempt);
@@ -269,7 +269,7 @@ impl Ceremony {
     /// What it has made, once the key is fixed.
     pub fn outcome(&self) -> Option<CeremonyOutput<'_>> {
         let attempt = self.attempt.as_ref()?;
-        let Ok(KeyResult::Genesis(genesis)) = attempt.made.as_ref()? else { return None };
+        let Ok(NewKeyOrNewShares::Genesis(genesis)) = attempt.made.as_ref()? else { return None };
         Some(CeremonyOutput { genesis, token: attempt.token.as_ref() })
     }
 }

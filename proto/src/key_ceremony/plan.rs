@@ -2,7 +2,7 @@
 
 use ed25519_dalek::VerifyingKey;
 
-use super::attempt::LoggedDealing;
+use super::attempt::LoggedKeyContribution;
 use super::{Kind, MisbehaviorKind, Refusal};
 use crate::cluster_proposal::Proposal;
 use crate::cluster_view::View;
@@ -17,7 +17,7 @@ use crate::upgrade;
 
 /// Who makes what.
 #[derive(Clone)]
-pub(super) struct Plan {
+pub(super) struct KeyGenerationPlan {
     /// The members that get shares.
     pub(super) proposal: Proposal,
     /// Where their key is there already.
@@ -35,7 +35,7 @@ struct Old {
 
 /// What a member deals.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum DealtSecret {
+pub(super) enum ContributionValidity {
     /// What it has to.
     Right,
     /// [`nothing`].
@@ -53,14 +53,14 @@ fn nothing() -> Option<KeyShare> {
 
 /// What the qualified dealings make.
 #[derive(Clone)]
-pub(super) enum KeyResult {
+pub(super) enum NewKeyOrNewShares {
     /// A genesis with a fresh key.
     Genesis(Box<View>),
     /// New shares of an old key: the commitment to them, and what they sign.
     Shares(PolynomialCommitment, Message),
 }
 
-impl Plan {
+impl KeyGenerationPlan {
     /// The key of a new cluster.
     pub(super) const fn key(proposal: Proposal) -> Self {
         Self { proposal, old: None }
@@ -176,35 +176,35 @@ impl Plan {
     }
 
     /// Whether this member deals what it has to.
-    pub(super) fn constant(&self, member: u16, commitment: &DealingCommitment) -> DealtSecret {
+    pub(super) fn constant(&self, member: u16, commitment: &DealingCommitment) -> ContributionValidity {
         match (self.share_key(member), commitment.constant()) {
-            (None, _) => DealtSecret::Right,
-            (Some(expected), found) if expected == found => DealtSecret::Right,
+            (None, _) => ContributionValidity::Right,
+            (Some(expected), found) if expected == found => ContributionValidity::Right,
             (_, found) if nothing().is_some_and(|nothing| nothing.public_share() == found) => {
-                DealtSecret::Lost
+                ContributionValidity::Lost
             }
-            _ => DealtSecret::Wrong,
+            _ => ContributionValidity::Wrong,
         }
     }
 
     /// What these dealings make.
     pub(super) fn make<'a>(
         &self,
-        dealings: impl Iterator<Item = &'a LoggedDealing>,
-    ) -> Result<KeyResult, String> {
+        dealings: impl Iterator<Item = &'a LoggedKeyContribution>,
+    ) -> Result<NewKeyOrNewShares, String> {
         let dealings = dealings.map(|dealt| (dealt.dealer, &dealt.signed.payload().commitment));
         let Some(old) = &self.old else {
             let commitments: Vec<&DealingCommitment> = dealings.map(|(_, commitment)| commitment).collect();
             let commitment = sum_of_commitments(&commitments).map_err(|error| error.to_string())?;
             let genesis = self.proposal.genesis(commitment).map_err(|error| error.to_string())?;
-            return Ok(KeyResult::Genesis(Box::new(genesis)));
+            return Ok(NewKeyOrNewShares::Genesis(Box::new(genesis)));
         };
         let dealings: Vec<_> =
             dealings.filter_map(|(dealer, commitment)| Some((old.index(dealer)?, commitment))).collect();
         let before = &old.view.constitution().commitment;
         let commitment = reshared_commitment(before, &dealings).map_err(|error| error.to_string())?;
         let message = ready(&old.view, old.change, &commitment);
-        Ok(KeyResult::Shares(commitment, message))
+        Ok(NewKeyOrNewShares::Shares(commitment, message))
     }
 
     /// The share of the member whose rows of these dealers' dealings these are.
@@ -245,7 +245,7 @@ pub(super) fn ready(view: &View, change: Digest, commitment: &PolynomialCommitme
     Message::Ready { cluster: view.cluster(), change, commitment: Digest::of(&commitment.to_bytes()) }
 }
 
-impl KeyResult {
+impl NewKeyOrNewShares {
     /// What a share signs to show that it works.
     pub(super) fn message(&self) -> Message {
         match self {

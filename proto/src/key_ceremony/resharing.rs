@@ -36,8 +36,8 @@
 use ed25519_dalek::SigningKey;
 use rand::{CryptoRng, RngCore};
 
-use super::attempt::LoggedDealing;
-use super::plan::{DealtSecret, KeyResult, Plan, ready};
+use super::attempt::LoggedKeyContribution;
+use super::plan::{ContributionValidity, KeyGenerationPlan, NewKeyOrNewShares, ready};
 use super::transcript::{self, Error};
 use super::{
     Action, BeginAttempt, Ceremony, KeyGenerationProgress, MemberError, MemberSecrets, Message, Refusal,
@@ -64,7 +64,7 @@ impl Resharing {
     ///
     /// Those of [`Change::check`].
     pub fn new(change: &Change, trust: &Trust) -> Result<Self, config_change::Error> {
-        Ok(Self(Ceremony::of(Plan::shares(change, trust)?)))
+        Ok(Self(Ceremony::of(KeyGenerationPlan::shares(change, trust)?)))
     }
 
     /// The begin of the next attempt with these participants, by their indices after the change, to be signed by an
@@ -112,8 +112,9 @@ impl Resharing {
     /// deal theirs, that is why.
     pub fn without_share(&self) -> Vec<u16> {
         let dealings = self.0.attempt().map_or(&[][..], |attempt| &attempt.dealings);
-        let lost = |dealt: &&LoggedDealing| {
-            self.0.plan.constant(dealt.dealer, &dealt.signed.payload().commitment) == DealtSecret::Lost
+        let lost = |dealt: &&LoggedKeyContribution| {
+            self.0.plan.constant(dealt.dealer, &dealt.signed.payload().commitment)
+                == ContributionValidity::Lost
         };
         dealings.iter().filter(lost).map(|dealt| dealt.dealer).collect()
     }
@@ -121,7 +122,7 @@ impl Resharing {
     /// The new shares, once `q + f` members have shown that theirs work.
     pub fn outcome(&self) -> Option<NewShares> {
         let attempt = self.0.attempt().filter(|attempt| attempt.token.is_some())?;
-        let Ok(KeyResult::Shares(commitment, _)) = attempt.made.as_ref()? else { return None };
+        let Ok(NewKeyOrNewShares::Shares(commitment, _)) = attempt.made.as_ref()? else { return None };
         Some(NewShares { commitment: commitment.clone(), proofs: attempt.working().collect() })
     }
 }

@@ -9,7 +9,7 @@ use ed25519_dalek::SigningKey;
 use fairpost_node::config::Config;
 use fairpost_node::consensus::message::{CommittedLeaderId, Entry, EntryPayload, LogId, TypeConfig};
 use fairpost_node::consensus::{LogRetention, LogStore, Proposal};
-use fairpost_node::ledger::{self, DecidedMailStatus, DecidedMails, LedgerState, VerdictBlock};
+use fairpost_node::ledger::{self, AppliedEntryRecord, LedgerState, MailOutcomeLookup, RecordedMailOutcome};
 use fairpost_node::store::{DatabaseKind, MemoryBudget, Writer};
 use fairpost_proto::cert_chain;
 use fairpost_proto::cluster_view::View;
@@ -28,7 +28,7 @@ pub struct Branch {
     /// Where the ledger stands after it.
     pub state: LedgerState,
     /// What was decided since this branch began.
-    decided: HashMap<ExchangeId, DecidedMailStatus>,
+    decided: HashMap<ExchangeId, RecordedMailOutcome>,
 }
 
 /// An entry of a branch.
@@ -39,7 +39,7 @@ pub struct Page {
     /// The entry.
     pub entry: Entry,
     /// What it decides.
-    pub block: VerdictBlock,
+    pub block: AppliedEntryRecord,
 }
 
 impl Page {
@@ -110,7 +110,7 @@ impl Branch {
         let Ok(applied) = ledger::apply(&self.view, &self.state, &parsed, log_id.index, &*self);
         let applied = applied?;
         for exchange in &applied.exchanges {
-            self.decided.insert(exchange.leaf.exchange, DecidedMailStatus::from(exchange));
+            self.decided.insert(exchange.leaf.exchange, RecordedMailOutcome::from(exchange));
         }
         let before = std::mem::replace(&mut self.last, log_id);
         self.state = applied.state;
@@ -131,10 +131,10 @@ impl Branch {
     }
 }
 
-impl DecidedMails for Branch {
+impl MailOutcomeLookup for Branch {
     type Error = Infallible;
 
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailStatus>, Infallible> {
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<RecordedMailOutcome>, Infallible> {
         Ok(self.decided.get(exchange).copied())
     }
 }

@@ -32,7 +32,7 @@ use fairpost_node::api::auth::Authenticator;
 use fairpost_node::api::raft::RaftTransport;
 use fairpost_node::config::Config;
 use fairpost_node::consensus::message::Vote;
-use fairpost_node::keys::{KeySource as _, ShareFile, read_private};
+use fairpost_node::keys::{KeyShareFile, KeyShareProvider as _, read_private};
 use fairpost_ops::operator::read_key;
 use fairpost_proto::cert_chain;
 use fairpost_proto::cluster_view::View;
@@ -111,7 +111,7 @@ impl Rogue {
         let view = Arc::new(cluster.trust.view().clone());
         let identity = read_key(&config.identity)?;
         let credentials = Credentials::from_pem(&read_private(&config.tls)?)?;
-        let share = ShareFile::open(&config.share, &view, &config.name)?;
+        let share = KeyShareFile::open(&config.share, &view, &config.name)?;
         let share = KeyShare::from_bytes(&share.share().context("it has no share")?.to_bytes())?;
         let secret = Secret { cluster: view.cluster(), share: Arc::new(share) };
         let wrong = secret.clone();
@@ -275,7 +275,7 @@ fn secrets(cluster: &Cluster, own: usize) -> anyhow::Result<Vec<(String, [u8; 32
         let config = Config::load(&node.config)?;
         let identity = read_key(&config.identity)?.to_bytes();
         secrets.push((format!("the identity key of {}", node.name), identity));
-        if let Some(share) = ShareFile::open(&config.share, cluster.trust.view(), &config.name)?.share() {
+        if let Some(share) = KeyShareFile::open(&config.share, cluster.trust.view(), &config.name)?.share() {
             secrets.push((format!("the key share of {}", node.name), *share.to_bytes()));
         }
     }

@@ -10,7 +10,7 @@ use fairpost_api::v1::{
     BallotVote, CastVotesRequest, CommandResult, ForwardRequest, GetSharesRequest, GetStatementRequest,
     GetVotesRequest, ShareResult,
 };
-use fairpost_node::ledger::VerdictBlock;
+use fairpost_node::ledger::AppliedEntryRecord;
 use fairpost_proto::cert_chain;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
@@ -67,7 +67,7 @@ impl Rogue {
 
     /// Its vote for all that an entry decides, and the leaves that it is for.
     pub fn vote_for(&self, page: &Page) -> (Signed<Vote>, Vec<u8>) {
-        let VerdictBlock { sequence, log_size, log_root, leaves, .. } = &page.block;
+        let AppliedEntryRecord { sequence, log_size, log_root, leaves, .. } = &page.block;
         self.vote_on(*sequence, (*log_size, *log_root), leaves)
     }
 

@@ -145,7 +145,8 @@ async fn days() {
     // Another is silent: nobody knows why, and there is no quorum.
     cluster.signal(2, "STOP").unwrap();
     browser.shows(&["No quorum", "but 3 are required", "n3 does not answer: no answer within 1s"]).await;
-    // How long a silent member is waited for is asked where time does not matter: node/src/telemetry/members.rs.
+    // How long a silent member is waited for is asked where time does not matter:
+    // node/src/telemetry/member_status_polling.rs.
     let page = get(at, "/").await;
     assert!(page.status == 200 && page.body.len() < 50_000, "{} bytes", page.body.len());
     looks::are_good(&browser, "no-quorum").await;

@@ -4,7 +4,8 @@
 //!
 //! - Users' text stays text: a line break in a subject, a name or a media type is refused, so that it adds no line to
 //!   the header (`line_breaks_add_no_header_lines`).
-//! - The same fields and the same [`RequestSeed`] make the same bytes (`the_same_request_makes_the_same_mail`).
+//! - The same fields and the same [`IdempotentSeedAndTime`] make the same bytes
+//!   (`the_same_request_makes_the_same_mail`).
 
 use std::collections::BTreeMap;
 use std::io::{Seek as _, Write as _};
@@ -23,11 +24,11 @@ use mail_builder::mime::MimePart;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use super::idempotency::RequestSeed;
+use super::idempotency::IdempotentSeedAndTime;
 use super::options::NewFactor;
 use super::problem::Problem;
 use crate::certify::{RequestedOptions, WaivedAuthFactor};
-use crate::model::{Delay, domain};
+use crate::model::{DelayAfterSubmission, domain};
 
 /// The longest subject, name or file name in bytes: mail programs show no more, and some refuse longer lines.
 const LONGEST_TEXT: usize = 900;
@@ -78,7 +79,7 @@ pub(super) struct NewMail {
     reply_to: Option<String>,
     /// When the recipient is reminded, counted from now: up to five times such as `3d`, `12h` or `30m`.
     #[schema(value_type = Option<Vec<String>>, example = json!(["2d", "5d"]))]
-    reminders: Option<Vec<Delay>>,
+    reminders: Option<Vec<DelayAfterSubmission>>,
     /// A second factor.
     #[schema(value_type = NewFactor, required = false)]
     factor: Option<NewFactor>,
@@ -143,7 +144,7 @@ impl NewMail {
     }
 
     /// Writes the mail.
-    pub(super) fn compose(self, attempt: &RequestSeed) -> Result<ComposedMail, Problem> {
+    pub(super) fn compose(self, attempt: &IdempotentSeedAndTime) -> Result<ComposedMail, Problem> {
         let (from, to) = (Mailbox::read("from", &self.from)?, Mailbox::read("to", &self.to)?);
         expect_line("subject", &self.subject)?;
         let seed = hex::encode(attempt.seed);

@@ -14,7 +14,7 @@ use super::Shared;
 use super::mails::own;
 use super::problem::{Code, Problem};
 use crate::evidence;
-use crate::files::Content;
+use crate::files::SpooledBuffer;
 use crate::model::{ApiKey, Mail, Task};
 
 const PDF: &str = "application/pdf";
@@ -137,8 +137,8 @@ async fn proof_of_posting(api: &Shared, mail: &Mail) -> Result<Vec<u8>, Problem>
 }
 
 /// A copy that is authenticated as a whole before its first byte is sent.
-async fn stored(api: &Shared, name: &str) -> Result<Option<Content>, Problem> {
-    Ok(api.gateway.store.files().get(name).await.map_err(Problem::internal)?.map(Content::from))
+async fn stored(api: &Shared, name: &str) -> Result<Option<SpooledBuffer>, Problem> {
+    Ok(api.gateway.store.files().get(name).await.map_err(Problem::internal)?.map(SpooledBuffer::from))
 }
 
 fn not_ready(mail: &Mail) -> Problem {
@@ -165,7 +165,12 @@ fn delayed(error: anyhow::Error) -> Problem {
     .retry_after(60)
 }
 
-fn download(mail: &Mail, file: Content, media_type: &str, extension: &str) -> Result<Response, Problem> {
+fn download(
+    mail: &Mail,
+    file: SpooledBuffer,
+    media_type: &str,
+    extension: &str,
+) -> Result<Response, Problem> {
     let headers = [
         (CONTENT_TYPE, media_type.to_owned()),
         (CONTENT_LENGTH, file.size().map_err(Problem::internal)?.to_string()),
@@ -175,7 +180,7 @@ fn download(mail: &Mail, file: Content, media_type: &str, extension: &str) -> Re
 }
 
 /// The file piece by piece, so that memory does not grow with it.
-fn chunks(file: Content) -> impl futures::Stream<Item = std::io::Result<Bytes>> {
+fn chunks(file: SpooledBuffer) -> impl futures::Stream<Item = std::io::Result<Bytes>> {
     const SIZE: u64 = 64 * 1024;
     stream::try_unfold(file, |mut file| async move {
         let read = move || {

@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use super::paging::Page;
 use super::problem::{Code, Problem};
 use super::{Shared, parameters};
-use crate::model::{ApiKey, MAX_REMINDERS, Mail, MailObject, Stage, Step, Task, parse_time};
+use crate::model::{ApiKey, MAX_REMINDERS, Mail, MailObject, Stage, Task, TimelineEventKind, parse_time};
 use crate::store::listing::MailFilter;
 use crate::store::millis;
 
@@ -156,7 +156,7 @@ pub(super) async fn remind(
         ));
     }
     let mut sent = store.timeline(&mail.exchange).await?;
-    sent.retain(|entry| entry.step == Step::Reminded);
+    sent.retain(|entry| entry.step == TimelineEventKind::Reminded);
     if sent.len() >= MAX_ALL_REMINDERS {
         return Err(Problem::new(
             Code::TooManyRequests,

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::problem::Problem;
-use crate::model::Factor;
+use crate::model::SecondFactor;
 
 /// The second factor that the recipient needs besides access to the mailbox: set one of these fields.
 #[derive(Clone, Deserialize, ToSchema)]
@@ -35,14 +35,14 @@ impl fmt::Debug for NewFactor {
 }
 
 impl NewFactor {
-    pub(super) fn into_factor(self) -> Result<Factor, Problem> {
+    pub(super) fn into_factor(self) -> Result<SecondFactor, Problem> {
         match (self.passphrase, self.sms, self.oidc, self.claims) {
             (Some(passphrase), None, None, None) if !passphrase.is_empty() => {
-                Ok(Factor::Passphrase { passphrase, is_generated: false })
+                Ok(SecondFactor::Passphrase { passphrase, is_generated: false })
             }
-            (None, Some(number), None, None) => Ok(Factor::Sms { number }),
+            (None, Some(number), None, None) => Ok(SecondFactor::Sms { number }),
             (None, None, Some(provider), claims) => {
-                Ok(Factor::Oidc { provider, claims: claims.unwrap_or_default() })
+                Ok(SecondFactor::Oidc { provider, claims: claims.unwrap_or_default() })
             }
             _ => Err(Problem::field(
                 "factor",

@@ -4,7 +4,7 @@ use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom, Wri
 
 use mail_parser::{Message, MessageParser};
 
-use crate::files::Content;
+use crate::files::SpooledBuffer;
 
 /// The longest header that is read, in bytes. Postfix takes no line of more than 100 kB.
 const MAX_HEADER: u64 = 1 << 20;
@@ -34,7 +34,7 @@ pub(crate) struct Header {
 
 impl Header {
     /// Reads the header of a mail from its start on; none if it is longer than any.
-    pub(crate) fn read(mail: &mut Content) -> io::Result<Option<Self>> {
+    pub(crate) fn read(mail: &mut SpooledBuffer) -> io::Result<Option<Self>> {
         mail.rewind()?;
         let mut input = BufReader::new(mail.take(MAX_HEADER + 1));
         let (mut fields, mut body) = (Vec::<(String, Vec<u8>)>::new(), 0);
@@ -99,8 +99,8 @@ impl Header {
     }
 
     /// A copy of the mail without its trace lines and options, ready to be read from its start.
-    pub(crate) fn without_trace(&self, mail: &mut Content) -> io::Result<Content> {
-        let mut copy = Content::new();
+    pub(crate) fn without_trace(&self, mail: &mut SpooledBuffer) -> io::Result<SpooledBuffer> {
+        let mut copy = SpooledBuffer::new();
         for (_, field) in
             self.fields.iter().filter(|(name, _)| !is_trace(name) && option_name(name).is_none())
         {
@@ -111,14 +111,14 @@ impl Header {
         Ok(copy)
     }
 
-    fn copy_body(&self, mail: &mut Content, copy: &mut Content) -> io::Result<()> {
+    fn copy_body(&self, mail: &mut SpooledBuffer, copy: &mut SpooledBuffer) -> io::Result<()> {
         mail.seek(SeekFrom::Start(self.body))?;
         io::copy(mail, copy)?;
         Ok(())
     }
 
     /// Whether there is nothing for a recipient of a mail without a subject: neither words, nor anything attached.
-    pub(crate) fn is_blank(&self, mail: &mut Content) -> io::Result<bool> {
+    pub(crate) fn is_blank(&self, mail: &mut SpooledBuffer) -> io::Result<bool> {
         /// Whatever is longer has something in it.
         const LONGEST: u64 = 64 << 10;
         if mail.size()?.saturating_sub(self.body) > LONGEST {
@@ -174,7 +174,7 @@ fn name(line: &[u8]) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn content(text: &str) -> Content {
+    fn content(text: &str) -> SpooledBuffer {
         text.as_bytes().to_vec().into()
     }
 

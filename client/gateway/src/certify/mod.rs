@@ -30,9 +30,9 @@ use fairpost_proto::ids::KeyId;
 use tokio::task::spawn_blocking;
 
 use crate::Gateway;
-use crate::files::Content;
-use crate::model::{Delivery, Mail, MailOptions, Stage, Task, opening_file, random_id, sealed_file};
-pub use options::{OptionName, RequestedOptions, WaivedAuthFactor};
+use crate::files::SpooledBuffer;
+use crate::model::{Mail, MailForPickup, MailOptions, Stage, Task, opening_file, random_id, sealed_file};
+pub use options::{HeaderAndApiFieldName, RequestedOptions, WaivedAuthFactor};
 pub use refusal::{Refusal, SmtpStatus};
 use validation::ValidatedMail;
 
@@ -78,7 +78,7 @@ impl<M> SubmittedMail<M> {
 /// submitted again.
 pub async fn certify(
     gateway: &Gateway,
-    original: SubmittedMail<impl Into<Content>>,
+    original: SubmittedMail<impl Into<SpooledBuffer>>,
 ) -> Result<Mail, Refusal> {
     let mut examined = examine(gateway, original).await?;
     let (store, fingerprint) = (&gateway.store, examined.fingerprint.clone());
@@ -113,7 +113,7 @@ pub(crate) async fn check(gateway: &Gateway, original: SubmittedMail) -> Result<
 
 async fn examine(
     gateway: &Gateway,
-    original: SubmittedMail<impl Into<Content>>,
+    original: SubmittedMail<impl Into<SpooledBuffer>>,
 ) -> Result<ValidatedMail, Refusal> {
     let SubmittedMail { sender, recipient, mail, language, requested, key, max_bytes } = original;
     let original =
@@ -266,8 +266,8 @@ async fn seal(
 }
 
 /// The mail as its recipient sees it.
-fn delivery(mail: &Mail, identity: Option<Vec<u8>>) -> Delivery {
-    Delivery {
+fn delivery(mail: &Mail, identity: Option<Vec<u8>>) -> MailForPickup {
+    MailForPickup {
         link: random_id(),
         exchange: mail.exchange.clone(),
         cluster: mail.cluster.clone(),
@@ -294,7 +294,7 @@ struct Lock {
 
 impl Lock {
     /// The sealed part of a draft and its opening, ready to be read.
-    fn seal(self, mut draft: validation::Draft) -> anyhow::Result<(Sealed, Content, Content)> {
+    fn seal(self, mut draft: validation::Draft) -> anyhow::Result<(Sealed, SpooledBuffer, SpooledBuffer)> {
         let Self { identity, signer, recipient, trust, lifetime } = self;
         let (to, protocol) = match &signer {
             Signer::Card(card) => (To::Card(card), Protocol::Cmp2),
@@ -302,7 +302,7 @@ impl Lock {
             Signer::OneTimeKey(key) => (To::Key(&recipient, *key), Protocol::Cmp1),
         };
         let (mut part, mut opening, options) =
-            (Content::new(), Content::new(), Options { protocol, lifetime, now: None });
+            (SpooledBuffer::new(), SpooledBuffer::new(), Options { protocol, lifetime, now: None });
         let mut out = BufWriter::new(&mut part);
         let sealed =
             seal::seal_with_opening(&identity, to, &trust, options, &mut draft, &mut out, &mut opening)?;

@@ -8,7 +8,9 @@ use unicode_normalization::UnicodeNormalization as _;
 use super::Refusal;
 use super::header::Header;
 use crate::config::Config;
-use crate::model::{Delay, Factor, MAX_REMINDERS, MailOptions, display_line, normalize_passphrase};
+use crate::model::{
+    DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor, display_line, normalize_passphrase,
+};
 
 const MIN_PASSPHRASE_CHARS: usize = 6;
 const MAX_VALUE_CHARS: usize = 200;
@@ -24,9 +26,9 @@ pub struct RequestedOptions {
     /// How many days the recipient has to accept.
     pub days: Option<u32>,
     /// When reminders go out.
-    pub reminders: Option<Vec<Delay>>,
+    pub reminders: Option<Vec<DelayAfterSubmission>>,
     /// The second factor. An empty passphrase has the gateway choose one.
-    pub factor: Option<Factor>,
+    pub factor: Option<SecondFactor>,
     /// What gives way if a mail has a second factor and its recipient a card.
     pub waive: Option<WaivedAuthFactor>,
     /// Whether the sender gets notifications by mail.
@@ -49,25 +51,30 @@ pub enum WaivedAuthFactor {
 
 /// An option by its two names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OptionName {
+pub struct HeaderAndApiFieldName {
     /// The header field.
     pub header: &'static str,
     /// The API's field.
     pub field: &'static str,
 }
 
-const DAYS: OptionName = OptionName { header: "Fairpost-Days", field: "days" };
-const REMINDERS: OptionName = OptionName { header: "Fairpost-Reminders", field: "reminders" };
-const PASSPHRASE: OptionName = OptionName { header: "Fairpost-Passphrase", field: "factor.passphrase" };
-const SMS: OptionName = OptionName { header: "Fairpost-SMS", field: "factor.sms" };
-const OIDC: OptionName = OptionName { header: "Fairpost-OIDC", field: "factor.oidc" };
-pub(super) const WAIVE: OptionName = OptionName { header: "Fairpost-Waive", field: "waive" };
-const NOTIFY: OptionName = OptionName { header: "Fairpost-Notify", field: "notify" };
-const REFERENCE: OptionName = OptionName { header: "Fairpost-Reference", field: "reference" };
-const METADATA: OptionName = OptionName { header: "metadata", field: "metadata" };
-const HEADERS: [OptionName; 8] = [DAYS, REMINDERS, PASSPHRASE, SMS, OIDC, WAIVE, NOTIFY, REFERENCE];
+const DAYS: HeaderAndApiFieldName = HeaderAndApiFieldName { header: "Fairpost-Days", field: "days" };
+const REMINDERS: HeaderAndApiFieldName =
+    HeaderAndApiFieldName { header: "Fairpost-Reminders", field: "reminders" };
+const PASSPHRASE: HeaderAndApiFieldName =
+    HeaderAndApiFieldName { header: "Fairpost-Passphrase", field: "factor.passphrase" };
+const SMS: HeaderAndApiFieldName = HeaderAndApiFieldName { header: "Fairpost-SMS", field: "factor.sms" };
+const OIDC: HeaderAndApiFieldName = HeaderAndApiFieldName { header: "Fairpost-OIDC", field: "factor.oidc" };
+pub(super) const WAIVE: HeaderAndApiFieldName =
+    HeaderAndApiFieldName { header: "Fairpost-Waive", field: "waive" };
+const NOTIFY: HeaderAndApiFieldName = HeaderAndApiFieldName { header: "Fairpost-Notify", field: "notify" };
+const REFERENCE: HeaderAndApiFieldName =
+    HeaderAndApiFieldName { header: "Fairpost-Reference", field: "reference" };
+const METADATA: HeaderAndApiFieldName = HeaderAndApiFieldName { header: "metadata", field: "metadata" };
+const HEADERS: [HeaderAndApiFieldName; 8] =
+    [DAYS, REMINDERS, PASSPHRASE, SMS, OIDC, WAIVE, NOTIFY, REFERENCE];
 
-impl OptionName {
+impl HeaderAndApiFieldName {
     /// The problem goes back to the sender and into Postfix's log, so it never quotes a secret.
     pub(super) fn refuse(self, problem: impl Into<String>) -> Refusal {
         Refusal::Option { name: self, problem: problem.into() }
@@ -106,7 +113,7 @@ impl RequestedOptions {
         Ok(self)
     }
 
-    fn add(&mut self, name: OptionName, value: &str) -> Result<(), String> {
+    fn add(&mut self, name: HeaderAndApiFieldName, value: &str) -> Result<(), String> {
         let word = value.to_ascii_lowercase();
         match (name, word.as_str()) {
             (DAYS, _) => {
@@ -120,9 +127,9 @@ impl RequestedOptions {
             }
             (PASSPHRASE, _) => {
                 let passphrase = if word == "generate" { String::new() } else { value.to_owned() };
-                self.factor.get_or_insert(Factor::Passphrase { passphrase, is_generated: false });
+                self.factor.get_or_insert(SecondFactor::Passphrase { passphrase, is_generated: false });
             }
-            (SMS, _) => _ = self.factor.get_or_insert(Factor::Sms { number: value.to_owned() }),
+            (SMS, _) => _ = self.factor.get_or_insert(SecondFactor::Sms { number: value.to_owned() }),
             (OIDC, _) => {
                 let mut parts = value.split(';').map(str::trim).filter(|part| !part.is_empty());
                 let provider = parts.next().unwrap_or_default().to_owned();
@@ -134,7 +141,7 @@ impl RequestedOptions {
                     .map(claim)
                     .collect::<Option<_>>()
                     .ok_or("write the value as NAME; claim=value; claim=value")?;
-                self.factor.get_or_insert(Factor::Oidc { provider, claims });
+                self.factor.get_or_insert(SecondFactor::Oidc { provider, claims });
             }
             (WAIVE, "card") => _ = self.waive.get_or_insert(WaivedAuthFactor::Card),
             (WAIVE, "factor") => _ = self.waive.get_or_insert(WaivedAuthFactor::Factor),
@@ -167,7 +174,7 @@ impl RequestedOptions {
         }
         let lifetime = days
             .map_or(seal::Options::default().lifetime, |days| Span::from_seconds(u64::from(days) * 86_400));
-        let is_in_time = |delay: &Delay| delay.span().millis() < lifetime.millis();
+        let is_in_time = |delay: &DelayAfterSubmission| delay.span().millis() < lifetime.millis();
         if self.reminders.as_ref().is_some_and(|own| own.len() > MAX_REMINDERS || !own.iter().all(is_in_time))
         {
             return Err(REMINDERS.refuse(format!(
@@ -213,26 +220,27 @@ impl RequestedOptions {
     }
 }
 
-fn default_factor(config: &Config, sender: &Address) -> Option<Factor> {
+fn default_factor(config: &Config, sender: &Address) -> Option<SecondFactor> {
     match config.setting(sender, |profile| profile.factor.as_deref())? {
-        "passphrase" => Some(Factor::Passphrase { passphrase: String::new(), is_generated: false }),
-        "sms" => Some(Factor::Sms { number: String::new() }),
-        other => {
-            Some(Factor::Oidc { provider: other.strip_prefix("oidc:")?.to_owned(), claims: BTreeMap::new() })
-        }
+        "passphrase" => Some(SecondFactor::Passphrase { passphrase: String::new(), is_generated: false }),
+        "sms" => Some(SecondFactor::Sms { number: String::new() }),
+        other => Some(SecondFactor::Oidc {
+            provider: other.strip_prefix("oidc:")?.to_owned(),
+            claims: BTreeMap::new(),
+        }),
     }
 }
 
 fn check_factor(
-    factor: Factor,
+    factor: SecondFactor,
     config: &Config,
     recipient: &Address,
     is_silent: bool,
-) -> Result<Factor, Refusal> {
+) -> Result<SecondFactor, Refusal> {
     let name = match &factor {
-        Factor::Passphrase { .. } => PASSPHRASE,
-        Factor::Sms { .. } => SMS,
-        Factor::Oidc { .. } => OIDC,
+        SecondFactor::Passphrase { .. } => PASSPHRASE,
+        SecondFactor::Sms { .. } => SMS,
+        SecondFactor::Oidc { .. } => OIDC,
     };
     let expect = |condition: bool, problem: &str| if condition { Ok(()) } else { Err(name.refuse(problem)) };
     expect(
@@ -240,15 +248,15 @@ fn check_factor(
         "a second factor requires pickup pages (web pages for recipients), and this provider has none",
     )?;
     match factor {
-        Factor::Passphrase { passphrase, .. } if passphrase.is_empty() => {
+        SecondFactor::Passphrase { passphrase, .. } if passphrase.is_empty() => {
             expect(
                 !is_silent,
                 "a generated passphrase would be mailed to the sender in a notification, but notifications are off: \
                  give a passphrase of your own",
             )?;
-            Ok(Factor::generated_passphrase())
+            Ok(SecondFactor::generated_passphrase())
         }
-        Factor::Passphrase { ref passphrase, .. } => {
+        SecondFactor::Passphrase { ref passphrase, .. } => {
             let is_usable = is_line(&normalize_passphrase(passphrase), MIN_PASSPHRASE_CHARS, MAX_VALUE_CHARS);
             expect(
                 is_usable,
@@ -259,14 +267,14 @@ fn check_factor(
             )?;
             Ok(factor)
         }
-        Factor::Sms { number } => {
+        SecondFactor::Sms { number } => {
             expect(config.sms.is_some(), "this provider sends no SMS, so choose another second factor")?;
             let number = phone_number(&number);
             let problem = "this mail needs the recipient's mobile number with its country code, such as +41 79 123 \
                            45 67";
-            Ok(Factor::Sms { number: number.ok_or_else(|| name.refuse(problem))? })
+            Ok(SecondFactor::Sms { number: number.ok_or_else(|| name.refuse(problem))? })
         }
-        Factor::Oidc { provider, mut claims } => {
+        SecondFactor::Oidc { provider, mut claims } => {
             let known = config.oidc.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
             let provider = config.oidc.keys().find(|known| known.eq_ignore_ascii_case(&provider)).cloned();
             let provider = provider.ok_or_else(|| {
@@ -286,7 +294,7 @@ fn check_factor(
             if claims.contains_key("email") {
                 claims.entry("email_verified".to_owned()).or_insert_with(|| "true".to_owned());
             }
-            Ok(Factor::Oidc { provider, claims })
+            Ok(SecondFactor::Oidc { provider, claims })
         }
     }
 }

@@ -4,8 +4,8 @@ use std::io;
 
 use fairpost::{Address, address};
 
-use super::OptionName;
-use crate::customers::AuthorityRevoked;
+use super::HeaderAndApiFieldName;
+use crate::customers::CaRevokedError;
 
 /// Why a mail is not certified. Nothing of it was kept.
 #[derive(Debug, thiserror::Error)]
@@ -66,7 +66,7 @@ pub enum Refusal {
     #[error("{}: {problem}", .name.header)]
     Option {
         /// Which.
-        name: OptionName,
+        name: HeaderAndApiFieldName,
         /// What is wrong, and what to do.
         problem: String,
     },
@@ -84,7 +84,7 @@ pub enum Refusal {
     Loop,
     /// No valid identity can be had for its sender.
     #[error(transparent)]
-    Revoked(AuthorityRevoked),
+    Revoked(CaRevokedError),
     /// Something is missing just now. What it is stands in the log.
     #[error("this mail can't be certified just now: try again later")]
     Later(#[source] anyhow::Error),

@@ -3,7 +3,7 @@
 use fairpost::SealedMail;
 
 use super::*;
-use crate::model::Factor;
+use crate::model::SecondFactor;
 use crate::testing::{Provider, files_with, stored_file, submit};
 
 const SETTINGS: &str = "[cards]\nask_providers = false\n[relay]\npickup_url = 'https://pickup.example.org'\n\
@@ -41,7 +41,7 @@ async fn header_overrides_domain_overrides_provider() {
             mail.options.reminders.iter().map(|delay| String::from(*delay)).collect::<Vec<_>>(),
             reminders
         );
-        let sms = from.ends_with(".com").then(|| Factor::Sms { number: "+41791234567".to_owned() });
+        let sms = from.ends_with(".com").then(|| SecondFactor::Sms { number: "+41791234567".to_owned() });
         assert_eq!(gateway.store.mail(&mail.id).await.unwrap().unwrap().options.factor, sms);
     }
 }
@@ -81,7 +81,7 @@ async fn passphrases_stay_out_of_mail_and_disk() {
     let mail = send(&gateway, "anna@example.org", "ben@example.net", fields).await.unwrap();
     assert_eq!(
         mail.options.factor,
-        Some(Factor::Passphrase { passphrase: "grüner s3cret".to_owned(), is_generated: false })
+        Some(SecondFactor::Passphrase { passphrase: "grüner s3cret".to_owned(), is_generated: false })
     );
     let sealed =
         SealedMail::read(stored_file(&gateway, &mail.sealed_file()).await.unwrap().as_slice()).unwrap();

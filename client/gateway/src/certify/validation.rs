@@ -12,13 +12,13 @@ use super::options::{RequestedOptions, display_name};
 use super::{Refusal, SubmittedMail};
 use crate::config::Config;
 use crate::config::MAX_BYTES;
-use crate::files::Content;
+use crate::files::SpooledBuffer;
 use crate::i18n::Catalog;
 use crate::model::random_id;
 use crate::smtp::MARK;
 
 /// A mail without what is not for its recipient.
-pub(super) type Draft = AnyDraft<Content>;
+pub(super) type Draft = AnyDraft<SpooledBuffer>;
 
 /// An original that may be sealed.
 pub(super) struct ValidatedMail {
@@ -41,7 +41,7 @@ pub(super) struct ValidatedMail {
 pub(super) fn examine(
     config: &Config,
     texts: &Catalog,
-    original: SubmittedMail<Content>,
+    original: SubmittedMail<SpooledBuffer>,
 ) -> Result<ValidatedMail, Refusal> {
     let SubmittedMail { sender, recipient, mut mail, language, key, max_bytes, requested } = original;
     if !config.is_customer(&sender) {

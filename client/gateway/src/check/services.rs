@@ -93,7 +93,7 @@ fn texts(config: &Config) -> Vec<Finding> {
     catalog.iter().filter_map(finding).collect()
 }
 
-async fn seal(settings: &crate::config::Seal, patience: Duration) -> Finding {
+async fn seal(settings: &crate::config::PdfSigningConfig, patience: Duration) -> Finding {
     let check = Check { name: "seal", subject: "" };
     let seal = match PdfSealer::open(settings) {
         Ok(seal) => seal,

@@ -19,11 +19,11 @@ use figment::providers::{Env, Format as _, Toml};
 use serde::{Deserialize, Serialize};
 
 use crate::model::{MAX_REMINDERS, domain};
-pub use profile::Profile;
-pub use services::{Evidence, Oidc, Pkcs11, Seal, Sms};
+pub use profile::BrandingAndMailDefaults;
+pub use services::{DeliveryEvidenceConfig, Oidc, PdfSigningConfig, Pkcs11, Sms};
 pub use tables::{
-    Api, Cluster, KeyDirectoryConfig, MAX_BYTES, Pickup, ReceiptMailLimits, RecipientKeySources, Relay,
-    Submission,
+    Api, Cluster, KeyDirectoryConfig, MAX_BYTES, NotificationMailLimits, PickupPagesConfig,
+    RecipientKeySources, Relay, Submission,
 };
 
 /// What the names of environment variables for the configuration begin with.
@@ -102,9 +102,9 @@ pub struct Config {
     pub relay: Relay,
     /// Tells senders what became of their mails.
     #[serde(default)]
-    pub receipts: ReceiptMailLimits,
+    pub receipts: NotificationMailLimits,
     /// The recipient's pages.
-    pub pickup: Option<Pickup>,
+    pub pickup: Option<PickupPagesConfig>,
     /// Cards for other providers.
     pub directory: Option<KeyDirectoryConfig>,
     /// Where recipients' cards are looked for.
@@ -121,15 +121,15 @@ pub struct Config {
     pub texts: Option<PathBuf>,
     /// The provider's identity, and the defaults for all mails.
     #[serde(default)]
-    pub provider: Profile,
+    pub provider: BrandingAndMailDefaults,
     /// The same for single customer domains.
     #[serde(default)]
-    pub domains: BTreeMap<String, Profile>,
+    pub domains: BTreeMap<String, BrandingAndMailDefaults>,
     /// Proofs of posting, and how long evidence is kept.
     #[serde(default)]
-    pub evidence: Evidence,
+    pub evidence: DeliveryEvidenceConfig,
     /// The seal on certificates; none: they have none.
-    pub seal: Option<Seal>,
+    pub seal: Option<PdfSigningConfig>,
     /// The service that sends codes by SMS.
     pub sms: Option<Sms>,
     /// OpenID providers, by the name that senders use.
@@ -208,7 +208,7 @@ impl Config {
     pub fn setting<'c, T>(
         &'c self,
         sender: &fairpost::Address,
-        get: impl Fn(&'c Profile) -> Option<T>,
+        get: impl Fn(&'c BrandingAndMailDefaults) -> Option<T>,
     ) -> Option<T> {
         let own = self.domains.iter().find(|(name, _)| name.eq_ignore_ascii_case(domain(sender)));
         own.and_then(|(_, profile)| get(profile)).or_else(|| get(&self.provider))
@@ -220,7 +220,7 @@ impl Config {
     }
 
     /// All profiles, each with the name of its table.
-    pub fn profiles(&self) -> impl Iterator<Item = (String, &Profile)> {
+    pub fn profiles(&self) -> impl Iterator<Item = (String, &BrandingAndMailDefaults)> {
         let domains = self.domains.iter().map(|(name, profile)| (format!("domains.{name:?}"), profile));
         std::iter::once(("provider".to_owned(), &self.provider)).chain(domains)
     }
@@ -306,7 +306,7 @@ impl Config {
         })
     }
 
-    fn profile_conflict(&self, profile: &Profile) -> Option<String> {
+    fn profile_conflict(&self, profile: &BrandingAndMailDefaults) -> Option<String> {
         if profile.reminders.as_ref().is_some_and(|reminders| reminders.len() > MAX_REMINDERS) {
             return Some(format!("the setting `reminders` has more than {MAX_REMINDERS} entries"));
         }

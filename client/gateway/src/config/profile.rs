@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Delay;
+use crate::model::DelayAfterSubmission;
 
 /// What the provider sets for all customers, or for one customer domain. A domain inherits what it does not set.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Profile {
+pub struct BrandingAndMailDefaults {
     /// The name on mails, pages and certificates.
     pub name: Option<String>,
     /// A PNG or JPEG file.
@@ -26,7 +26,7 @@ pub struct Profile {
     /// How many days recipients have to accept.
     pub days: Option<u32>,
     /// When reminders go out, counted from submission.
-    pub reminders: Option<Vec<Delay>>,
+    pub reminders: Option<Vec<DelayAfterSubmission>>,
     /// The second factor of mails that name none: `passphrase`, `sms`, `oidc:NAME` or `none`.
     pub factor: Option<String>,
     /// Whether senders get notifications by mail.

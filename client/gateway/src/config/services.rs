@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Evidence {
+pub struct DeliveryEvidenceConfig {
     /// Whether each mail gets a proof of posting. Servers of version 0.1.0 can't give one.
     pub posting: bool,
     /// How many days after a mail's deadline its evidence without content is kept; none: as long as the mail.
     pub keep_days: Option<u32>,
 }
 
-impl Default for Evidence {
+impl Default for DeliveryEvidenceConfig {
     fn default() -> Self {
         Self { posting: true, keep_days: None }
     }
@@ -23,7 +23,7 @@ impl Default for Evidence {
 /// The table `[seal]`: the provider's PAdES seal on certificates.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub struct Seal {
+pub struct PdfSigningConfig {
     /// The seal's X.509 certificate, followed by those of its CAs, in PEM.
     pub certificate: PathBuf,
     /// Its RSA or P-256 key in PEM; mode 0600.

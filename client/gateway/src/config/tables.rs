@@ -101,13 +101,13 @@ impl Default for Relay {
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct ReceiptMailLimits {
+pub struct NotificationMailLimits {
     /// The largest receipt that is mailed, in bytes. A certificate that would make it larger is sent without the mail
     /// inside.
     pub max_bytes: usize,
 }
 
-impl Default for ReceiptMailLimits {
+impl Default for NotificationMailLimits {
     fn default() -> Self {
         Self { max_bytes: 20_000_000 }
     }
@@ -115,7 +115,7 @@ impl Default for ReceiptMailLimits {
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub struct Pickup {
+pub struct PickupPagesConfig {
     /// Where it listens.
     pub listen: SocketAddr,
     /// The address under which recipients reach it, as it stands in mails: `https://pickup.example.org`.

@@ -9,7 +9,7 @@
 //! - An identity that a cluster has revoked gets new keys, and is never renewed. The old keys are kept for the mails
 //!   that were sealed with them (test `a_replaced_identity_serves_its_old_mails`).
 
-mod registrar;
+mod identity_issuer;
 #[cfg(test)]
 mod tests;
 
@@ -28,7 +28,7 @@ use crate::config::Config;
 use crate::store::Store;
 use crate::store::customers::Customer;
 use crate::vault::Vault;
-use registrar::Registrar;
+use identity_issuer::IdentityIssuer;
 
 /// How many identities are cached: a few kilobytes each.
 const CACHED: usize = 2000;
@@ -41,7 +41,7 @@ pub struct Customers {
     config: Config,
     store: Store,
     clusters: Arc<Clusters>,
-    registrar: Arc<Registrar>,
+    registrar: Arc<IdentityIssuer>,
     /// By their encrypted form, so that a change by another process counts at once.
     cache: Mutex<LruCache<Vec<u8>, Arc<Cached>>>,
 }
@@ -57,7 +57,7 @@ struct Cached {
 #[error(
     "the cluster has revoked the CA that certifies this provider's customers: the provider has to replace it"
 )]
-pub struct AuthorityRevoked;
+pub struct CaRevokedError;
 
 impl Customers {
     /// Identities in `store`, encrypted by `vault`.
@@ -69,7 +69,7 @@ impl Customers {
         let longest =
             clusters.iter().map(|cluster| cluster.trust().view().parameters().longest_lifetime).max();
         let registrar =
-            Registrar::new(&config.authority, vault, longest.context("no cluster is configured")?);
+            IdentityIssuer::new(&config.authority, vault, longest.context("no cluster is configured")?);
         if config.submission.is_some() || config.api.is_some() {
             registrar.check(config, fairpost::now())?;
         }
@@ -82,7 +82,7 @@ impl Customers {
     ///
     /// # Errors
     ///
-    /// When the address is of no customer's domain, or the identity can't be certified or stored; [`AuthorityRevoked`].
+    /// When the address is of no customer's domain, or the identity can't be certified or stored; [`CaRevokedError`].
     pub async fn identity(&self, address: &Address) -> anyhow::Result<Arc<Identity>> {
         self.identity_at(address, fairpost::now()).await
     }
@@ -206,7 +206,7 @@ impl Customers {
     async fn replace_stored(&self, stored: &Customer, now: Timestamp) -> anyhow::Result<bool> {
         let new = self.generate(&stored.address, now).await?;
         if self.clusters.is_revoked(&new).await == Some(true) {
-            return Err(AuthorityRevoked.into());
+            return Err(CaRevokedError.into());
         }
         Ok(self.store.update_customer(&self.record(&new, now, now)?, stored, true).await?)
     }

@@ -25,8 +25,8 @@ mod tests;
 
 use bounce_parts::ReportParts;
 use free_text_classifier::ReportText;
-use mailer_daemon_detection::Origin;
-use status::Entry;
+use mailer_daemon_detection::AuthorKind;
+use status::PerRecipientFields;
 
 const MAX_REASON_CHARS: usize = 500;
 
@@ -59,8 +59,8 @@ enum Outcome {
 pub(crate) fn classify(mail: &[u8], recipient: &str) -> Classification {
     let recipient = address::normalize(recipient);
     let parts = ReportParts::split(mail);
-    let origin = Origin::of(&parts, &recipient);
-    if origin == Origin::Correspondent {
+    let origin = AuthorKind::of(&parts, &recipient);
+    if origin == AuthorKind::Correspondent {
         return Classification::AutoReply;
     }
     let prose = ReportText::new(&parts);
@@ -69,7 +69,7 @@ pub(crate) fn classify(mail: &[u8], recipient: &str) -> Classification {
         Some(bounce_parts::DISPOSITION) if prose.is_sieve_rejection() => return Classification::Unknown,
         Some(bounce_parts::DISPOSITION) => return Classification::Success,
         Some(bounce_parts::FEEDBACK) => return Classification::Unknown,
-        _ if origin == Origin::Uncertain => return Classification::Unknown,
+        _ if origin == AuthorKind::Uncertain => return Classification::Unknown,
         _ => {}
     }
     let entries = status::entries(&parts.status);
@@ -80,7 +80,7 @@ pub(crate) fn classify(mail: &[u8], recipient: &str) -> Classification {
 
 /// The report according to the status fields, if they state an outcome.
 fn from_entries(
-    entries: &[Entry],
+    entries: &[PerRecipientFields],
     parts: &ReportParts,
     prose: &ReportText,
     recipient: &str,
@@ -94,7 +94,7 @@ fn from_entries(
             outcome => outcome == Some(wanted),
         })
     };
-    let reason = |entry: &Entry| one_line(&entry.reason(&parts.text));
+    let reason = |entry: &PerRecipientFields| one_line(&entry.reason(&parts.text));
     if let Some(entry) = with(Outcome::Failed).find(|entry| entry.branch(recipient).is_none()) {
         return Some(Classification::Failed(reason(entry)));
     }
@@ -110,7 +110,12 @@ fn from_entries(
 }
 
 /// The report according to the text. Status fields without an outcome still say whom it is about.
-fn from_prose(entries: &[Entry], parts: &ReportParts, prose: &ReportText, recipient: &str) -> Classification {
+fn from_prose(
+    entries: &[PerRecipientFields],
+    parts: &ReportParts,
+    prose: &ReportText,
+    recipient: &str,
+) -> Classification {
     let reason = |address: &str| one_line(&failure_details::reason(&parts.text, address, &parts.subject));
     match prose.outcome() {
         Some(Outcome::Failed) => {

@@ -4,7 +4,7 @@ use super::{Outcome, address, failure_details};
 
 /// The fields about one recipient. Missing ones are empty.
 #[derive(Debug, Default)]
-pub(super) struct Entry {
+pub(super) struct PerRecipientFields {
     original_recipient: String,
     final_recipient: String,
     action: String,
@@ -13,8 +13,8 @@ pub(super) struct Entry {
 }
 
 /// The entries in `text`. Not all servers separate them by empty lines, so a repeated field starts a new one too.
-pub(super) fn entries(text: &str) -> Vec<Entry> {
-    let (mut entries, mut entry) = (Vec::new(), Entry::default());
+pub(super) fn entries(text: &str) -> Vec<PerRecipientFields> {
+    let (mut entries, mut entry) = (Vec::new(), PerRecipientFields::default());
     let mut open = String::new();
     for line in text.lines() {
         let field = line.split_once(':').map(|(name, value)| (name.trim().to_ascii_lowercase(), value));
@@ -40,7 +40,7 @@ pub(super) fn entries(text: &str) -> Vec<Entry> {
         }
     }
     entries.push(entry);
-    entries.retain(Entry::has_recipient);
+    entries.retain(PerRecipientFields::has_recipient);
     entries
 }
 
@@ -49,7 +49,7 @@ fn is_continuation(line: &str) -> bool {
     line.starts_with(|c: char| c.is_whitespace() || c.is_ascii_digit())
 }
 
-impl Entry {
+impl PerRecipientFields {
     fn field(&mut self, name: &str) -> Option<&mut String> {
         match name {
             "original-recipient" => Some(&mut self.original_recipient),

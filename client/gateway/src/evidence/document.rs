@@ -12,8 +12,8 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::spawn_blocking;
 
 use crate::Gateway;
-use crate::files::Content;
-use crate::model::{Delivery, Mail, Stage, Step, TimelineEntry};
+use crate::files::SpooledBuffer;
+use crate::model::{Mail, MailForPickup, Stage, TimelineEntry, TimelineEventKind};
 
 /// How many MiB all certificates that are being made may take together: many large mails can be accepted at once.
 const MAX_MIB: u32 = 256;
@@ -23,7 +23,7 @@ static CORES: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, NonZero::get)));
 
 /// The exchange that a certificate is about.
-pub(super) struct CertificateSubject<'c> {
+pub(super) struct CertifiedMailDetails<'c> {
     pub(super) exchange: &'c str,
     pub(super) cluster: &'c str,
     language: &'c str,
@@ -37,11 +37,11 @@ pub(super) struct CertificateSubject<'c> {
 pub(super) struct CertificateInputs {
     pub(super) proof: Option<Proof>,
     pub(super) posting: Option<PostingProof>,
-    pub(super) sealed: Option<Content>,
-    pub(super) opening: Option<Content>,
+    pub(super) sealed: Option<SpooledBuffer>,
+    pub(super) opening: Option<SpooledBuffer>,
 }
 
-impl<'c> CertificateSubject<'c> {
+impl<'c> CertifiedMailDetails<'c> {
     pub(super) fn of_mail(mail: &'c Mail) -> Self {
         Self {
             exchange: &mail.exchange,
@@ -52,8 +52,8 @@ impl<'c> CertificateSubject<'c> {
         }
     }
 
-    pub(super) fn of_inbound(delivery: &'c Delivery) -> Self {
-        let Delivery { exchange, cluster, language, .. } = delivery;
+    pub(super) fn of_inbound(delivery: &'c MailForPickup) -> Self {
+        let MailForPickup { exchange, cluster, language, .. } = delivery;
         Self { exchange, cluster, language, submission: None, is_undeliverable: false }
     }
 }
@@ -61,7 +61,7 @@ impl<'c> CertificateSubject<'c> {
 /// None if no retry would give a certificate. The proof is what counts, so that is only logged.
 pub(super) async fn write(
     gateway: &Gateway,
-    case: &CertificateSubject<'_>,
+    case: &CertifiedMailDetails<'_>,
     parts: CertificateInputs,
 ) -> anyhow::Result<Option<Vec<u8>>> {
     let give_up = |error: &dyn std::fmt::Display| {
@@ -73,14 +73,16 @@ pub(super) async fn write(
         Err(error) => return give_up(&error),
     };
     let CertificateInputs { proof, posting, sealed, opening } = parts;
-    let size = |file: &Option<Content>| file.as_ref().map_or(Ok(0), Content::size);
+    let size = |file: &Option<SpooledBuffer>| file.as_ref().map_or(Ok(0), SpooledBuffer::size);
     // Each file, its encoding, and the PDF with it.
     let _reserved = reserve(3 * (size(&sealed)? + size(&opening)?)).await?;
     let timeline = gateway.store.timeline(case.exchange).await?;
     let submitted = case.submission.map(|(_, created)| Event::new(created, EventKind::Submitted));
     let events: Vec<Event> = submitted.into_iter().chain(timeline.iter().map(event)).collect();
-    let method =
-        timeline.iter().rfind(|entry| entry.step == Step::Authenticated).map(|entry| method(&entry.detail));
+    let method = timeline
+        .iter()
+        .rfind(|entry| entry.step == TimelineEventKind::Authenticated)
+        .map(|entry| method(&entry.detail));
     let (brand, texts) = gateway.presentation(case.submission.map(|(sender, _)| sender), case.language);
     let (page, will_be_sealed) = (gateway.config.verification_page(), gateway.seal.is_some());
     let (is_undeliverable, is_inbound) = (case.is_undeliverable, case.submission.is_none());
@@ -132,13 +134,13 @@ pub(super) async fn write(
 fn event(entry: &TimelineEntry) -> Event {
     let event = |kind| Event::new(entry.at, kind);
     match entry.step {
-        Step::Invited => event(EventKind::InvitationSent),
-        Step::Bounced => event(EventKind::InvitationBounced).with_detail(&entry.detail),
-        Step::Delayed => event(EventKind::InvitationDelayed).with_detail(&entry.detail),
-        Step::Reminded => event(EventKind::ReminderSent),
-        Step::CodeSent => event(EventKind::CodeSent),
-        Step::SmsSent => event(EventKind::SmsCodeSent),
-        Step::Authenticated => event(EventKind::Authenticated),
+        TimelineEventKind::Invited => event(EventKind::InvitationSent),
+        TimelineEventKind::Bounced => event(EventKind::InvitationBounced).with_detail(&entry.detail),
+        TimelineEventKind::Delayed => event(EventKind::InvitationDelayed).with_detail(&entry.detail),
+        TimelineEventKind::Reminded => event(EventKind::ReminderSent),
+        TimelineEventKind::CodeSent => event(EventKind::CodeSent),
+        TimelineEventKind::SmsSent => event(EventKind::SmsCodeSent),
+        TimelineEventKind::Authenticated => event(EventKind::Authenticated),
     }
 }
 

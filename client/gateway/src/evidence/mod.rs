@@ -22,10 +22,10 @@ use fairpost::{Identity, PostingProof, Proof, SealedMail};
 
 use crate::Gateway;
 use crate::clusters::Cluster;
-use crate::files::Content;
-use crate::model::{Delivery, Mail, Stage};
+use crate::files::SpooledBuffer;
+use crate::model::{Mail, MailForPickup, Stage};
 pub(crate) use document::method;
-use document::{CertificateInputs, CertificateSubject};
+use document::{CertificateInputs, CertifiedMailDetails};
 
 /// A larger opening is not put into a certificate, which is made in memory. It is a file of its own.
 const MAX_EMBEDDED_OPENING: u64 = 4 << 20;
@@ -56,7 +56,7 @@ pub(crate) async fn take_posting(
     Ok(gateway.store.add_posting(mail, posted, &posting.to_bytes()).await?)
 }
 
-pub(crate) struct PostingCertificate {
+pub(crate) struct ProofOfPostingPdf {
     pub(crate) pdf: Vec<u8>,
     pub(crate) has_opening: bool,
 }
@@ -67,8 +67,8 @@ pub(crate) async fn posting_certificate(
     gateway: &Gateway,
     mail: &Mail,
     with_opening: bool,
-) -> anyhow::Result<Option<PostingCertificate>> {
-    let case = CertificateSubject::of_mail(mail);
+) -> anyhow::Result<Option<ProofOfPostingPdf>> {
+    let case = CertifiedMailDetails::of_mail(mail);
     let Some(posting) = posting(gateway, &case).await? else { return Ok(None) };
     let opening = if with_opening { small_opening(gateway, mail).await? } else { None };
     let has_opening = opening.is_some();
@@ -78,12 +78,12 @@ pub(crate) async fn posting_certificate(
         CertificateInputs { posting: Some(posting), opening, ..CertificateInputs::default() },
     )
     .await?;
-    Ok(pdf.map(|pdf| PostingCertificate { pdf, has_opening }))
+    Ok(pdf.map(|pdf| ProofOfPostingPdf { pdf, has_opening }))
 }
 
 /// A mail's whole certificate, or what is left of it once the mail is archived. It is written if it is missing. None
 /// if the mail has no verdict.
-pub(crate) async fn certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Content>> {
+pub(crate) async fn certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SpooledBuffer>> {
     if mail.is_archived {
         return certificate_without_content(gateway, mail).await;
     }
@@ -96,20 +96,20 @@ pub(crate) async fn certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Resul
         parts.opening = small_opening(gateway, mail).await?;
     }
     parts.sealed = files.read(&mail.sealed_file()).await?;
-    write_and_store(gateway, &CertificateSubject::of_mail(mail), parts, &name).await
+    write_and_store(gateway, &CertifiedMailDetails::of_mail(mail), parts, &name).await
 }
 
 /// The same without subject, attachments, sealed mail and opening.
 pub(crate) async fn certificate_without_content(
     gateway: &Gateway,
     mail: &Mail,
-) -> anyhow::Result<Option<Content>> {
+) -> anyhow::Result<Option<SpooledBuffer>> {
     let name = mail.evidence_file();
     if let Some(stored) = gateway.store.files().read(&name).await? {
         return Ok(Some(stored));
     }
     let Some(parts) = proofs(gateway, mail).await? else { return Ok(None) };
-    write_and_store(gateway, &CertificateSubject::of_mail(mail), parts, &name).await
+    write_and_store(gateway, &CertifiedMailDetails::of_mail(mail), parts, &name).await
 }
 
 /// Writes the certificates that are stored for a mail that has ended, unless they are there.
@@ -123,7 +123,10 @@ pub(crate) async fn store_certificates(gateway: &Gateway, mail: &Mail) -> anyhow
 }
 
 /// The recipient's copy for a customer's mail; none before the mail has ended here.
-pub(crate) async fn recipient_certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Content>> {
+pub(crate) async fn recipient_certificate(
+    gateway: &Gateway,
+    mail: &Mail,
+) -> anyhow::Result<Option<SpooledBuffer>> {
     match mail.stage {
         Stage::Sealed | Stage::Sent => Ok(None),
         Stage::Accepted => certificate(gateway, mail).await,
@@ -134,21 +137,21 @@ pub(crate) async fn recipient_certificate(gateway: &Gateway, mail: &Mail) -> any
 /// Writes and stores the recipient's copy for a mail from another provider.
 pub(crate) async fn inbound_certificate(
     gateway: &Gateway,
-    delivery: &Delivery,
+    delivery: &MailForPickup,
     proof: Proof,
-) -> anyhow::Result<Option<Content>> {
+) -> anyhow::Result<Option<SpooledBuffer>> {
     let sealed = gateway.store.files().read(&delivery.sealed_file()).await?;
     let parts = CertificateInputs { proof: Some(proof), sealed, ..CertificateInputs::default() };
-    write_and_store(gateway, &CertificateSubject::of_inbound(delivery), parts, &delivery.certificate_file())
+    write_and_store(gateway, &CertifiedMailDetails::of_inbound(delivery), parts, &delivery.certificate_file())
         .await
 }
 
 async fn write_and_store(
     gateway: &Gateway,
-    case: &CertificateSubject<'_>,
+    case: &CertifiedMailDetails<'_>,
     parts: CertificateInputs,
     name: &str,
-) -> anyhow::Result<Option<Content>> {
+) -> anyhow::Result<Option<SpooledBuffer>> {
     let Some(pdf) = document::write(gateway, case, parts).await? else { return Ok(None) };
     gateway.store.files().put(name, pdf).await?;
     gateway.store.files().read(name).await
@@ -161,7 +164,7 @@ async fn proofs(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Certifi
     let Some(mut file) = file else { return Ok(None) };
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
-    let posting = posting(gateway, &CertificateSubject::of_mail(mail)).await?;
+    let posting = posting(gateway, &CertifiedMailDetails::of_mail(mail)).await?;
     Ok(Some(CertificateInputs {
         proof: Some(Proof::parse(&bytes)?),
         posting,
@@ -169,7 +172,7 @@ async fn proofs(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Certifi
     }))
 }
 
-async fn posting(gateway: &Gateway, case: &CertificateSubject<'_>) -> anyhow::Result<Option<PostingProof>> {
+async fn posting(gateway: &Gateway, case: &CertifiedMailDetails<'_>) -> anyhow::Result<Option<PostingProof>> {
     let (stored, cluster) =
         (gateway.store.posting(case.exchange).await?, gateway.clusters.get(case.cluster).ok());
     let parse =
@@ -177,7 +180,7 @@ async fn posting(gateway: &Gateway, case: &CertificateSubject<'_>) -> anyhow::Re
     Ok(stored.zip(cluster).map(parse).transpose()?)
 }
 
-async fn small_opening(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Content>> {
+async fn small_opening(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SpooledBuffer>> {
     let opening = gateway.store.files().read(&mail.opening_file()).await?;
     Ok(opening.filter(|opening| opening.size().is_ok_and(|size| size <= MAX_EMBEDDED_OPENING)))
 }

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use fairpost::secret_file::Destination;
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, linkat, open};
 
-use super::Content;
+use super::SpooledBuffer;
 
 #[derive(Clone, Debug)]
 pub(super) struct LocalDirectory(pub(super) PathBuf);
@@ -23,7 +23,7 @@ impl LocalDirectory {
         Ok(folder)
     }
 
-    pub(super) fn put(&self, name: &str, mut content: Content) -> anyhow::Result<()> {
+    pub(super) fn put(&self, name: &str, mut content: SpooledBuffer) -> anyhow::Result<()> {
         let path = self.0.join(name);
         let parent = path.parent().unwrap_or(&self.0);
         self.make(parent)?;
@@ -37,10 +37,10 @@ impl LocalDirectory {
         Ok(())
     }
 
-    pub(super) fn get(&self, name: &str) -> anyhow::Result<Option<Content>> {
+    pub(super) fn get(&self, name: &str) -> anyhow::Result<Option<SpooledBuffer>> {
         match File::open(self.0.join(name)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            file => Ok(Some(Content::stored(file?)?)),
+            file => Ok(Some(SpooledBuffer::stored(file?)?)),
         }
     }
 
@@ -67,7 +67,7 @@ impl LocalDirectory {
 
 /// Writes a file that is not there yet, which most are not: it has no name before it is whole. Gives `false` if there
 /// is one, or the file system has no files without names.
-fn add(path: &Path, parent: &Path, content: &mut Content) -> io::Result<bool> {
+fn add(path: &Path, parent: &Path, content: &mut SpooledBuffer) -> io::Result<bool> {
     let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
     let Ok(file) = open(parent, flags, Mode::RUSR | Mode::WUSR) else { return Ok(false) };
     let mut file = File::from(file);

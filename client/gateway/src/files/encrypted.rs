@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use fairpost::spool::Spool;
 use tokio::task::spawn_blocking;
 
-use super::{Content, Files};
+use super::{Files, SpooledBuffer};
 use crate::vault::{self, Vault};
 
 /// [`Files`] that are encrypted when they are written. Those that 0.1.0-2 wrote in the clear are read as they are.
@@ -27,10 +27,10 @@ impl EncryptedFiles {
     /// # Errors
     ///
     /// When it can't be written.
-    pub async fn put(&self, name: &str, content: impl Into<Content>) -> anyhow::Result<()> {
+    pub async fn put(&self, name: &str, content: impl Into<SpooledBuffer>) -> anyhow::Result<()> {
         let (vault, mut content) = (self.vault.clone(), content.into());
         let encrypt = move || {
-            let mut encrypted = Content::new();
+            let mut encrypted = SpooledBuffer::new();
             content.rewind()?;
             vault.encrypt_stream(content, &mut encrypted)?;
             anyhow::Ok(encrypted)
@@ -44,7 +44,7 @@ impl EncryptedFiles {
     /// # Errors
     ///
     /// When it can't be read, or no key opens it.
-    pub async fn read(&self, name: &str) -> anyhow::Result<Option<Content>> {
+    pub async fn read(&self, name: &str) -> anyhow::Result<Option<SpooledBuffer>> {
         let Some(mut stored) = self.files.read(name).await? else { return Ok(None) };
         let vault = self.vault.clone();
         let decrypt = move || {
@@ -52,7 +52,7 @@ impl EncryptedFiles {
                 return anyhow::Ok(stored);
             }
             let size = stored.size()?;
-            Ok(Content::decrypted(vault.decrypt_stream(BufReader::new(stored))?, size)?)
+            Ok(SpooledBuffer::decrypted(vault.decrypt_stream(BufReader::new(stored))?, size)?)
         };
         spawn_blocking(decrypt)
             .await?
@@ -91,7 +91,7 @@ impl EncryptedFiles {
     }
 }
 
-fn is_encrypted(stored: &mut Content) -> io::Result<bool> {
+fn is_encrypted(stored: &mut SpooledBuffer) -> io::Result<bool> {
     let mut start = Vec::new();
     stored.take(vault::MAGIC.len() as u64).read_to_end(&mut start)?;
     stored.rewind()?;

@@ -13,8 +13,8 @@ use tokio::task::spawn_blocking;
 
 use super::reply::Reply;
 use crate::config::Config;
-use crate::files::Content;
-use crate::model::{DeliveryReport, Stage, Step};
+use crate::files::SpooledBuffer;
+use crate::model::{DeliveryReport, Stage, TimelineEventKind};
 use crate::smtp::ReturnPath;
 use crate::{Gateway, dsn, metrics};
 
@@ -39,7 +39,7 @@ pub(super) fn check(config: &Config, from: &str, to: &str) -> Result<(), Reply> 
 }
 
 /// Takes such a mail.
-pub(super) async fn take(gateway: &Gateway, to: &str, report: Content) -> Reply {
+pub(super) async fn take(gateway: &Gateway, to: &str, report: SpooledBuffer) -> Reply {
     let noted = match ReturnPath::parse(&gateway.config, to) {
         Some(ReturnPath::Invitation(id)) => about_invitation(gateway, &id, report).await,
         Some(ReturnPath::Code(id)) => about_code(gateway, &id, report).await,
@@ -56,7 +56,7 @@ pub(super) async fn take(gateway: &Gateway, to: &str, report: Content) -> Reply 
 }
 
 /// Returns whether the report changed anything.
-async fn about_invitation(gateway: &Gateway, id: &str, report: Content) -> anyhow::Result<bool> {
+async fn about_invitation(gateway: &Gateway, id: &str, report: SpooledBuffer) -> anyhow::Result<bool> {
     let store = &gateway.store;
     let Some(mail) = store.mail(id).await? else { return Ok(false) };
     let (class, text) = classify(report, mail.recipient.to_string()).await?;
@@ -84,12 +84,12 @@ async fn about_invitation(gateway: &Gateway, id: &str, report: Content) -> anyho
     };
     let is_new = store.add_report(id, &report, original.as_deref()).await?;
     if let (true, DeliveryReport::Delayed(reason)) = (is_new, &report) {
-        store.record(&mail.exchange, Step::Delayed, reason).await?;
+        store.record(&mail.exchange, TimelineEventKind::Delayed, reason).await?;
     }
     Ok(is_new)
 }
 
-async fn about_code(gateway: &Gateway, id: &str, report: Content) -> anyhow::Result<bool> {
+async fn about_code(gateway: &Gateway, id: &str, report: SpooledBuffer) -> anyhow::Result<bool> {
     let (class, _) = classify(report, String::new()).await?;
     let is_failure =
         matches!(class, dsn::Classification::Failed(_) | dsn::Classification::BranchFailed { .. });
@@ -101,7 +101,10 @@ async fn about_code(gateway: &Gateway, id: &str, report: Content) -> anyhow::Res
 }
 
 /// Also returns the part of the report that was read.
-async fn classify(mut report: Content, recipient: String) -> anyhow::Result<(dsn::Classification, Vec<u8>)> {
+async fn classify(
+    mut report: SpooledBuffer,
+    recipient: String,
+) -> anyhow::Result<(dsn::Classification, Vec<u8>)> {
     let work = move || {
         let mut text = Vec::new();
         report.rewind()?;

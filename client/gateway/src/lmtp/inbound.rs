@@ -15,13 +15,13 @@ use super::reply::Reply;
 use super::session::Envelope;
 use crate::Gateway;
 use crate::certify::header::{self, Header};
-use crate::files::Content;
-use crate::message::{Invitation, Message, PICKUP_AT_SENDER};
-use crate::model::{Delivery, MailOptions, random_id, sealed_file};
+use crate::files::SpooledBuffer;
+use crate::message::{Message, PICKUP_AT_SENDER, RecipientInvitationMail};
+use crate::model::{MailForPickup, MailOptions, random_id, sealed_file};
 use crate::smtp::{self, MARK, OutgoingMail};
 
 /// Takes a mail for one recipient, and hands it back to Postfix.
-pub(super) async fn take(gateway: &Gateway, envelope: &Envelope, to: &str, mail: Content) -> Reply {
+pub(super) async fn take(gateway: &Gateway, envelope: &Envelope, to: &str, mail: SpooledBuffer) -> Reply {
     let mail = match address::read(to) {
         Ok(recipient) if gateway.config.is_customer(&recipient) => linked(gateway, &recipient, mail).await,
         _ => Ok(mail),
@@ -56,7 +56,11 @@ fn passed_on(code: u16, status: &str, words: &str) -> Reply {
 }
 
 /// The mail as it goes on: with this provider's link, if there is a sealed one in it that the recipient can open here.
-async fn linked(gateway: &Gateway, recipient: &Address, mail: Content) -> anyhow::Result<Content> {
+async fn linked(
+    gateway: &Gateway,
+    recipient: &Address,
+    mail: SpooledBuffer,
+) -> anyhow::Result<SpooledBuffer> {
     let domain = gateway.config.domain.clone();
     let (mail, sealed) = spawn_blocking(move || find(&domain, mail)).await??;
     let Some((sealed, seen)) = sealed else { return Ok(mail) };
@@ -77,9 +81,9 @@ async fn linked(gateway: &Gateway, recipient: &Address, mail: Content) -> anyhow
         Some(known) => known.link,
         None => {
             let mut sealed = sealed;
-            let part = spawn_blocking(move || Content::of(sealed.part()?)).await??;
+            let part = spawn_blocking(move || SpooledBuffer::of(sealed.part()?)).await??;
             gateway.store.files().put(&sealed_file(&exchange), part).await?;
-            let delivery = Delivery {
+            let delivery = MailForPickup {
                 link: random_id(),
                 exchange: exchange.clone(),
                 cluster: cluster.name.clone(),
@@ -101,7 +105,7 @@ async fn linked(gateway: &Gateway, recipient: &Address, mail: Content) -> anyhow
     let Some(page) = smtp::page(&gateway.config, &link) else { return Ok(mail) };
     let Some(part) = gateway.store.files().read(&sealed_file(&exchange)).await? else { return Ok(mail) };
     let (brand, texts) = gateway.presentation(None, &gateway.config.language);
-    let invitation = Invitation {
+    let invitation = RecipientInvitationMail {
         config: &gateway.config,
         texts: &texts,
         sender: &terms.sender.address,
@@ -125,7 +129,10 @@ struct Seen {
 }
 
 /// Looks for a sealed part that was not dealt with here already. Gives the mail back, to be read from its start.
-fn find(domain: &str, mut mail: Content) -> anyhow::Result<(Content, Option<(SealedMail, Seen)>)> {
+fn find(
+    domain: &str,
+    mut mail: SpooledBuffer,
+) -> anyhow::Result<(SpooledBuffer, Option<(SealedMail, Seen)>)> {
     let header = Header::read(&mut mail)?;
     mail.rewind()?;
     let keeps_its_link = |header: &Header| {

@@ -41,7 +41,7 @@ use tokio::task::JoinSet;
 use crate::Gateway;
 use crate::config::Submission as Settings;
 use reply::Reply;
-use session::{Endpoint, Session};
+use session::{ListenerKind, Session};
 
 /// Takes customers' mails and bounces, until the gateway ends.
 ///
@@ -49,7 +49,7 @@ use session::{Endpoint, Session};
 ///
 /// When the port can't be served any more.
 pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
-    accept(gateway, listener, Endpoint::Submission).await
+    accept(gateway, listener, ListenerKind::Submission).await
 }
 
 /// Takes mails for customers, until the gateway ends.
@@ -58,13 +58,13 @@ pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Resu
 ///
 /// When the port can't be served any more.
 pub async fn serve_inbound(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
-    accept(gateway, listener, Endpoint::Inbound).await
+    accept(gateway, listener, ListenerKind::Inbound).await
 }
 
 /// The pause after a connection could not be taken: mostly because there are too many open files.
 const PAUSE: Duration = Duration::from_millis(100);
 
-async fn accept(gateway: Arc<Gateway>, listener: TcpListener, door: Endpoint) -> anyhow::Result<()> {
+async fn accept(gateway: Arc<Gateway>, listener: TcpListener, door: ListenerKind) -> anyhow::Result<()> {
     let Some(settings) = gateway.config.submission.clone() else { return Ok(()) };
     let room = Arc::new(Semaphore::new(settings.connections));
     let mut sessions = JoinSet::new();

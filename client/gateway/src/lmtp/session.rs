@@ -22,7 +22,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use super::reply::Reply;
 use super::{Settings, bounce, inbound, submission};
 use crate::certify::Refusal;
-use crate::files::Content;
+use crate::files::SpooledBuffer;
 use crate::{Gateway, metrics};
 
 /// The longest command, in bytes: all extensions together allow about 2000.
@@ -36,7 +36,7 @@ const BOUNCE_BYTES: u64 = 100_000_000;
 
 /// Which port it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Endpoint {
+pub(super) enum ListenerKind {
     /// Mails by customers, and bounces.
     Submission,
     /// Mails for customers.
@@ -69,7 +69,7 @@ impl From<io::Error> for End {
 
 pub(super) struct Session<S> {
     gateway: Arc<Gateway>,
-    door: Endpoint,
+    door: ListenerKind,
     settings: Settings,
     stream: S,
     stopping: Pin<Box<dyn Future<Output = ()> + Send>>,
@@ -84,7 +84,7 @@ pub(super) struct Session<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
-    pub(super) fn new(gateway: Arc<Gateway>, door: Endpoint, settings: Settings, stream: S) -> Self {
+    pub(super) fn new(gateway: Arc<Gateway>, door: ListenerKind, settings: Settings, stream: S) -> Self {
         let stopping = Box::pin(gateway.stopping());
         Self {
             gateway,
@@ -150,7 +150,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         match request {
             Request::Lhlo { .. } => {
                 self.envelope = None;
-                let utf8 = if self.door == Endpoint::Inbound { "250-SMTPUTF8\r\n" } else { "" };
+                let utf8 = if self.door == ListenerKind::Inbound { "250-SMTPUTF8\r\n" } else { "" };
                 let features = format!(
                     "250-{}\r\n250-PIPELINING\r\n250-8BITMIME\r\n250-ENHANCEDSTATUSCODES\r\n250-SIZE\r\n{utf8}\
                      250 XFORWARD NAME ADDR PORT PROTO HELO IDENT SOURCE\r\n",
@@ -201,9 +201,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
     fn limit(&self, from: &str) -> u64 {
         const ROOM: u64 = 64 << 10;
         match self.door {
-            Endpoint::Submission if from.is_empty() => BOUNCE_BYTES,
-            Endpoint::Submission => self.settings.max_bytes.saturating_add(ROOM),
-            Endpoint::Inbound => self.settings.inbound_max_bytes,
+            ListenerKind::Submission if from.is_empty() => BOUNCE_BYTES,
+            ListenerKind::Submission => self.settings.max_bytes.saturating_add(ROOM),
+            ListenerKind::Inbound => self.settings.inbound_max_bytes,
         }
     }
 
@@ -218,9 +218,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
             );
             return Err(Reply::new(452, "4.5.3", text));
         }
-        if self.door == Endpoint::Submission && !bounce::is_for_gateway(&self.gateway.config, to) {
+        if self.door == ListenerKind::Submission && !bounce::is_for_gateway(&self.gateway.config, to) {
             submission::check_envelope(&self.gateway.config, &envelope.from, to)?;
-        } else if self.door == Endpoint::Submission {
+        } else if self.door == ListenerKind::Submission {
             bounce::check(&self.gateway.config, &envelope.from, to)?;
         }
         envelope.to.push(to.to_owned());
@@ -266,12 +266,12 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
 
     /// Reads a mail to its end. One that is too long, or finds no room, is read to its end as well: else Postfix would
     /// take the broken connection for the answer, and try again.
-    async fn receive(&mut self, limit: u64) -> Result<Result<Content, Reply>, End> {
+    async fn receive(&mut self, limit: u64) -> Result<Result<SpooledBuffer, Reply>, End> {
         let (mut receiver, mut text) = (DataReceiver::new(), Vec::new());
         // The end may be the first line: then the line end before it is the command's.
         receiver.ingest(&mut b"\r\n".iter(), &mut text);
         text.clear();
-        let (mut content, mut length) = (Ok(Content::new()), 0_u64);
+        let (mut content, mut length) = (Ok(SpooledBuffer::new()), 0_u64);
         loop {
             let mut bytes = self.input.iter();
             let is_over = receiver.ingest(&mut bytes, &mut text);
@@ -364,13 +364,19 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
     }
 }
 
-async fn take(gateway: &Gateway, door: Endpoint, envelope: &Envelope, to: &str, mail: Content) -> Reply {
+async fn take(
+    gateway: &Gateway,
+    door: ListenerKind,
+    envelope: &Envelope,
+    to: &str,
+    mail: SpooledBuffer,
+) -> Reply {
     match door {
-        Endpoint::Inbound => inbound::take(gateway, envelope, to, mail).await,
-        Endpoint::Submission if bounce::is_for_gateway(&gateway.config, to) => {
+        ListenerKind::Inbound => inbound::take(gateway, envelope, to, mail).await,
+        ListenerKind::Submission if bounce::is_for_gateway(&gateway.config, to) => {
             bounce::take(gateway, to, mail).await
         }
-        Endpoint::Submission => submission::take(gateway, &envelope.from, to, mail).await,
+        ListenerKind::Submission => submission::take(gateway, &envelope.from, to, mail).await,
     }
 }
 

@@ -6,10 +6,10 @@ use super::reply::Reply;
 use crate::Gateway;
 use crate::certify::{Refusal, SmtpStatus, SubmittedMail, certify};
 use crate::config::Config;
-use crate::files::Content;
+use crate::files::SpooledBuffer;
 
 /// The answer to Postfix for one recipient of a mail.
-pub(super) async fn take(gateway: &Gateway, from: &str, to: &str, mail: Content) -> Reply {
+pub(super) async fn take(gateway: &Gateway, from: &str, to: &str, mail: SpooledBuffer) -> Reply {
     let (sender, recipient) = match people(&gateway.config, from, to) {
         Ok(people) => people,
         Err(refusal) => return refusal.into(),

@@ -2,18 +2,18 @@
 
 use fairpost::{Address, Timestamp};
 
-use super::{Attachment, Block, Message};
+use super::{Attachment, Message, TextBlock};
 use crate::config::Config;
-use crate::files::Content;
+use crate::files::SpooledBuffer;
 use crate::i18n::LocalizedTexts;
-use crate::model::{Factor, MailOptions, sender_label};
+use crate::model::{MailOptions, SecondFactor, sender_label};
 use crate::smtp::MARK;
 
 /// The field that tells the recipient's own gateway to leave the link alone: only the sender's has the key.
 pub(crate) const PICKUP_AT_SENDER: &str = "Fairpost-Pickup";
 
 /// What invitation and reminders say.
-pub(crate) struct Invitation<'i> {
+pub(crate) struct RecipientInvitationMail<'i> {
     pub(crate) config: &'i Config,
     pub(crate) texts: &'i LocalizedTexts,
     pub(crate) sender: &'i Address,
@@ -27,16 +27,19 @@ pub(crate) struct Invitation<'i> {
     pub(crate) id: String,
 }
 
-impl Invitation<'_> {
-    pub(crate) fn message(&self, sealed: Content) -> Message {
+impl RecipientInvitationMail<'_> {
+    pub(crate) fn message(&self, sealed: SpooledBuffer) -> Message {
         let texts = self.texts;
         let mut blocks = self.blocks("invitation-what");
         if self.page.is_some() {
-            blocks.push(Block::Note(texts.get("invitation-attachment")));
+            blocks.push(TextBlock::Note(texts.get("invitation-attachment")));
         } else {
             let (label, code) =
                 (texts.get("invitation-program"), "fairpost show message.fairpost".to_owned());
-            blocks.extend([Block::Code { label, code }, Block::Paragraph(texts.get("invitation-late"))]);
+            blocks.extend([
+                TextBlock::Code { label, code },
+                TextBlock::Paragraph(texts.get("invitation-late")),
+            ]);
         }
         let sealed = Attachment::File {
             name: "message.fairpost",
@@ -51,7 +54,8 @@ impl Invitation<'_> {
         let mut blocks = self.blocks("reminder-what");
         if self.page.is_none() {
             let subject = self.with_sender("invitation-subject");
-            blocks.push(Block::Paragraph(self.texts.format("reminder-earlier", &[("subject", &subject)])));
+            blocks
+                .push(TextBlock::Paragraph(self.texts.format("reminder-earlier", &[("subject", &subject)])));
         }
         let (id, date) = (format!("reminder{number}.{}", self.id), now);
         let mut reminder =
@@ -61,7 +65,7 @@ impl Invitation<'_> {
         reminder
     }
 
-    fn envelope(&self, subject: &str, title: &str, blocks: Vec<Block>) -> Message {
+    fn envelope(&self, subject: &str, title: &str, blocks: Vec<TextBlock>) -> Message {
         let mut fields = vec![(MARK, self.config.domain.clone())];
         fields.extend(self.options.reply_to.iter().map(|address| ("Reply-To", format!("<{address}>"))));
         fields.extend(self.options.factor.iter().map(|_| (PICKUP_AT_SENDER, "sender".to_owned())));
@@ -79,30 +83,32 @@ impl Invitation<'_> {
         }
     }
 
-    fn blocks(&self, first: &str) -> Vec<Block> {
+    fn blocks(&self, first: &str) -> Vec<TextBlock> {
         let texts = self.texts;
         let facts = vec![
             (texts.get("label-from"), sender_label(self.sender, self.options)),
             (texts.get("label-to"), self.recipient.to_string()),
             (texts.get("label-until"), texts.date(self.expires)),
         ];
-        let mut blocks = vec![Block::Paragraph(self.with_sender(first)), Block::Facts(facts)];
+        let mut blocks = vec![TextBlock::Paragraph(self.with_sender(first)), TextBlock::Facts(facts)];
         if let Some(url) = self.page.clone() {
-            blocks.push(Block::Link {
+            blocks.push(TextBlock::Link {
                 label: texts.get("invitation-button"),
                 introduction: texts.get("invitation-page"),
                 url,
             });
             let factor = self.options.factor.as_ref();
             blocks.extend(
-                factor.map(|factor| Block::Paragraph(factor_notice(self.config, texts, self.sender, factor))),
+                factor.map(|factor| {
+                    TextBlock::Paragraph(factor_notice(self.config, texts, self.sender, factor))
+                }),
             );
-            blocks.push(Block::Paragraph(format!(
+            blocks.push(TextBlock::Paragraph(format!(
                 "{} {}",
                 texts.get("invitation-looking"),
                 texts.get("invitation-decline")
             )));
-            blocks.push(Block::Note(texts.get("invitation-safety")));
+            blocks.push(TextBlock::Note(texts.get("invitation-safety")));
         }
         blocks
     }
@@ -117,15 +123,15 @@ pub(crate) fn factor_notice(
     config: &Config,
     texts: &LocalizedTexts,
     sender: &Address,
-    factor: &Factor,
+    factor: &SecondFactor,
 ) -> String {
     match factor {
-        Factor::Passphrase { .. } => texts.format("factor-passphrase", &[("sender", sender.as_str())]),
-        Factor::Sms { number } => texts.format(
+        SecondFactor::Passphrase { .. } => texts.format("factor-passphrase", &[("sender", sender.as_str())]),
+        SecondFactor::Sms { number } => texts.format(
             "factor-sms",
             &[("digits", number.get(number.len().saturating_sub(2)..).unwrap_or_default())],
         ),
-        Factor::Oidc { provider, .. } => texts.format(
+        SecondFactor::Oidc { provider, .. } => texts.format(
             "factor-login",
             &[("service", config.oidc.get(provider).map_or(provider, |oidc| &oidc.label))],
         ),

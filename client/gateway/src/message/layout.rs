@@ -15,7 +15,7 @@ const SOFT: &str = "color:#4d5763;font-size:14px";
 const BOX: &str = "margin:0 0 20px;padding:12px 16px;border-radius:8px;background:#f2f4f7";
 
 /// One piece of a mail's text.
-pub(crate) enum Block {
+pub(crate) enum TextBlock {
     Paragraph(String),
     /// Small print.
     Note(String),
@@ -34,14 +34,14 @@ pub(crate) enum Block {
     },
 }
 
-pub(super) fn text(brand: &Brand, texts: &LocalizedTexts, blocks: &[Block]) -> String {
-    let paragraph = |block: &Block| match block {
-        Block::Paragraph(text) | Block::Note(text) => text.clone(),
-        Block::Facts(facts) => {
+pub(super) fn text(brand: &Brand, texts: &LocalizedTexts, blocks: &[TextBlock]) -> String {
+    let paragraph = |block: &TextBlock| match block {
+        TextBlock::Paragraph(text) | TextBlock::Note(text) => text.clone(),
+        TextBlock::Facts(facts) => {
             facts.iter().map(|(label, value)| format!("{label}: {value}")).collect::<Vec<_>>().join("\n")
         }
-        Block::Link { introduction, url, .. } => format!("{introduction}\n\n{url}"),
-        Block::Code { label, code } => format!("{label} {code}"),
+        TextBlock::Link { introduction, url, .. } => format!("{introduction}\n\n{url}"),
+        TextBlock::Code { label, code } => format!("{label} {code}"),
     };
     let mut text: String = blocks.iter().map(|block| paragraph(block) + "\n\n").collect();
     text += &format!("--\n{}\n{}: {}\n", provider(brand, texts), texts.get("label-help"), brand.help);
@@ -49,7 +49,7 @@ pub(super) fn text(brand: &Brand, texts: &LocalizedTexts, blocks: &[Block]) -> S
     text
 }
 
-pub(super) fn html(brand: &Brand, texts: &LocalizedTexts, title: &str, blocks: &[Block]) -> String {
+pub(super) fn html(brand: &Brand, texts: &LocalizedTexts, title: &str, blocks: &[TextBlock]) -> String {
     let heading = brand.heading();
     let card = format!(
         "max-width:560px;margin:0 \
@@ -90,17 +90,17 @@ pub(super) fn html(brand: &Brand, texts: &LocalizedTexts, title: &str, blocks: &
     page.into_string()
 }
 
-fn block_html(brand: &Brand, block: &Block) -> Markup {
+fn block_html(brand: &Brand, block: &TextBlock) -> Markup {
     html! {
         @match block {
-            Block::Paragraph(text) => p style="margin:0 0 16px" { (text) },
-            Block::Note(text) => p.soft style={ "margin:0 0 12px;" (SOFT) } { (text) },
-            Block::Facts(facts) => div.box style=(BOX) {
+            TextBlock::Paragraph(text) => p style="margin:0 0 16px" { (text) },
+            TextBlock::Note(text) => p.soft style={ "margin:0 0 12px;" (SOFT) } { (text) },
+            TextBlock::Facts(facts) => div.box style=(BOX) {
                 @for (label, value) in facts {
                     p style="margin:6px 0" { span.soft style=(SOFT) { (label) } br; (value) }
                 }
             },
-            Block::Link { label, introduction, url } => {
+            TextBlock::Link { label, introduction, url } => {
                 @let color = brand.css_color();
                 p style="margin:0 0 12px" {
                     a.button href=(url) style={
@@ -110,7 +110,7 @@ fn block_html(brand: &Brand, block: &Block) -> Markup {
                 }
                 p.soft style={ "margin:0 0 20px;" (SOFT) } { (introduction) br; (link(url, url)) }
             },
-            Block::Code { label, code } => p.box style=(BOX) {
+            TextBlock::Code { label, code } => p.box style=(BOX) {
                 (label) br; b style="font:600 22px/1.6 ui-monospace,Consolas,monospace" { (code) }
             },
         }

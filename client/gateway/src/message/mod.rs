@@ -21,11 +21,11 @@ use mail_builder::mime::MimePart;
 use sha2::{Digest as _, Sha256};
 
 use crate::brand::Brand;
-use crate::files::Content;
+use crate::files::SpooledBuffer;
 use crate::i18n::LocalizedTexts;
 use crate::model::display_line;
-pub(crate) use invitation::{Invitation, PICKUP_AT_SENDER, factor_notice};
-pub(crate) use layout::Block;
+pub(crate) use invitation::{PICKUP_AT_SENDER, RecipientInvitationMail, factor_notice};
+pub(crate) use layout::TextBlock;
 
 const BOUNDARY_PREFIX: &str = "=_gateway_";
 const MAX_SUBJECT_CHARS: usize = 400;
@@ -48,7 +48,7 @@ pub(crate) struct Message {
     /// Further fields. Their values are ASCII, and lose any control character.
     pub(crate) fields: Vec<(&'static str, String)>,
     pub(crate) title: String,
-    pub(crate) blocks: Vec<Block>,
+    pub(crate) blocks: Vec<TextBlock>,
     pub(crate) attachments: Vec<Attachment>,
 }
 
@@ -56,7 +56,7 @@ pub(crate) enum Attachment {
     File {
         name: &'static str,
         media_type: &'static str,
-        content: Content,
+        content: SpooledBuffer,
     },
     /// What somebody sent to a return path.
     Mail(Vec<u8>),
@@ -75,7 +75,7 @@ impl Message {
     }
 
     /// The whole mail, ready to be read from its start. It blocks while attachments are copied.
-    pub(crate) fn write(self, brand: &Brand, texts: &LocalizedTexts) -> io::Result<Content> {
+    pub(crate) fn write(self, brand: &Brand, texts: &LocalizedTexts) -> io::Result<SpooledBuffer> {
         let mut head = self.trace;
         let (name, address) = (display_line(&self.from.0, MAX_SUBJECT_CHARS), self.from.1);
         field(&mut head, "From", &Mailbox::new_address(Some(name).filter(|name| !name.is_empty()), address));
@@ -101,7 +101,7 @@ impl Message {
         }
         body(brand, texts, &self.title, &self.blocks, &boundary).write_part(&mut head);
 
-        let mut mail = Content::new();
+        let mut mail = SpooledBuffer::new();
         let mut out = BufWriter::new(&mut mail);
         out.write_all(&head)?;
         let has_attachments = !self.attachments.is_empty();
@@ -129,7 +129,7 @@ fn body<'b>(
     brand: &'b Brand,
     texts: &LocalizedTexts,
     title: &str,
-    blocks: &[Block],
+    blocks: &[TextBlock],
     outer_boundary: &str,
 ) -> MimePart<'b> {
     // No boundary may begin with another one (RFC 2046 §5.1.1).

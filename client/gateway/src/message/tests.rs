@@ -16,7 +16,7 @@ fn written(message: Message, gateway: &Gateway, sender: &str) -> Vec<u8> {
 
 fn invitation(gateway: &Gateway, sender: &str, options: &MailOptions) -> Message {
     let (sender, at) = (Address::parse(sender).unwrap(), Timestamp::from_seconds(1_798_121_100).unwrap());
-    let invitation = Invitation {
+    let invitation = RecipientInvitationMail {
         config: &gateway.config,
         texts: &gateway.presentation(Some(&sender), "en").1,
         sender: &sender,
@@ -80,7 +80,7 @@ async fn hostile_text_adds_no_header_or_element() {
     let mut message = invitation(&gateway, "anna@example.org", &MailOptions::default());
     (message.subject, message.from.0, message.title) =
         (HOSTILE.to_owned(), HOSTILE.to_owned(), HOSTILE.to_owned());
-    message.blocks.push(Block::Paragraph(HOSTILE.to_owned()));
+    message.blocks.push(TextBlock::Paragraph(HOSTILE.to_owned()));
     message.in_reply_to("<a@b>\r\nBcc: <all@example.org>");
     let bytes = written(message, &gateway, "anna@example.org");
     let mail = MessageParser::new().parse(&bytes).unwrap();

@@ -6,7 +6,7 @@ use fairpost::{Protocol, Timestamp};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{Factor, Mail, Stage};
+use super::{Mail, SecondFactor, Stage};
 
 /// A certified mail: one recipient, one verdict.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -99,7 +99,7 @@ impl MailObject {
                 .iter()
                 .map(|delay| mail.created.plus(delay.span()).to_string())
                 .collect(),
-            factor: mail.options.factor.as_ref().map(Factor::name),
+            factor: mail.options.factor.as_ref().map(SecondFactor::name),
             reply_to: mail.options.reply_to.clone(),
             reference: mail.options.reference.clone(),
             metadata: mail.options.metadata.clone(),

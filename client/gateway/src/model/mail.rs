@@ -161,7 +161,7 @@ pub fn sealed_file(exchange: &str) -> String {
 
 /// A sealed mail for somebody who picks it up here.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Delivery {
+pub struct MailForPickup {
     /// The secret part of the link: 32 hexadecimal digits. Whoever knows it sees who writes to whom, and may ask for a
     /// code.
     pub link: String,
@@ -188,7 +188,7 @@ pub struct Delivery {
     pub token: Option<Vec<u8>>,
 }
 
-impl Delivery {
+impl MailForPickup {
     /// The name of the file with the recipient's certificate, for a mail from another provider.
     pub fn certificate_file(&self) -> String {
         format!("certificates/{}.pdf", self.exchange)

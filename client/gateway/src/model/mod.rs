@@ -15,14 +15,14 @@ use sha2::{Digest as _, Sha256};
 
 pub(crate) use json::{Event, MailObject};
 pub(crate) use mail::sender_label;
-pub use mail::{Delivery, Mail, Stage, opening_file, sealed_file};
-pub use options::{Delay, Factor, MAX_REMINDERS, MailOptions};
+pub use mail::{Mail, MailForPickup, Stage, opening_file, sealed_file};
+pub use options::{DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor};
 pub(crate) use options::{is_same_passphrase, normalize_passphrase};
-pub use owner::{ApiKey, Owner};
+pub use owner::{ApiKey, SenderScope};
 pub use report::DeliveryReport;
 pub(crate) use sanitize::display_line;
-pub use task::{Progress, Task};
-pub use timeline::{Step, TimelineEntry};
+pub use task::{Task, TaskOutcome};
+pub use timeline::{TimelineEntry, TimelineEventKind};
 
 /// The part behind the `@`.
 pub fn domain(address: &Address) -> &str {

@@ -24,9 +24,9 @@ pub struct MailOptions {
     /// Where replies to the invitation go.
     pub reply_to: Option<String>,
     /// When reminders go out, in ascending order.
-    pub reminders: Vec<Delay>,
+    pub reminders: Vec<DelayAfterSubmission>,
     /// What the recipient needs besides his mailbox.
-    pub factor: Option<Factor>,
+    pub factor: Option<SecondFactor>,
     /// Whether the sender gets no notifications by mail.
     pub is_silent: bool,
     /// The sender's own reference.
@@ -38,7 +38,7 @@ pub struct MailOptions {
 /// A second factor.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Factor {
+pub enum SecondFactor {
     /// A passphrase that the sender passes on herself.
     Passphrase {
         /// As she wrote it.
@@ -60,7 +60,7 @@ pub enum Factor {
     },
 }
 
-impl Factor {
+impl SecondFactor {
     /// Its name in the API and in the time line.
     pub const fn name(&self) -> &'static str {
         match self {
@@ -81,7 +81,7 @@ impl Factor {
 }
 
 /// Keeps passphrases, numbers and claims out of logs.
-impl fmt::Debug for Factor {
+impl fmt::Debug for SecondFactor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
@@ -103,11 +103,11 @@ pub(crate) fn is_same_passphrase(one: &str, other: &str) -> bool {
 /// A time after submission, written as `3d`, `12h` or `30m`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Delay {
+pub struct DelayAfterSubmission {
     minutes: u32,
 }
 
-impl Delay {
+impl DelayAfterSubmission {
     const UNITS: [(char, u32); 3] = [('d', 1440), ('h', 60), ('m', 1)];
 
     pub const fn span(self) -> Span {
@@ -115,7 +115,7 @@ impl Delay {
     }
 }
 
-impl FromStr for Delay {
+impl FromStr for DelayAfterSubmission {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -130,7 +130,7 @@ impl FromStr for Delay {
     }
 }
 
-impl TryFrom<String> for Delay {
+impl TryFrom<String> for DelayAfterSubmission {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -138,9 +138,11 @@ impl TryFrom<String> for Delay {
     }
 }
 
-impl From<Delay> for String {
-    fn from(delay: Delay) -> Self {
-        let whole = Delay::UNITS.into_iter().find(|(_, minutes)| delay.minutes.is_multiple_of(*minutes));
+impl From<DelayAfterSubmission> for String {
+    fn from(delay: DelayAfterSubmission) -> Self {
+        let whole = DelayAfterSubmission::UNITS
+            .into_iter()
+            .find(|(_, minutes)| delay.minutes.is_multiple_of(*minutes));
         let (unit, minutes) = whole.unwrap_or(('m', 1));
         format!("{}{unit}", delay.minutes / minutes)
     }

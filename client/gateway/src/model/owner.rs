@@ -9,14 +9,14 @@ use super::{domain, is_same};
 /// Whose mails a key is for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 
-pub enum Owner {
+pub enum SenderScope {
     /// One sender's.
     Address(Address),
     /// Those of all senders in a domain.
     Domain(String),
 }
 
-impl Owner {
+impl SenderScope {
     /// Whether the mails of this sender are its own.
     pub fn owns(&self, sender: &Address) -> bool {
         match self {
@@ -34,7 +34,7 @@ impl Owner {
     }
 }
 
-impl fmt::Display for Owner {
+impl fmt::Display for SenderScope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Address(address) => address.fmt(f),
@@ -50,7 +50,7 @@ pub struct ApiKey {
     /// Its id: `key_` and 12 hexadecimal digits.
     pub id: String,
     /// Whose mails it is for.
-    pub owner: Owner,
+    pub owner: SenderScope,
     /// What it is for, in the words of whoever made it.
     pub name: String,
     /// When it was made.

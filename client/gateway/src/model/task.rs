@@ -126,7 +126,7 @@ impl Task {
 
 /// What came of a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Progress {
+pub enum TaskOutcome {
     Done,
     /// It is done, and its mail has come to this stage. Sender and programs are told, each by a task of its own.
     Reached {

@@ -8,14 +8,14 @@ pub struct TimelineEntry {
     /// When it happened.
     pub at: Timestamp,
     /// What happened.
-    pub step: Step,
+    pub step: TimelineEventKind,
     /// A mail server's reason, a reminder's number, or the second factor's name; else empty.
     pub detail: String,
 }
 
 /// What a [`TimelineEntry`] records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum TimelineEventKind {
     /// Postfix accepted the invitation.
     Invited,
     /// A mail server reported that it is still trying.
@@ -32,7 +32,7 @@ pub enum Step {
     Authenticated,
 }
 
-impl Step {
+impl TimelineEventKind {
     pub const ALL: [Self; 7] = [
         Self::Invited,
         Self::Delayed,

@@ -9,16 +9,16 @@ use fairpost::Verdict;
 use maud::html;
 use serde::Deserialize;
 
-use super::backends::{Request, Route};
-use super::landing::{self, Problem};
+use super::backends::{RecipientAction, ReinjectionRoute};
+use super::landing::{self, FormError};
 use super::one_time_codes::{CodeCheck, Codes, IssueResult};
 use super::read_mail::note;
-use super::request_context::{MailState, Visit, no_mail};
+use super::request_context::{MailPageContext, MailState, no_mail};
 use super::second_factor::{self, Outcome};
-use super::sign_receipt_or_refusal::{self, DecisionOutcome};
-use super::{code_mail, page, sessions};
+use super::sign_receipt_or_refusal::{self, AcceptOrDeclineResult};
+use super::{one_time_code_mail, page, sessions};
 use crate::metrics;
-use crate::model::{Factor, Step};
+use crate::model::{SecondFactor, TimelineEventKind};
 use crate::smtp::{self, ReturnPath};
 
 /// What the forms hold.
@@ -37,12 +37,12 @@ pub(super) struct DecisionForm {
 type Typed = Result<Form<DecisionForm>, FormRejection>;
 
 /// `POST /m/LINK/code`: mails a code, if the mail can still be read or answered.
-pub(super) async fn send_code(visit: Visit) -> Response {
+pub(super) async fn send_code(visit: MailPageContext) -> Response {
     let result = Box::pin(send(&visit)).await;
     result.unwrap_or_else(|error| page::failure(&visit.reader, &error))
 }
 
-async fn send(visit: &Visit) -> anyhow::Result<Response> {
+async fn send(visit: &MailPageContext) -> anyhow::Result<Response> {
     if let MailState::Ended(_) = visit.standing() {
         return Ok(landing::go(visit, ""));
     }
@@ -50,14 +50,19 @@ async fn send(visit: &Visit) -> anyhow::Result<Response> {
     let codes = Codes::of(gateway);
     let (status, problem) = match codes.issue(link, visit.now).await? {
         IssueResult::Code { code, return_id } => {
-            let (mail, route) =
-                (code_mail::write(visit, &code)?, Route::Signed(ReturnPath::Code(return_id.clone())));
+            let (mail, route) = (
+                one_time_code_mail::write(visit, &code)?,
+                ReinjectionRoute::Signed(ReturnPath::Code(return_id.clone())),
+            );
             match visit.pickup.outside.send(route, &visit.delivery.recipient, mail).await {
                 Ok(()) => {
                     metrics::code_sent();
                     // Codes for reading again are no part of the delivery.
                     if visit.standing() == MailState::Open {
-                        gateway.store.record(&visit.delivery.exchange, Step::CodeSent, "").await?;
+                        gateway
+                            .store
+                            .record(&visit.delivery.exchange, TimelineEventKind::CodeSent, "")
+                            .await?;
                     }
                     return Ok(landing::go(visit, ""));
                 }
@@ -77,24 +82,28 @@ async fn send(visit: &Visit) -> anyhow::Result<Response> {
         IssueResult::TooMany(until) => visit.wait_until("code-too-many", until),
         IssueResult::Closed(until) => visit.wait_until("code-closed", until),
     };
-    Ok(landing::answer(visit, status, Some(Problem::Sending(problem))).await)
+    Ok(landing::answer(visit, status, Some(FormError::Sending(problem))).await)
 }
 
 /// `POST /m/LINK/accept`: with the right code the recipient accepts the mail, or reads it again.
-pub(super) async fn accept(visit: Visit, typed: Typed) -> Response {
+pub(super) async fn accept(visit: MailPageContext, typed: Typed) -> Response {
     let typed = typed.map(|Form(answer)| answer).unwrap_or_default();
-    let result = Box::pin(decide(&visit, &typed, Request::Accept)).await;
+    let result = Box::pin(decide(&visit, &typed, RecipientAction::Accept)).await;
     result.unwrap_or_else(|error| page::failure(&visit.reader, &error))
 }
 
 /// `POST /m/LINK/refuse`: with the right code the recipient declines the mail, once he has said so twice.
-pub(super) async fn refuse(visit: Visit, typed: Typed) -> Response {
+pub(super) async fn refuse(visit: MailPageContext, typed: Typed) -> Response {
     let typed = typed.map(|Form(answer)| answer).unwrap_or_default();
-    let result = Box::pin(decide(&visit, &typed, Request::Decline)).await;
+    let result = Box::pin(decide(&visit, &typed, RecipientAction::Decline)).await;
     result.unwrap_or_else(|error| page::failure(&visit.reader, &error))
 }
 
-async fn decide(visit: &Visit, typed: &DecisionForm, request: Request) -> anyhow::Result<Response> {
+async fn decide(
+    visit: &MailPageContext,
+    typed: &DecisionForm,
+    request: RecipientAction,
+) -> anyhow::Result<Response> {
     let standing = visit.standing();
     if let MailState::Ended(_) = standing {
         return Ok(landing::go(visit, ""));
@@ -109,12 +118,17 @@ async fn decide(visit: &Visit, typed: &DecisionForm, request: Request) -> anyhow
     if visit.delivery.token.is_some() && standing == MailState::Accepted {
         return begin_reading(visit).await;
     }
-    if request == Request::Decline && typed.sure != "yes" {
+    if request == RecipientAction::Decline && typed.sure != "yes" {
         return Ok(ask_again(visit, typed));
     }
     if standing == MailState::Open {
-        let factor = visit.factor().map_or("", Factor::name);
-        visit.pickup.gateway.store.record(&visit.delivery.exchange, Step::Authenticated, factor).await?;
+        let factor = visit.factor().map_or("", SecondFactor::name);
+        visit
+            .pickup
+            .gateway
+            .store
+            .record(&visit.delivery.exchange, TimelineEventKind::Authenticated, factor)
+            .await?;
     }
     let answered = sign_receipt_or_refusal::answer(
         visit.pickup.clone(),
@@ -125,15 +139,15 @@ async fn decide(visit: &Visit, typed: &DecisionForm, request: Request) -> anyhow
     .await?;
     let dead_end = |id| Ok(note(visit, StatusCode::CONFLICT, id, &html! {}));
     let (status, id) = match answered {
-        DecisionOutcome::Verdict(Verdict::Released) => return begin_reading(visit).await,
-        DecisionOutcome::Verdict(_) => return Ok(landing::go(visit, "")),
-        DecisionOutcome::Gone => return Ok(no_mail(&visit.reader)),
-        DecisionOutcome::CertificateRejected => return dead_end("fault-certificate-rejected"),
-        DecisionOutcome::ForeignKey => return dead_end("fault-foreign-key"),
-        DecisionOutcome::Undecided => (StatusCode::ACCEPTED, "fault-undecided"),
-        DecisionOutcome::Unreachable => (StatusCode::SERVICE_UNAVAILABLE, "fault-later"),
+        AcceptOrDeclineResult::Verdict(Verdict::Released) => return begin_reading(visit).await,
+        AcceptOrDeclineResult::Verdict(_) => return Ok(landing::go(visit, "")),
+        AcceptOrDeclineResult::Gone => return Ok(no_mail(&visit.reader)),
+        AcceptOrDeclineResult::CertificateRejected => return dead_end("fault-certificate-rejected"),
+        AcceptOrDeclineResult::ForeignKey => return dead_end("fault-foreign-key"),
+        AcceptOrDeclineResult::Undecided => (StatusCode::ACCEPTED, "fault-undecided"),
+        AcceptOrDeclineResult::Unreachable => (StatusCode::SERVICE_UNAVAILABLE, "fault-later"),
     };
-    let below = if request == Request::Decline { "/refuse" } else { "/accept" };
+    let below = if request == RecipientAction::Decline { "/refuse" } else { "/accept" };
     let retry = landing::again(
         visit,
         below,
@@ -145,7 +159,7 @@ async fn decide(visit: &Visit, typed: &DecisionForm, request: Request) -> anyhow
 }
 
 /// The answer to a code that is not the right one; none if it is.
-async fn refuse_code(visit: &Visit, typed: &str) -> anyhow::Result<Option<Response>> {
+async fn refuse_code(visit: &MailPageContext, typed: &str) -> anyhow::Result<Option<Response>> {
     let (gateway, texts) = (&visit.pickup.gateway, &visit.reader.texts);
     let codes = Codes::of(gateway);
     let (status, problem) = match codes.check(&visit.delivery.link, typed, visit.now).await? {
@@ -158,11 +172,11 @@ async fn refuse_code(visit: &Visit, typed: &str) -> anyhow::Result<Option<Respon
         }
         CodeCheck::Closed(until) => visit.wait_until("code-closed", until),
     };
-    Ok(Some(landing::answer(visit, status, Some(Problem::Code(problem))).await))
+    Ok(Some(landing::answer(visit, status, Some(FormError::Code(problem))).await))
 }
 
 /// Whoever has typed the right code may read the mail for an hour.
-async fn begin_reading(visit: &Visit) -> anyhow::Result<Response> {
+async fn begin_reading(visit: &MailPageContext) -> anyhow::Result<Response> {
     let secret = sessions::begin(&visit.pickup.gateway.store, &visit.delivery.link, visit.now).await?;
     let cookie = sessions::cookie(Some(&secret), &visit.root(), visit.pickup.is_https());
     let mut response = landing::go(visit, "/mail");
@@ -170,7 +184,7 @@ async fn begin_reading(visit: &Visit) -> anyhow::Result<Response> {
     Ok(response)
 }
 
-fn ask_again(visit: &Visit, typed: &DecisionForm) -> Response {
+fn ask_again(visit: &MailPageContext, typed: &DecisionForm) -> Response {
     let title = visit.say("decline-title");
     let content = html! {
         h1 { (title) }

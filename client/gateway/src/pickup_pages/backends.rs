@@ -13,7 +13,7 @@ use crate::{Gateway, metrics};
 
 /// What a recipient wants of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Request {
+pub(super) enum RecipientAction {
     /// Sign the receipt, and hand it in.
     Accept,
     /// Sign the refusal, and hand it in.
@@ -24,7 +24,7 @@ pub(super) enum Request {
 
 /// Through which of Postfix's ports a mail goes, and with which return path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Route {
+pub(super) enum ReinjectionRoute {
     Signed(ReturnPath),
     /// For what outsiders wrote.
     Unsigned(ReturnPath),
@@ -32,7 +32,7 @@ pub(super) enum Route {
 
 /// Why there is no verdict.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum VerdictError {
+pub(super) enum ClusterRequestError {
     #[error(transparent)]
     Client(#[from] client::Error),
     #[error(transparent)]
@@ -45,10 +45,10 @@ pub(super) trait Backends: Send + Sync {
     fn request<'a>(
         &'a self,
         cluster: &'a str,
-        request: Request,
+        request: RecipientAction,
         identity: &'a Identity,
         mail: &'a SealedMail,
-    ) -> BoxFuture<'a, Result<Option<Outcome>, VerdictError>>;
+    ) -> BoxFuture<'a, Result<Option<Outcome>, ClusterRequestError>>;
 
     /// The proof of this mail's verdict.
     fn prove<'a>(
@@ -56,7 +56,7 @@ pub(super) trait Backends: Send + Sync {
         cluster: &'a str,
         identity: &'a Identity,
         mail: &'a SealedMail,
-    ) -> BoxFuture<'a, Result<Proof, VerdictError>>;
+    ) -> BoxFuture<'a, Result<Proof, ClusterRequestError>>;
 
     /// The proof that the sender of this mail locked something other than what it signed.
     fn prove_fraud<'a>(
@@ -64,12 +64,12 @@ pub(super) trait Backends: Send + Sync {
         cluster: &'a str,
         identity: &'a Identity,
         mail: &'a SealedMail,
-    ) -> BoxFuture<'a, Result<Proof, VerdictError>>;
+    ) -> BoxFuture<'a, Result<Proof, ClusterRequestError>>;
 
     /// Hands a mail to Postfix.
     fn send<'a>(
         &'a self,
-        route: Route,
+        route: ReinjectionRoute,
         to: &'a Address,
         mail: Spool,
     ) -> BoxFuture<'a, Result<(), smtp::Error>>;
@@ -79,17 +79,17 @@ impl Backends for Arc<Gateway> {
     fn request<'a>(
         &'a self,
         cluster: &'a str,
-        request: Request,
+        request: RecipientAction,
         identity: &'a Identity,
         mail: &'a SealedMail,
-    ) -> BoxFuture<'a, Result<Option<Outcome>, VerdictError>> {
+    ) -> BoxFuture<'a, Result<Option<Outcome>, ClusterRequestError>> {
         Box::pin(async move {
-            let client = &self.clusters.get(cluster).map_err(VerdictError::Configuration)?.client;
+            let client = &self.clusters.get(cluster).map_err(ClusterRequestError::Configuration)?.client;
             let began = Instant::now();
             let outcome = match request {
-                Request::Accept => Some(client.redeem(identity, mail).await?),
-                Request::Decline => Some(client.refuse(identity, mail).await?),
-                Request::Ask => client.status(identity, mail).await?,
+                RecipientAction::Accept => Some(client.redeem(identity, mail).await?),
+                RecipientAction::Decline => Some(client.refuse(identity, mail).await?),
+                RecipientAction::Ask => client.status(identity, mail).await?,
             };
             metrics::cluster_answered(began.elapsed());
             Ok(outcome)
@@ -101,9 +101,9 @@ impl Backends for Arc<Gateway> {
         cluster: &'a str,
         identity: &'a Identity,
         mail: &'a SealedMail,
-    ) -> BoxFuture<'a, Result<Proof, VerdictError>> {
+    ) -> BoxFuture<'a, Result<Proof, ClusterRequestError>> {
         Box::pin(async move {
-            let client = &self.clusters.get(cluster).map_err(VerdictError::Configuration)?.client;
+            let client = &self.clusters.get(cluster).map_err(ClusterRequestError::Configuration)?.client;
             Ok(Box::pin(client.proof(identity, mail, client::Disclosure::Content)).await?.0)
         })
     }
@@ -113,22 +113,22 @@ impl Backends for Arc<Gateway> {
         cluster: &'a str,
         identity: &'a Identity,
         mail: &'a SealedMail,
-    ) -> BoxFuture<'a, Result<Proof, VerdictError>> {
+    ) -> BoxFuture<'a, Result<Proof, ClusterRequestError>> {
         Box::pin(async move {
-            let client = &self.clusters.get(cluster).map_err(VerdictError::Configuration)?.client;
+            let client = &self.clusters.get(cluster).map_err(ClusterRequestError::Configuration)?.client;
             Ok(Box::pin(client.fraud_proof(identity, mail)).await?.0)
         })
     }
 
     fn send<'a>(
         &'a self,
-        route: Route,
+        route: ReinjectionRoute,
         to: &'a Address,
         mail: Spool,
     ) -> BoxFuture<'a, Result<(), smtp::Error>> {
         let (relay, return_path) = match route {
-            Route::Signed(path) => (&self.relay, path),
-            Route::Unsigned(path) => (&self.inbound_relay, path),
+            ReinjectionRoute::Signed(path) => (&self.relay, path),
+            ReinjectionRoute::Unsigned(path) => (&self.inbound_relay, path),
         };
         Box::pin(async move { relay.send(Some(&return_path.address(&self.config)), to, mail).await })
     }

@@ -5,19 +5,19 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use super::read_mail::{ReadError, answer, download, note};
-use super::request_context::{MailState, Visit};
+use super::request_context::{MailPageContext, MailState};
 use super::sign_receipt_or_refusal;
 use crate::evidence;
-use crate::files::Content;
+use crate::files::SpooledBuffer;
 
 /// `GET /m/LINK/certificate`. That of an accepted mail has the mail inside, and needs the code. Any other shows no more
 /// than the link does, and the time line.
-pub(super) async fn show(visit: Visit) -> Response {
+pub(super) async fn show(visit: MailPageContext) -> Response {
     answer(&visit, Box::pin(file(&visit)).await)
 }
 
 /// The link to it.
-pub(super) fn link(visit: &Visit) -> Markup {
+pub(super) fn link(visit: &MailPageContext) -> Markup {
     html! {
         // Of another provider's mail, the gateway can prove only what the recipient did here.
         @if visit.mail.is_some() || visit.delivery.verdict.is_some() {
@@ -27,7 +27,7 @@ pub(super) fn link(visit: &Visit) -> Markup {
     }
 }
 
-async fn file(visit: &Visit) -> Result<Response, ReadError> {
+async fn file(visit: &MailPageContext) -> Result<Response, ReadError> {
     if !matches!(visit.standing(), MailState::Ended(_)) && !visit.may_read().await? {
         return Err(ReadError::Stranger);
     }
@@ -45,7 +45,7 @@ async fn file(visit: &Visit) -> Result<Response, ReadError> {
     Ok(download("certificate.pdf", "application/pdf", pdf)?)
 }
 
-async fn certificate(visit: &Visit) -> anyhow::Result<Option<Content>> {
+async fn certificate(visit: &MailPageContext) -> anyhow::Result<Option<SpooledBuffer>> {
     let (gateway, delivery) = (&visit.pickup.gateway, &visit.delivery);
     if let Some(mail) = &visit.mail {
         return evidence::recipient_certificate(gateway, mail).await;

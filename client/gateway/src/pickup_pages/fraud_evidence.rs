@@ -5,14 +5,14 @@ use fairpost::spool::Spool;
 use maud::{Markup, html};
 
 use super::read_mail::{ReadError, answer, download, open};
-use super::request_context::Visit;
+use super::request_context::MailPageContext;
 use super::sign_receipt_or_refusal::{self, OpenError};
 
 const PROOF: &str = "proof.cbor";
 const SEALED_MAIL: &str = "message.fairpost";
 
 /// Both files, for the page that tells of the fraud, and how they are judged.
-pub(super) fn keep(visit: &Visit) -> Markup {
+pub(super) fn keep(visit: &MailPageContext) -> Markup {
     html! {
         h2 { (visit.say("fault-fraud-proof-title")) }
         p { (visit.say("fault-fraud-proof")) }
@@ -25,16 +25,16 @@ pub(super) fn keep(visit: &Visit) -> Markup {
 }
 
 /// `GET /m/LINK/mail/proof`
-pub(super) async fn proof(visit: Visit) -> Response {
+pub(super) async fn proof(visit: MailPageContext) -> Response {
     answer(&visit, Box::pin(proof_file(&visit)).await)
 }
 
 /// `GET /m/LINK/mail/sealed`
-pub(super) async fn sealed_mail(visit: Visit) -> Response {
+pub(super) async fn sealed_mail(visit: MailPageContext) -> Response {
     answer(&visit, Box::pin(sealed_file(&visit)).await)
 }
 
-async fn proof_file(visit: &Visit) -> Result<Response, ReadError> {
+async fn proof_file(visit: &MailPageContext) -> Result<Response, ReadError> {
     expect_fraud(visit).await?;
     let proof = sign_receipt_or_refusal::prove_fraud(&visit.pickup, &visit.delivery)
         .await
@@ -42,7 +42,7 @@ async fn proof_file(visit: &Visit) -> Result<Response, ReadError> {
     Ok(download(PROOF, "application/cbor", std::io::Cursor::new(proof.to_bytes()))?)
 }
 
-async fn sealed_file(visit: &Visit) -> Result<Response, ReadError> {
+async fn sealed_file(visit: &MailPageContext) -> Result<Response, ReadError> {
     expect_fraud(visit).await?;
     let sealed = visit.pickup.gateway.store.files().get(&visit.delivery.sealed_file()).await?;
     let sealed: Spool = sealed.ok_or(ReadError::Mail(OpenError::Gone))?;
@@ -50,7 +50,7 @@ async fn sealed_file(visit: &Visit) -> Result<Response, ReadError> {
 }
 
 /// There is nothing to keep of a mail that opens.
-async fn expect_fraud(visit: &Visit) -> Result<(), ReadError> {
+async fn expect_fraud(visit: &MailPageContext) -> Result<(), ReadError> {
     match open(visit).await {
         Ok(_) => Err(ReadError::Mail(OpenError::Gone)),
         Err(ReadError::Mail(OpenError::Fraud)) => Ok(()),

@@ -6,13 +6,13 @@ use fairpost::{Timestamp, Verdict};
 use maud::{Markup, html};
 
 use super::one_time_codes::{Codes, LIFETIME};
-use super::request_context::{MailState, Visit};
+use super::request_context::{MailPageContext, MailState};
 use super::{certificate, page, second_factor};
 use crate::metrics::{self, PickupEvent};
 use crate::model::Stage;
 
 /// `GET /m/LINK`. Reads only.
-pub(super) async fn show(visit: Visit) -> Response {
+pub(super) async fn show(visit: MailPageContext) -> Response {
     match visit.may_read().await {
         Ok(true) => go(&visit, "/mail"),
         Ok(false) => {
@@ -24,12 +24,12 @@ pub(super) async fn show(visit: Visit) -> Response {
 }
 
 /// `GET` of an address that only takes forms, as when a telephone opens its last page again.
-pub(super) async fn back(visit: Visit) -> Redirect {
+pub(super) async fn back(visit: MailPageContext) -> Redirect {
     Redirect::to(&visit.path(""))
 }
 
 /// What was wrong with the last form.
-pub(super) enum Problem {
+pub(super) enum FormError {
     /// With the code that was typed.
     Code(String),
     /// With sending one.
@@ -37,14 +37,18 @@ pub(super) enum Problem {
 }
 
 /// The page, with what was wrong.
-pub(super) async fn answer(visit: &Visit, status: StatusCode, problem: Option<Problem>) -> Response {
+pub(super) async fn answer(
+    visit: &MailPageContext,
+    status: StatusCode,
+    problem: Option<FormError>,
+) -> Response {
     match content(visit, problem).await {
         Ok((title, content)) => page::page(visit, status, &title, "", &content),
         Err(error) => page::failure(&visit.reader, &error),
     }
 }
 
-async fn content(visit: &Visit, problem: Option<Problem>) -> anyhow::Result<(String, Markup)> {
+async fn content(visit: &MailPageContext, problem: Option<FormError>) -> anyhow::Result<(String, Markup)> {
     let standing = visit.standing();
     let title = visit.say(match standing {
         MailState::Ended(verdict) => return Ok(ended(visit, verdict)),
@@ -55,7 +59,7 @@ async fn content(visit: &Visit, problem: Option<Problem>) -> anyhow::Result<(Str
     let code = Codes::of(&visit.pickup.gateway).current(&visit.delivery.link, visit.now).await?;
     // Without the server's words: they might quote the code, and this page is for anybody who has the link.
     let bounced =
-        code.as_ref().filter(|code| code.is_bounced).map(|_| Problem::Sending(visit.say("code-bounced")));
+        code.as_ref().filter(|code| code.is_bounced).map(|_| FormError::Sending(visit.say("code-bounced")));
     let content = html! {
         h1 { (title) }
         (summary(visit))
@@ -65,7 +69,7 @@ async fn content(visit: &Visit, problem: Option<Problem>) -> anyhow::Result<(Str
     Ok((title, content))
 }
 
-fn ended(visit: &Visit, verdict: Verdict) -> (String, Markup) {
+fn ended(visit: &MailPageContext, verdict: Verdict) -> (String, Markup) {
     let id = match verdict {
         Verdict::Withdrawn if visit.mail.as_ref().is_some_and(|mail| mail.stage == Stage::Undeliverable) => {
             "end-undeliverable"
@@ -80,7 +84,7 @@ fn ended(visit: &Visit, verdict: Verdict) -> (String, Markup) {
 }
 
 /// Who writes to whom until when, and what answering means.
-pub(super) fn summary(visit: &Visit) -> Markup {
+pub(super) fn summary(visit: &MailPageContext) -> Markup {
     let (texts, delivery, standing) = (&visit.reader.texts, &visit.delivery, visit.standing());
     let name = visit.mail.as_ref().map_or("", |mail| &mail.options.sender_name);
     let remaining = texts.remaining(visit.now, delivery.expires);
@@ -111,10 +115,15 @@ pub(super) fn summary(visit: &Visit) -> Markup {
 }
 
 /// The two steps with the code: before one was sent, and after.
-fn steps(visit: &Visit, standing: MailState, made: Option<Timestamp>, problem: Option<Problem>) -> Markup {
+fn steps(
+    visit: &MailPageContext,
+    standing: MailState,
+    made: Option<Timestamp>,
+    problem: Option<FormError>,
+) -> Markup {
     let (code_problem, sending_problem) = match problem {
-        Some(Problem::Code(problem)) => (Some(problem), None),
-        Some(Problem::Sending(problem)) => (None, Some(problem)),
+        Some(FormError::Code(problem)) => (Some(problem), None),
+        Some(FormError::Sending(problem)) => (None, Some(problem)),
         None => (None, None),
     };
     let Some(made) = made else {
@@ -146,7 +155,7 @@ fn steps(visit: &Visit, standing: MailState, made: Option<Timestamp>, problem: O
 }
 
 /// The buttons that answer the mail, for a form whose action is `/accept`.
-pub(super) fn buttons(visit: &Visit, standing: MailState) -> Markup {
+pub(super) fn buttons(visit: &MailPageContext, standing: MailState) -> Markup {
     let accept = match standing {
         MailState::Accepted => "code-read",
         MailState::Late => "code-ask",
@@ -165,7 +174,7 @@ pub(super) fn hidden(fields: &[(&str, &str)]) -> Markup {
 }
 
 /// A form that gives the same answer once more, with what was typed.
-pub(super) fn again(visit: &Visit, below: &str, fields: &[(&str, &str)]) -> Markup {
+pub(super) fn again(visit: &MailPageContext, below: &str, fields: &[(&str, &str)]) -> Markup {
     html! {
         form method="post" action=(visit.path(below)) {
             (hidden(fields))
@@ -176,6 +185,6 @@ pub(super) fn again(visit: &Visit, below: &str, fields: &[(&str, &str)]) -> Mark
 }
 
 /// The browser goes on to another page of this mail.
-pub(super) fn go(visit: &Visit, below: &str) -> Response {
+pub(super) fn go(visit: &MailPageContext, below: &str) -> Response {
     Redirect::to(&visit.path(below)).into_response()
 }

@@ -15,10 +15,10 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::one_time_codes::LIFETIME;
-use super::request_context::{Reader, Visit};
+use super::request_context::{LanguageAndBranding, MailPageContext};
 use super::{Pickup, landing, page, second_factor};
 use crate::metrics;
-use crate::model::{Factor, random_id};
+use crate::model::{SecondFactor, random_id};
 use crate::oidc::{LoginError, LoginSecrets, OpenIdProvider};
 
 pub(super) const CALLBACK: &str = "/oidc/callback";
@@ -45,7 +45,11 @@ pub(super) struct Callback {
 }
 
 /// The page that leads to the provider, with why the last try failed.
-pub(super) async fn ask(visit: &Visit, code: &str, failed: Option<LoginError>) -> anyhow::Result<Response> {
+pub(super) async fn ask(
+    visit: &MailPageContext,
+    code: &str,
+    failed: Option<LoginError>,
+) -> anyhow::Result<Response> {
     let ((provider, _), texts) = (provider(visit)?, &visit.reader.texts);
     let (state, secrets) = (random_id(), LoginSecrets::generate());
     let url = provider.login_url(&redirect_uri(&visit.pickup), &state, &secrets).await;
@@ -86,7 +90,7 @@ pub(super) async fn callback(
     headers: HeaderMap,
     callback: Result<Query<Callback>, QueryRejection>,
 ) -> Response {
-    let reader = Reader::of(&pickup, &uri, &headers, None, None);
+    let reader = LanguageAndBranding::of(&pickup, &uri, &headers, None, None);
     match Box::pin(finish(&pickup, &uri, &headers, callback.unwrap_or_default().0)).await {
         Ok(Some(response)) => response,
         Ok(None) => page::fault(&reader, StatusCode::FORBIDDEN, "fault-login"),
@@ -106,7 +110,8 @@ async fn finish(
         return Ok(None);
     };
     let is_first = pickup.gateway.store.remove_login(&digest(&callback.state)).await?;
-    let Some(mut visit) = Visit::open(pickup, &link, uri, headers).await?.filter(|_| is_first) else {
+    let Some(mut visit) = MailPageContext::open(pickup, &link, uri, headers).await?.filter(|_| is_first)
+    else {
         return Ok(None);
     };
     visit.reader.choose(&language);
@@ -139,15 +144,20 @@ async fn finish(
 }
 
 /// If this ticket is of a finished login for this mail: the name that the provider gave, if any.
-pub(super) async fn finished(visit: &Visit, ticket: &str) -> anyhow::Result<Option<Option<String>>> {
+pub(super) async fn finished(
+    visit: &MailPageContext,
+    ticket: &str,
+) -> anyhow::Result<Option<Option<String>>> {
     Ok(match load(&visit.pickup, ticket).await? {
         Some((link, Login::Finished { name })) if link == visit.delivery.link => Some(name),
         _ => None,
     })
 }
 
-fn provider(visit: &Visit) -> anyhow::Result<(&OpenIdProvider, &std::collections::BTreeMap<String, String>)> {
-    let Some(Factor::Oidc { provider, claims }) = visit.factor() else {
+fn provider(
+    visit: &MailPageContext,
+) -> anyhow::Result<(&OpenIdProvider, &std::collections::BTreeMap<String, String>)> {
+    let Some(SecondFactor::Oidc { provider, claims }) = visit.factor() else {
         anyhow::bail!("this mail does not require an OpenID login")
     };
     let known = visit.pickup.gateway.oidc.get(provider);
@@ -166,7 +176,7 @@ fn redirect_uri(pickup: &Pickup) -> String {
     format!("{}{CALLBACK}", pickup.settings.url.trim_end_matches('/'))
 }
 
-async fn save(visit: &Visit, secret: &str, login: &Login) -> anyhow::Result<()> {
+async fn save(visit: &MailPageContext, secret: &str, login: &Login) -> anyhow::Result<()> {
     let (store, ends) = (&visit.pickup.gateway.store, visit.now.plus(LIFETIME));
     Ok(store.add_login(&digest(secret), &visit.delivery.link, ends, &serde_json::to_vec(login)?).await?)
 }

@@ -36,7 +36,8 @@ pub(super) fn around(router: Router<Arc<Pickup>>, pickup: Arc<Pickup>) -> Router
 }
 
 async fn guard(State(pickup): State<Arc<Pickup>>, request: Request, next: Next) -> Response {
-    let reader = request_context::Reader::of(&pickup, request.uri(), request.headers(), None, None);
+    let reader =
+        request_context::LanguageAndBranding::of(&pickup, request.uri(), request.headers(), None, None);
     let mut response = if is_foreign(&pickup, request.method(), request.headers()) {
         page::fault(&reader, StatusCode::FORBIDDEN, "fault-elsewhere")
     } else {

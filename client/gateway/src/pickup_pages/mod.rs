@@ -24,13 +24,13 @@
 mod accept_or_decline;
 mod backends;
 mod certificate;
-mod code_mail;
 mod connection;
 mod fraud_evidence;
 mod landing;
 mod login;
 mod mail_viewer;
 mod middleware;
+mod one_time_code_mail;
 mod one_time_codes;
 mod page;
 mod read_mail;
@@ -51,7 +51,7 @@ use axum::routing::get;
 use tokio::net::TcpListener;
 
 use crate::Gateway;
-use crate::config::Pickup as Settings;
+use crate::config::PickupPagesConfig as Settings;
 use backends::Backends;
 
 /// Serves the pages, until the gateway ends.

@@ -11,7 +11,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use sha2::{Digest as _, Sha256};
 
 use super::mail_viewer::render::Document;
-use super::request_context::{Reader, Visit};
+use super::request_context::{LanguageAndBranding, MailPageContext};
 use crate::i18n::LocalizedTexts;
 
 const STYLE: &str = include_str!("style.css");
@@ -43,7 +43,7 @@ fn policy(allowed: &str) -> HeaderValue {
 
 /// A page of one mail, with the same page in other languages under `below`.
 pub(super) fn page(
-    visit: &Visit,
+    visit: &MailPageContext,
     status: StatusCode,
     title: &str,
     below: &str,
@@ -53,18 +53,24 @@ pub(super) fn page(
 }
 
 /// A page that says what is wrong and what to do, of no mail in particular.
-pub(super) fn fault(reader: &Reader, status: StatusCode, id: &str) -> Response {
+pub(super) fn fault(reader: &LanguageAndBranding, status: StatusCode, id: &str) -> Response {
     let title = reader.texts.get(&format!("{id}-title"));
     document(reader, status, &title, "", &html! { h1 { (title) } p { (reader.texts.get(id)) } })
 }
 
 /// The same for a fault of this service, which its operators find in the log.
-pub(super) fn failure(reader: &Reader, error: &anyhow::Error) -> Response {
+pub(super) fn failure(reader: &LanguageAndBranding, error: &anyhow::Error) -> Response {
     tracing::error!(error = format!("{error:#}"), "cannot render a pickup page");
     fault(reader, StatusCode::INTERNAL_SERVER_ERROR, "fault-ours")
 }
 
-fn document(reader: &Reader, status: StatusCode, title: &str, address: &str, content: &Markup) -> Response {
+fn document(
+    reader: &LanguageAndBranding,
+    status: StatusCode,
+    title: &str,
+    address: &str,
+    content: &Markup,
+) -> Response {
     let (texts, brand, heading) = (&reader.texts, &reader.brand, reader.brand.heading());
     let (color, ink) = (brand.css_color(), brand.css_text_color());
     // The colour may be any, so it only fills. Links and outlines keep colours that are legible on both backgrounds.
@@ -119,7 +125,7 @@ fn document(reader: &Reader, status: StatusCode, title: &str, address: &str, con
 }
 
 /// The mail's sanitized text as a document of its own.
-pub(super) fn text(reader: &Reader, title: &str, text: &Document) -> Response {
+pub(super) fn text(reader: &LanguageAndBranding, title: &str, text: &Document) -> Response {
     let page = html! {
         (PreEscaped(text.doctype))
         (text.root)
@@ -141,7 +147,7 @@ pub(super) fn text(reader: &Reader, title: &str, text: &Document) -> Response {
     response
 }
 
-fn respond(reader: &Reader, status: StatusCode, page: Markup) -> Response {
+fn respond(reader: &LanguageAndBranding, status: StatusCode, page: Markup) -> Response {
     let mut response = (status, page.into_string()).into_response();
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));

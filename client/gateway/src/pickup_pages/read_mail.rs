@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 
 use super::mail_viewer::render::{Body as Text, RenderedMail};
 use super::mail_viewer::{Attachment, AttachmentRole, MailStructure, OmittedContent, attachment_names};
-use super::request_context::{Visit, no_mail};
+use super::request_context::{MailPageContext, no_mail};
 use super::sign_receipt_or_refusal::{self, OpenError};
 use super::{certificate, fraud_evidence, page, sessions};
 use crate::mime;
@@ -25,32 +25,32 @@ const PIECE: usize = 64 << 10;
 const MAX_HEADER: u64 = 256 << 10;
 
 /// `GET /m/LINK/mail`: the mail on a page.
-pub(super) async fn show(visit: Visit) -> Response {
+pub(super) async fn show(visit: MailPageContext) -> Response {
     answer(&visit, Box::pin(whole_page(&visit)).await)
 }
 
 /// `GET /m/LINK/mail/text`: its text, where that is HTML, for the frame in the page.
-pub(super) async fn text(visit: Visit) -> Response {
+pub(super) async fn text(visit: MailPageContext) -> Response {
     answer(&visit, Box::pin(framed(&visit)).await)
 }
 
 /// `GET /m/LINK/mail/whole`: the mail as a file.
-pub(super) async fn whole(visit: Visit) -> Response {
+pub(super) async fn whole(visit: MailPageContext) -> Response {
     answer(&visit, Box::pin(mail_file(&visit)).await)
 }
 
 /// `GET /m/LINK/mail/files/NUMBER`: an attachment, counted from 1.
-pub(super) async fn file(visit: Visit, Path((_, number)): Path<(String, String)>) -> Response {
+pub(super) async fn file(visit: MailPageContext, Path((_, number)): Path<(String, String)>) -> Response {
     answer(&visit, Box::pin(attachment(&visit, &number)).await)
 }
 
 /// `POST /m/LINK/deliver`: sends the mail to the recipient's mailbox.
-pub(super) async fn deliver(visit: Visit) -> Response {
+pub(super) async fn deliver(visit: MailPageContext) -> Response {
     answer(&visit, Box::pin(send(&visit)).await)
 }
 
 /// `POST /m/LINK/leave`: this browser may not read the mail any more.
-pub(super) async fn leave(visit: Visit) -> Response {
+pub(super) async fn leave(visit: MailPageContext) -> Response {
     let ended = sessions::end(&visit.pickup.gateway.store, &visit.cookies).await;
     if let Err(error) = ended {
         return page::failure(&visit.reader, &error.into());
@@ -76,7 +76,7 @@ impl<E: Into<anyhow::Error>> From<E> for ReadError {
     }
 }
 
-pub(super) fn answer(visit: &Visit, result: Result<Response, ReadError>) -> Response {
+pub(super) fn answer(visit: &MailPageContext, result: Result<Response, ReadError>) -> Response {
     match result {
         Ok(response) => response,
         Err(ReadError::Stranger) => {
@@ -96,13 +96,13 @@ pub(super) fn answer(visit: &Visit, result: Result<Response, ReadError>) -> Resp
 }
 
 /// A page that says one thing.
-pub(super) fn note(visit: &Visit, status: StatusCode, id: &str, more: &Markup) -> Response {
+pub(super) fn note(visit: &MailPageContext, status: StatusCode, id: &str, more: &Markup) -> Response {
     let title = visit.say(&format!("{id}-title"));
     page::page(visit, status, &title, "", &html! { h1 { (title) } p { (visit.say(id)) } (more) })
 }
 
 /// The opened mail, for whoever has typed a code.
-pub(super) async fn open(visit: &Visit) -> Result<Spool, ReadError> {
+pub(super) async fn open(visit: &MailPageContext) -> Result<Spool, ReadError> {
     if !visit.may_read().await? {
         return Err(ReadError::Stranger);
     }
@@ -111,14 +111,14 @@ pub(super) async fn open(visit: &Visit) -> Result<Spool, ReadError> {
 
 /// Applies `work` to the structure of the opened mail, on a thread that may block. None if the mail can't be shown.
 async fn with_outline<T: Send + 'static>(
-    visit: &Visit,
+    visit: &MailPageContext,
     work: impl FnOnce(MailStructure) -> T + Send + 'static,
 ) -> Result<Option<T>, ReadError> {
     let (mail, texts) = (open(visit).await?, visit.reader.texts.clone());
     Ok(spawn_blocking(move || MailStructure::read(mail, &texts).map(|outline| outline.map(work))).await??)
 }
 
-async fn whole_page(visit: &Visit) -> Result<Response, ReadError> {
+async fn whole_page(visit: &MailPageContext) -> Result<Response, ReadError> {
     let (texts, moved, no_subject) =
         (&visit.reader.texts, visit.reader.texts.clone(), visit.say("read-no-subject"));
     let Some((rendered, outline)) =
@@ -141,7 +141,7 @@ async fn whole_page(visit: &Visit) -> Result<Response, ReadError> {
     Ok(page::page(visit, StatusCode::OK, subject, "/mail", &content))
 }
 
-fn body(visit: &Visit, outline: &MailStructure, rendered: &RenderedMail) -> Markup {
+fn body(visit: &MailPageContext, outline: &MailStructure, rendered: &RenderedMail) -> Markup {
     let address = visit.path("/mail/text");
     // Then there may be text that the page could not get at.
     let is_closed = [OmittedContent::Encrypted, OmittedContent::Wrapper]
@@ -161,7 +161,7 @@ fn body(visit: &Visit, outline: &MailStructure, rendered: &RenderedMail) -> Mark
 }
 
 /// What the page leaves out, with the download that has it all.
-fn omissions(visit: &Visit, rendered: &RenderedMail) -> Markup {
+fn omissions(visit: &MailPageContext, rendered: &RenderedMail) -> Markup {
     let text = |omission: &OmittedContent| match omission {
         OmittedContent::Encrypted => visit.say("read-encrypted"),
         OmittedContent::Wrapper => visit.say("read-wrapper"),
@@ -182,7 +182,7 @@ fn omissions(visit: &Visit, rendered: &RenderedMail) -> Markup {
     }
 }
 
-fn files(visit: &Visit, files: &[Attachment], rendered: &RenderedMail) -> Markup {
+fn files(visit: &MailPageContext, files: &[Attachment], rendered: &RenderedMail) -> Markup {
     let (mut attachments, mut pictures, mut sources) = (Vec::new(), Vec::new(), Vec::new());
     for (index, file) in files.iter().enumerate() {
         let address = visit.path(&format!("/mail/files/{}", index + 1));
@@ -213,7 +213,7 @@ fn files(visit: &Visit, files: &[Attachment], rendered: &RenderedMail) -> Markup
 }
 
 /// What can be done with the mail.
-fn keep(visit: &Visit) -> Markup {
+fn keep(visit: &MailPageContext) -> Markup {
     html! {
         h2 { (visit.say("read-keep")) }
         form method="post" action=(visit.path("/deliver")) {
@@ -230,7 +230,7 @@ fn keep(visit: &Visit) -> Markup {
     }
 }
 
-async fn framed(visit: &Visit) -> Result<Response, ReadError> {
+async fn framed(visit: &MailPageContext) -> Result<Response, ReadError> {
     let texts = visit.reader.texts.clone();
     Ok(match with_outline(visit, move |outline| outline.frame(&texts)).await? {
         Some(document) => page::text(&visit.reader, &visit.say("read-text"), &document),
@@ -238,7 +238,7 @@ async fn framed(visit: &Visit) -> Result<Response, ReadError> {
     })
 }
 
-async fn mail_file(visit: &Visit) -> Result<Response, ReadError> {
+async fn mail_file(visit: &MailPageContext) -> Result<Response, ReadError> {
     let mut mail = open(visit).await?;
     let read = spawn_blocking(move || {
         let mut header = Vec::new();
@@ -254,14 +254,14 @@ async fn mail_file(visit: &Visit) -> Result<Response, ReadError> {
     Ok(response)
 }
 
-async fn attachment(visit: &Visit, number: &str) -> Result<Response, ReadError> {
+async fn attachment(visit: &MailPageContext, number: &str) -> Result<Response, ReadError> {
     let files = with_outline(visit, |outline| outline.files).await?.unwrap_or_default();
     let index = number.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
     let Some(file) = index.and_then(|index| files.get(index)) else { return Ok(no_mail(&visit.reader)) };
     Ok(download(&file.name, &file.media_type, file.read())?)
 }
 
-async fn send(visit: &Visit) -> Result<Response, ReadError> {
+async fn send(visit: &MailPageContext) -> Result<Response, ReadError> {
     let mail = open(visit).await?;
     let (status, message) = match visit
         .pickup

@@ -9,16 +9,16 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use fairpost::{Address, Protocol, Timestamp, Verdict};
 
-use super::backends::Route;
+use super::backends::ReinjectionRoute;
 use super::{Pickup, page, sessions};
 use crate::brand::Brand;
 use crate::i18n::{Catalog, LocalizedTexts};
-use crate::model::{Delivery, Factor, Mail, Stage};
+use crate::model::{Mail, MailForPickup, SecondFactor, Stage};
 use crate::smtp::ReturnPath;
 
 /// Somebody who reads a page.
 #[derive(Clone)]
-pub(super) struct Reader {
+pub(super) struct LanguageAndBranding {
     pub(super) texts: LocalizedTexts,
     pub(super) languages: Catalog,
     pub(super) brand: Arc<Brand>,
@@ -26,7 +26,7 @@ pub(super) struct Reader {
     pub(super) has_chosen: bool,
 }
 
-impl Reader {
+impl LanguageAndBranding {
     /// The language that was chosen, else the browser's, else the mail's, else that of the configuration. The brand is
     /// that of the customer who sent the mail.
     pub(super) fn of(
@@ -52,10 +52,10 @@ impl Reader {
 }
 
 /// A reader at the pages of one mail.
-pub(super) struct Visit {
+pub(super) struct MailPageContext {
     pub(super) pickup: Arc<Pickup>,
-    pub(super) reader: Reader,
-    pub(super) delivery: Delivery,
+    pub(super) reader: LanguageAndBranding,
+    pub(super) delivery: MailForPickup,
     /// The sender's side of the mail; none if it came from another provider.
     pub(super) mail: Option<Mail>,
     pub(super) cookies: String,
@@ -74,7 +74,7 @@ pub(super) enum MailState {
     Ended(Verdict),
 }
 
-impl Visit {
+impl MailPageContext {
     /// The address of a page of this mail: `""` for the first one, `/mail` and the like.
     pub(super) fn path(&self, below: &str) -> String {
         let language = if self.reader.has_chosen {
@@ -97,13 +97,13 @@ impl Visit {
             && sessions::is_open(store, &self.delivery.link, &self.cookies, self.now).await?)
     }
 
-    pub(super) fn factor(&self) -> Option<&Factor> {
+    pub(super) fn factor(&self) -> Option<&SecondFactor> {
         self.mail.as_ref()?.options.factor.as_ref()
     }
 
     /// A text, which may name sender, recipient and deadline.
     pub(super) fn say(&self, id: &str) -> String {
-        let (texts, Delivery { sender, recipient, expires, .. }) = (&self.reader.texts, &self.delivery);
+        let (texts, MailForPickup { sender, recipient, expires, .. }) = (&self.reader.texts, &self.delivery);
         texts.format(
             id,
             &[
@@ -121,11 +121,11 @@ impl Visit {
     }
 
     /// Only a customer's mail may get the provider's signature: an outsider can write any name into `From`.
-    pub(super) fn opened_mail_route(&self) -> Route {
+    pub(super) fn opened_mail_route(&self) -> ReinjectionRoute {
         if self.mail.is_some() {
-            Route::Signed(ReturnPath::Ignored)
+            ReinjectionRoute::Signed(ReturnPath::Ignored)
         } else {
-            Route::Unsigned(ReturnPath::Ignored)
+            ReinjectionRoute::Unsigned(ReturnPath::Ignored)
         }
     }
 
@@ -160,7 +160,7 @@ impl Visit {
         let store = &pickup.gateway.store;
         let Some(delivery) = store.delivery(link).await? else { return Ok(None) };
         let mail = store.mail_by_exchange(&delivery.exchange).await?;
-        let reader = Reader::of(
+        let reader = LanguageAndBranding::of(
             pickup,
             uri,
             headers,
@@ -174,13 +174,13 @@ impl Visit {
     }
 }
 
-impl FromRequestParts<Arc<Pickup>> for Visit {
+impl FromRequestParts<Arc<Pickup>> for MailPageContext {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, pickup: &Arc<Pickup>) -> Result<Self, Response> {
         let values = RawPathParams::from_request_parts(parts, pickup).await.ok();
         let link = values.iter().flatten().find_map(|(name, value)| (name == "link").then_some(value));
-        let stranger = || Reader::of(pickup, &parts.uri, &parts.headers, None, None);
+        let stranger = || LanguageAndBranding::of(pickup, &parts.uri, &parts.headers, None, None);
         match Self::open(pickup, link.unwrap_or_default(), &parts.uri, &parts.headers).await {
             Ok(visit) => visit.ok_or_else(|| no_mail(&stranger())),
             Err(error) => Err(page::failure(&stranger(), &error)),
@@ -189,13 +189,13 @@ impl FromRequestParts<Arc<Pickup>> for Visit {
 }
 
 /// The answer to every link that leads to no mail, whether it was ever right or not.
-pub(super) fn no_mail(reader: &Reader) -> Response {
+pub(super) fn no_mail(reader: &LanguageAndBranding) -> Response {
     page::fault(reader, StatusCode::NOT_FOUND, "fault-no-mail")
 }
 
 /// The answer to every other address.
 pub(super) async fn nowhere(State(pickup): State<Arc<Pickup>>, uri: Uri, headers: HeaderMap) -> Response {
-    no_mail(&Reader::of(&pickup, &uri, &headers, None, None))
+    no_mail(&LanguageAndBranding::of(&pickup, &uri, &headers, None, None))
 }
 
 fn header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> &'a str {

@@ -12,10 +12,10 @@ use maud::{Markup, html};
 
 use super::accept_or_decline::DecisionForm;
 use super::one_time_codes::{CodeCheck, Codes, IssueResult};
-use super::request_context::{MailState, Visit};
+use super::request_context::{MailPageContext, MailState};
 use super::{landing, login, page};
 use crate::message::factor_notice;
-use crate::model::{Factor, Step, is_same_passphrase};
+use crate::model::{SecondFactor, TimelineEventKind, is_same_passphrase};
 use crate::{evidence, metrics};
 
 /// Whether the recipient may answer.
@@ -27,15 +27,15 @@ pub(super) enum Outcome {
 
 /// Checks the mail's second factor, if it has one. The code from the mailbox was right.
 pub(super) async fn check(
-    visit: &Visit,
+    visit: &MailPageContext,
     standing: MailState,
     answer: &DecisionForm,
 ) -> anyhow::Result<Outcome> {
-    let authentication = Authentication::new(evidence::method(visit.factor().map_or("", Factor::name)));
+    let authentication = Authentication::new(evidence::method(visit.factor().map_or("", SecondFactor::name)));
     let (codes, key) = (Codes::of(&visit.pickup.gateway), format!("{}:factor", visit.delivery.link));
     let (checked, wrong) = match (visit.factor(), answer.factor.trim()) {
         (None, _) => return Ok(Outcome::Passed(authentication)),
-        (Some(Factor::Oidc { .. }), ticket) => {
+        (Some(SecondFactor::Oidc { .. }), ticket) => {
             return Ok(match login::finished(visit, ticket).await? {
                 Some(name) => Outcome::Passed(
                     name.as_deref().into_iter().fold(authentication, Authentication::with_name),
@@ -43,16 +43,18 @@ pub(super) async fn check(
                 None => Outcome::Pending(login::ask(visit, &answer.code, None).await?),
             });
         }
-        (Some(Factor::Sms { number }), "") => {
+        (Some(SecondFactor::Sms { number }), "") => {
             let is_wanted = answer.resend == "yes" || codes.current(&key, visit.now).await?.is_none();
             let problem = if is_wanted { send_sms(visit, &key, number).await? } else { None };
             return Ok(Outcome::Pending(ask(visit, standing, answer, problem)));
         }
-        (Some(Factor::Passphrase { .. }), "") => {
+        (Some(SecondFactor::Passphrase { .. }), "") => {
             return Ok(Outcome::Pending(ask(visit, standing, answer, None)));
         }
-        (Some(Factor::Sms { .. }), typed) => (codes.check(&key, typed, visit.now).await?, "factor-sms-wrong"),
-        (Some(Factor::Passphrase { passphrase, .. }), typed) => (
+        (Some(SecondFactor::Sms { .. }), typed) => {
+            (codes.check(&key, typed, visit.now).await?, "factor-sms-wrong")
+        }
+        (Some(SecondFactor::Passphrase { passphrase, .. }), typed) => (
             codes.count_try(&key, is_same_passphrase(passphrase, typed), visit.now).await?,
             "factor-passphrase-wrong",
         ),
@@ -72,7 +74,11 @@ pub(super) async fn check(
 }
 
 /// Returns why no SMS was sent.
-async fn send_sms(visit: &Visit, key: &str, number: &str) -> anyhow::Result<Option<(StatusCode, String)>> {
+async fn send_sms(
+    visit: &MailPageContext,
+    key: &str,
+    number: &str,
+) -> anyhow::Result<Option<(StatusCode, String)>> {
     let (gateway, delivery, texts) = (&visit.pickup.gateway, &visit.delivery, &visit.reader.texts);
     let code = match Codes::of(gateway).issue(key, visit.now).await? {
         IssueResult::Code { code, .. } => code,
@@ -90,19 +96,19 @@ async fn send_sms(visit: &Visit, key: &str, number: &str) -> anyhow::Result<Opti
         Codes::of(gateway).take_back(key).await?;
         return Ok(Some((StatusCode::SERVICE_UNAVAILABLE, texts.get("factor-sms-unsent"))));
     }
-    gateway.store.record(&delivery.exchange, Step::SmsSent, "").await?;
+    gateway.store.record(&delivery.exchange, TimelineEventKind::SmsSent, "").await?;
     gateway.store.count_sms(&delivery.sender).await?;
     Ok(None)
 }
 
 /// The form for a passphrase or a code by SMS.
 fn ask(
-    visit: &Visit,
+    visit: &MailPageContext,
     standing: MailState,
     answer: &DecisionForm,
     problem: Option<(StatusCode, String)>,
 ) -> Response {
-    let (texts, is_sms) = (&visit.reader.texts, matches!(visit.factor(), Some(Factor::Sms { .. })));
+    let (texts, is_sms) = (&visit.reader.texts, matches!(visit.factor(), Some(SecondFactor::Sms { .. })));
     let content = html! {
         form method="post" action=(visit.path("/accept")) {
             input type="hidden" name="code" value=(answer.code);
@@ -123,7 +129,11 @@ fn ask(
 }
 
 /// The page of the second step.
-pub(super) fn step(visit: &Visit, problem: Option<(StatusCode, String)>, content: &Markup) -> Response {
+pub(super) fn step(
+    visit: &MailPageContext,
+    problem: Option<(StatusCode, String)>,
+    content: &Markup,
+) -> Response {
     let (title, (status, problem)) = (visit.say("factor-title"), problem.unzip());
     let content = html! {
         h1 { (title) }
@@ -135,7 +145,7 @@ pub(super) fn step(visit: &Visit, problem: Option<(StatusCode, String)>, content
 }
 
 /// Says which factor the mail needs.
-pub(super) fn notice(visit: &Visit) -> Markup {
+pub(super) fn notice(visit: &MailPageContext) -> Markup {
     let (config, texts) = (&visit.pickup.gateway.config, &visit.reader.texts);
     html! { @if let Some(factor) = visit.factor() { p { (factor_notice(config, texts, &visit.delivery.sender, factor)) } } }
 }

@@ -26,10 +26,10 @@ use fairpost_proto::threshold_signing::Token;
 use tokio::task::spawn_blocking;
 
 use super::Pickup;
-use super::backends::{Request, VerdictError};
+use super::backends::{ClusterRequestError, RecipientAction};
 use crate::metrics::{self, PickupEvent};
-use crate::model::Delivery;
 use crate::model::DeliveryReport;
+use crate::model::MailForPickup;
 
 /// How long a recipient's certificate outlasts the deadline: time to ask the cluster again after a failure, and more
 /// than any grace.
@@ -38,7 +38,7 @@ const DAY: u64 = 86_400;
 
 /// What came of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum DecisionOutcome {
+pub(super) enum AcceptOrDeclineResult {
     /// This verdict stands, whatever was asked for. It is stored.
     Verdict(Verdict),
     /// There is none yet: the answer came so late that the cluster is still to find out whether it counts.
@@ -69,39 +69,39 @@ pub(super) enum OpenError {
 /// Accepts or declines in the recipient's name, who has shown that it is he.
 pub(super) async fn answer(
     pickup: Arc<Pickup>,
-    delivery: Delivery,
-    request: Request,
+    delivery: MailForPickup,
+    request: RecipientAction,
     authentication: Authentication,
-) -> anyhow::Result<DecisionOutcome> {
+) -> anyhow::Result<AcceptOrDeclineResult> {
     // A task of its own: it goes on if the browser does not wait.
     tokio::spawn(async move { Box::pin(decide(&pickup, &delivery, request, authentication)).await }).await?
 }
 
 async fn decide(
     pickup: &Pickup,
-    delivery: &Delivery,
-    request: Request,
+    delivery: &MailForPickup,
+    request: RecipientAction,
     authentication: Authentication,
-) -> anyhow::Result<DecisionOutcome> {
+) -> anyhow::Result<AcceptOrDeclineResult> {
     let now = fairpost::now();
     let Some(part) = pickup.gateway.store.files().read(&delivery.sealed_file()).await? else {
-        return Ok(DecisionOutcome::Gone);
+        return Ok(AcceptOrDeclineResult::Gone);
     };
     let mail =
         spawn_blocking(|| SealedMail::read(part)).await?.context("cannot parse a stored encrypted mail")?;
-    let request = if now >= delivery.expires { Request::Ask } else { request };
+    let request = if now >= delivery.expires { RecipientAction::Ask } else { request };
     let Some(identity) = identity(pickup, delivery, &mail, Some(authentication)).await? else {
-        return Ok(DecisionOutcome::ForeignKey);
+        return Ok(AcceptOrDeclineResult::ForeignKey);
     };
     let outcome = match pickup.outside.request(&delivery.cluster, request, &identity, &mail).await {
         Ok(Some(outcome)) => outcome,
-        Ok(None) => return undecided(pickup, delivery, DecisionOutcome::Undecided).await,
-        Err(VerdictError::Client(client::Error::Rejected(rejection)))
+        Ok(None) => return undecided(pickup, delivery, AcceptOrDeclineResult::Undecided).await,
+        Err(ClusterRequestError::Client(client::Error::Rejected(rejection)))
             if matches!(rejection.reason, Reason::TooLate | Reason::Undecided) =>
         {
-            return undecided(pickup, delivery, DecisionOutcome::Undecided).await;
+            return undecided(pickup, delivery, AcceptOrDeclineResult::Undecided).await;
         }
-        Err(VerdictError::Client(client::Error::Rejected(rejection)))
+        Err(ClusterRequestError::Client(client::Error::Rejected(rejection)))
             if matches!(rejection.reason, Reason::Certificate | Reason::Invalid) =>
         {
             tracing::warn!(
@@ -113,11 +113,11 @@ async fn decide(
             if let Some(sent) = store.mail_by_exchange(&delivery.exchange).await? {
                 store.add_report(&sent.id, &DeliveryReport::CertificateRejected, None).await?;
             }
-            return Ok(DecisionOutcome::CertificateRejected);
+            return Ok(AcceptOrDeclineResult::CertificateRejected);
         }
-        Err(VerdictError::Client(error)) if error.is_retryable() => {
+        Err(ClusterRequestError::Client(error)) if error.is_retryable() => {
             tracing::warn!(exchange = delivery.exchange, %error, "a recipient's acceptance or refusal did not reach the cluster");
-            return undecided(pickup, delivery, DecisionOutcome::Unreachable).await;
+            return undecided(pickup, delivery, AcceptOrDeclineResult::Unreachable).await;
         }
         Err(error) => {
             return Err(error).context("cannot submit a recipient's acceptance or refusal");
@@ -135,15 +135,15 @@ async fn decide(
         Verdict::Refused => metrics::picked_up(PickupEvent::Refused),
         Verdict::Withdrawn | Verdict::Expired => {}
     }
-    Ok(DecisionOutcome::Verdict(outcome.verdict))
+    Ok(AcceptOrDeclineResult::Verdict(outcome.verdict))
 }
 
 /// The recipient has signed, and the cluster may have it: his answer may count though he does not come again.
 async fn undecided(
     pickup: &Pickup,
-    delivery: &Delivery,
-    answered: DecisionOutcome,
-) -> anyhow::Result<DecisionOutcome> {
+    delivery: &MailForPickup,
+    answered: AcceptOrDeclineResult,
+) -> anyhow::Result<AcceptOrDeclineResult> {
     pickup.gateway.store.hurry_exchange(&delivery.exchange).await?;
     Ok(answered)
 }
@@ -152,7 +152,7 @@ async fn undecided(
 /// has no certificate yet gets it only with an `authentication`.
 async fn identity(
     pickup: &Pickup,
-    delivery: &Delivery,
+    delivery: &MailForPickup,
     mail: &SealedMail,
     authentication: Option<Authentication>,
 ) -> anyhow::Result<Option<Arc<Identity>>> {
@@ -197,13 +197,16 @@ async fn identity(
 }
 
 /// The proof of the verdict on a mail that was answered here.
-pub(super) async fn prove(pickup: &Pickup, delivery: &Delivery) -> anyhow::Result<Proof> {
+pub(super) async fn prove(pickup: &Pickup, delivery: &MailForPickup) -> anyhow::Result<Proof> {
     let (mail, identity) = accepted(pickup, delivery).await?;
     Ok(pickup.outside.prove(&delivery.cluster, &identity, &mail).await?)
 }
 
 /// The sealed mail, and the identity with which it was accepted.
-async fn accepted(pickup: &Pickup, delivery: &Delivery) -> Result<(SealedMail, Arc<Identity>), OpenError> {
+async fn accepted(
+    pickup: &Pickup,
+    delivery: &MailForPickup,
+) -> Result<(SealedMail, Arc<Identity>), OpenError> {
     let part = pickup.gateway.store.files().read(&delivery.sealed_file()).await?.ok_or(OpenError::Gone)?;
     let mail = spawn_blocking(|| SealedMail::read(part))
         .await
@@ -215,14 +218,14 @@ async fn accepted(pickup: &Pickup, delivery: &Delivery) -> Result<(SealedMail, A
 
 /// The proof that the sender of this mail locked something other than what it signed: it convinces together with the
 /// sealed mail.
-pub(super) async fn prove_fraud(pickup: &Pickup, delivery: &Delivery) -> Result<Proof, OpenError> {
+pub(super) async fn prove_fraud(pickup: &Pickup, delivery: &MailForPickup) -> Result<Proof, OpenError> {
     let (mail, identity) = accepted(pickup, delivery).await?;
     let proof = pickup.outside.prove_fraud(&delivery.cluster, &identity, &mail).await;
     Ok(proof.context("cannot build the proof of sender fraud (content that differs from what was signed)")?)
 }
 
 /// Opens a mail that was accepted: its content, byte for byte, ready to be read from its start.
-pub(super) async fn open(pickup: &Pickup, delivery: &Delivery) -> Result<Spool, OpenError> {
+pub(super) async fn open(pickup: &Pickup, delivery: &MailForPickup) -> Result<Spool, OpenError> {
     let token =
         delivery.token.as_deref().context("the cluster has not released the mail's decryption key yet")?;
     let token =

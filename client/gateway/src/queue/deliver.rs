@@ -5,8 +5,8 @@ use tokio::task::spawn_blocking;
 
 use crate::Gateway;
 use crate::i18n::LocalizedTexts;
-use crate::message::Invitation;
-use crate::model::{Mail, Progress, Stage};
+use crate::message::RecipientInvitationMail;
+use crate::model::{Mail, Stage, TaskOutcome};
 use crate::smtp::{Error, ReturnPath, message_id, page};
 
 /// Hands a sealed mail to Postfix, with a text around it that says what it is and where it opens. One that Postfix will
@@ -15,13 +15,13 @@ use crate::smtp::{Error, ReturnPath, message_id, page};
 /// # Errors
 ///
 /// When it can't be sent now.
-pub(super) async fn deliver(gateway: &Gateway, mail: Mail) -> anyhow::Result<Progress> {
+pub(super) async fn deliver(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
     if mail.stage != Stage::Sealed {
-        return Ok(Progress::Done);
+        return Ok(TaskOutcome::Done);
     }
     if mail.expires <= fairpost::now() {
         gateway.store.mark_undeliverable(&mail.id, "the mail could not be sent before its deadline").await?;
-        return Ok(Progress::Done);
+        return Ok(TaskOutcome::Done);
     }
     let sealed = gateway
         .store
@@ -34,10 +34,10 @@ pub(super) async fn deliver(gateway: &Gateway, mail: Mail) -> anyhow::Result<Pro
     let written = spawn_blocking(move || message.write(&brand, &texts)).await??;
     let from = ReturnPath::Invitation(mail.id.clone()).address(&gateway.config);
     match gateway.relay.send(Some(&from), &mail.recipient, written).await {
-        Ok(()) => Ok(Progress::Reached { stage: Stage::Sent, at: None }),
+        Ok(()) => Ok(TaskOutcome::Reached { stage: Stage::Sent, at: None }),
         Err(Error::Permanent(words)) => {
             gateway.store.mark_undeliverable(&mail.id, &words).await?;
-            Ok(Progress::Done)
+            Ok(TaskOutcome::Done)
         }
         Err(error) => Err(error.into()),
     }
@@ -47,9 +47,9 @@ pub(super) async fn invitation<'i>(
     gateway: &'i Gateway,
     mail: &'i Mail,
     texts: &'i LocalizedTexts,
-) -> anyhow::Result<Invitation<'i>> {
+) -> anyhow::Result<RecipientInvitationMail<'i>> {
     let (config, delivery) = (&gateway.config, gateway.store.delivery_by_exchange(&mail.exchange).await?);
-    Ok(Invitation {
+    Ok(RecipientInvitationMail {
         config,
         texts,
         sender: &mail.sender,

@@ -41,7 +41,7 @@ use fairpost::{Span, Timestamp};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use crate::model::{Mail, Progress, Task};
+use crate::model::{Mail, Task, TaskOutcome};
 use crate::store::tasks::{LEASE, LeasedTask};
 use crate::{Gateway, metrics};
 
@@ -144,7 +144,7 @@ async fn attempt(gateway: Arc<Gateway>, taken: LeasedTask, mail: Option<Mail>) {
     };
     metrics::task_done(task.kind(), began.elapsed(), done.is_ok());
     let written = match &done {
-        Ok(Progress::Again(at)) => gateway.store.put_back(&taken, *at, false).await,
+        Ok(TaskOutcome::Again(at)) => gateway.store.put_back(&taken, *at, false).await,
         Ok(progress) => gateway.store.complete(task, progress).await,
         Err(error) => {
             let again = after(fairpost::now(), taken.tries);
@@ -169,8 +169,8 @@ async fn keep(gateway: &Gateway, taken: &LeasedTask) -> Infallible {
     }
 }
 
-async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::Result<Progress> {
-    let Some(mail) = mail else { return Ok(Progress::Done) };
+async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::Result<TaskOutcome> {
+    let Some(mail) = mail else { return Ok(TaskOutcome::Done) };
     match task {
         Task::Deliver { .. } => deliver::deliver(gateway, mail).await,
         Task::Post { .. } => proof_of_posting::post(gateway, mail).await,

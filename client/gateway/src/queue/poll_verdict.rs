@@ -10,7 +10,7 @@ use fairpost::{Identity, Protocol, SealedMail, Verdict};
 
 use super::schedule::{self, PollSchedule};
 use crate::clusters::Cluster;
-use crate::model::{Delivery, Mail, Progress, Stage, Task};
+use crate::model::{Mail, MailForPickup, Stage, Task, TaskOutcome};
 use crate::{Gateway, evidence, metrics};
 
 /// Asks the mail's cluster, and brings the mail to its end if there is a verdict.
@@ -18,17 +18,17 @@ use crate::{Gateway, evidence, metrics};
 /// # Errors
 ///
 /// When the cluster can't be reached, or the gateway's own files can't: then it is to be tried again.
-pub(super) async fn poll(gateway: &Gateway, mail: Mail) -> anyhow::Result<Progress> {
+pub(super) async fn poll(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
     if mail.stage.is_end() {
-        return Ok(Progress::Done);
+        return Ok(TaskOutcome::Done);
     }
-    let question = VerdictQuery::open(gateway, &mail).await?;
+    let question = MailOutcomeQuery::open(gateway, &mail).await?;
     let delivery = gateway.store.delivery_by_exchange(&mail.exchange).await?;
     // The recipient has heard it on his page.
     if delivery.as_ref().is_some_and(|delivery| delivery.verdict.is_some()) {
         return question.settle(gateway, &mail).await;
     }
-    let VerdictQuery { cluster, identity, header } = &question;
+    let MailOutcomeQuery { cluster, identity, header } = &question;
     let began = Instant::now();
     let outcome = Box::pin(cluster.client.status(identity, header)).await?;
     metrics::cluster_answered(began.elapsed());
@@ -37,23 +37,23 @@ pub(super) async fn poll(gateway: &Gateway, mail: Mail) -> anyhow::Result<Progre
         None => {
             let grace = cluster.trust().view().parameters().grace;
             let is_untouched =
-                |delivery: Delivery| delivery.protocol == Protocol::Cmp1 && delivery.identity.is_none();
+                |delivery: MailForPickup| delivery.protocol == Protocol::Cmp1 && delivery.identity.is_none();
             let pace =
                 if delivery.is_some_and(is_untouched) { PollSchedule::HERE } else { PollSchedule::ELSEWHERE };
-            Ok(Progress::Again(schedule::next(pace, fairpost::now(), mail.created, mail.expires, grace)))
+            Ok(TaskOutcome::Again(schedule::next(pace, fairpost::now(), mail.created, mail.expires, grace)))
         }
     }
 }
 
 /// Who asks which cluster about which mail.
-pub(super) struct VerdictQuery<'g> {
+pub(super) struct MailOutcomeQuery<'g> {
     pub(super) cluster: &'g Cluster,
     pub(super) identity: Arc<Identity>,
     /// The sealed mail, without its content.
     pub(super) header: SealedMail,
 }
 
-impl<'g> VerdictQuery<'g> {
+impl<'g> MailOutcomeQuery<'g> {
     pub(super) async fn open(gateway: &'g Gateway, mail: &Mail) -> anyhow::Result<Self> {
         let cluster = gateway.clusters.get(&mail.cluster)?;
         let header = header(gateway, mail).await?;
@@ -67,7 +67,7 @@ impl<'g> VerdictQuery<'g> {
     }
 
     /// Stores proof and certificate, and gives the end that they prove.
-    pub(super) async fn settle(&self, gateway: &Gateway, mail: &Mail) -> anyhow::Result<Progress> {
+    pub(super) async fn settle(&self, gateway: &Gateway, mail: &Mail) -> anyhow::Result<TaskOutcome> {
         let Self { cluster, identity, header } = self;
         let (proof, report) = Box::pin(cluster.client.proof(identity, header, Disclosure::Content)).await?;
         let files = gateway.store.files();
@@ -95,7 +95,7 @@ impl<'g> VerdictQuery<'g> {
         if files.are_far() {
             files.remove(&mail.header_file()).await?;
         }
-        Ok(Progress::Reached { stage: ended.stage, at: Some(report.time) })
+        Ok(TaskOutcome::Reached { stage: ended.stage, at: Some(report.time) })
     }
 }
 

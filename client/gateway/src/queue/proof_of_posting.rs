@@ -1,14 +1,14 @@
 //! Fetches a mail's proof of posting. It is a task, so that submission needs no quorum.
 
-use super::poll_verdict::VerdictQuery;
-use crate::model::{Mail, Progress};
+use super::poll_verdict::MailOutcomeQuery;
+use crate::model::{Mail, TaskOutcome};
 use crate::{Gateway, evidence};
 
-pub(super) async fn post(gateway: &Gateway, mail: Mail) -> anyhow::Result<Progress> {
+pub(super) async fn post(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
     // A mail that has ended had its last try just before its certificate was written.
     if mail.posted.is_none() && !mail.stage.is_end() {
-        let VerdictQuery { cluster, identity, header } = VerdictQuery::open(gateway, &mail).await?;
+        let MailOutcomeQuery { cluster, identity, header } = MailOutcomeQuery::open(gateway, &mail).await?;
         evidence::take_posting(gateway, &mail, cluster, &identity, &header).await?;
     }
-    Ok(Progress::Done)
+    Ok(TaskOutcome::Done)
 }

@@ -3,44 +3,45 @@
 use fairpost::Span;
 
 use super::deliver::invitation;
-use super::poll_verdict::VerdictQuery;
+use super::poll_verdict::MailOutcomeQuery;
 use crate::Gateway;
-use crate::model::{Mail, Progress, Stage, Step};
+use crate::model::{Mail, Stage, TaskOutcome, TimelineEventKind};
 use crate::smtp::{self, ReturnPath};
 
 /// How long a reminder waits for an invitation that Postfix does not have yet.
 const INVITATION_WAIT: Span = Span::from_seconds(300);
 
-pub(super) async fn remind(gateway: &Gateway, mail: Mail, number: usize) -> anyhow::Result<Progress> {
+pub(super) async fn remind(gateway: &Gateway, mail: Mail, number: usize) -> anyhow::Result<TaskOutcome> {
     let (now, store, detail) = (fairpost::now(), &gateway.store, number.to_string());
     // After an outage several may be due. The last one is enough.
     let next = mail.options.reminders.get(number + 1);
     let is_overtaken = next.is_some_and(|next| mail.created.plus(next.span()) <= now);
     let timeline = store.timeline(&mail.exchange).await?;
-    let is_sent = timeline.iter().any(|entry| entry.step == Step::Reminded && entry.detail == detail);
+    let is_sent =
+        timeline.iter().any(|entry| entry.step == TimelineEventKind::Reminded && entry.detail == detail);
     if mail.stage.is_end() || !mail.detail.is_empty() || mail.expires <= now || is_overtaken || is_sent {
-        return Ok(Progress::Done);
+        return Ok(TaskOutcome::Done);
     }
     if mail.stage == Stage::Sealed {
-        return Ok(Progress::Again(now.plus(INVITATION_WAIT)));
+        return Ok(TaskOutcome::Again(now.plus(INVITATION_WAIT)));
     }
     // The recipient may have answered elsewhere since the last poll, and only the cluster knows.
-    let VerdictQuery { cluster, identity, header } = VerdictQuery::open(gateway, &mail).await?;
+    let MailOutcomeQuery { cluster, identity, header } = MailOutcomeQuery::open(gateway, &mail).await?;
     let verdict = cluster.ask_guarded(Box::pin(cluster.client.status(&identity, &header))).await??;
     if verdict.is_some() {
         store.hurry_exchange(&mail.exchange).await?;
-        return Ok(Progress::Done);
+        return Ok(TaskOutcome::Done);
     }
     let (brand, texts) = gateway.presentation(Some(&mail.sender), &mail.language);
     let reminder = invitation(gateway, &mail, &texts).await?.reminder(number, now).write(&brand, &texts)?;
     // Not the invitation's return path: a reminder that bounces must not withdraw a mail that has arrived.
     let from = ReturnPath::Ignored.address(&gateway.config);
     match gateway.relay.send(Some(&from), &mail.recipient, reminder).await {
-        Ok(()) => store.record(&mail.exchange, Step::Reminded, &detail).await?,
+        Ok(()) => store.record(&mail.exchange, TimelineEventKind::Reminded, &detail).await?,
         Err(smtp::Error::Permanent(reason)) => {
             tracing::warn!(mail = mail.id, reason, "Postfix refused a reminder")
         }
         Err(error) => return Err(error.into()),
     }
-    Ok(Progress::Done)
+    Ok(TaskOutcome::Done)
 }

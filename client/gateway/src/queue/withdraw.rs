@@ -2,17 +2,17 @@
 
 use fairpost::client::Error;
 
-use super::poll_verdict::{VerdictQuery, poll};
+use super::poll_verdict::{MailOutcomeQuery, poll};
 use crate::Gateway;
-use crate::model::{Mail, Progress};
+use crate::model::{Mail, TaskOutcome};
 
 /// Withdraws the mail if it is still undecided, and brings it to the end that stands then.
-pub(super) async fn withdraw(gateway: &Gateway, mail: Mail) -> anyhow::Result<Progress> {
+pub(super) async fn withdraw(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
     if mail.stage.is_end() {
-        return Ok(Progress::Done);
+        return Ok(TaskOutcome::Done);
     }
-    let question = VerdictQuery::open(gateway, &mail).await?;
-    let VerdictQuery { cluster, identity, header } = &question;
+    let question = MailOutcomeQuery::open(gateway, &mail).await?;
+    let MailOutcomeQuery { cluster, identity, header } = &question;
     match Box::pin(cluster.client.withdraw(identity, header)).await {
         // If another verdict stands, that is the mail's end.
         Ok(_) => question.settle(gateway, &mail).await,

@@ -15,7 +15,7 @@ const RENEWED: Duration = Duration::from_secs(10);
 const MAX_BYTES: u64 = 1024 * 1024;
 
 #[derive(Clone)]
-pub(super) struct LocalCards {
+pub(super) struct LocalPublicKeyDirectory {
     path: PathBuf,
     read: Arc<Mutex<Option<Reading>>>,
 }
@@ -26,7 +26,7 @@ struct Reading {
     cards: HashMap<String, Card>,
 }
 
-impl LocalCards {
+impl LocalPublicKeyDirectory {
     pub(super) fn new(path: &Path) -> Self {
         Self { path: path.to_owned(), read: Arc::default() }
     }

@@ -41,16 +41,16 @@ use fairpost::{Address, Card};
 
 use crate::config::RecipientKeySources as Sources;
 use crate::store::Store;
-use local::LocalCards;
-use remote::RemoteDirectories;
+use local::LocalPublicKeyDirectory;
+use remote::RemoteKeyDirectories;
 
 /// Where cards are asked for.
 pub(crate) const PATH: &str = "/.well-known/fairpost/card";
 
 /// The cards of recipients who are no customers.
 pub struct RecipientKeyLookup {
-    folder: LocalCards,
-    directories: RemoteDirectories,
+    folder: LocalPublicKeyDirectory,
+    directories: RemoteKeyDirectories,
 }
 
 impl RecipientKeyLookup {
@@ -61,8 +61,8 @@ impl RecipientKeyLookup {
     /// When a directory's address is malformed.
     pub fn new(sources: &Sources, store: &Store) -> anyhow::Result<Self> {
         Ok(Self {
-            folder: LocalCards::new(&sources.folder),
-            directories: RemoteDirectories::new(sources, store)?,
+            folder: LocalPublicKeyDirectory::new(&sources.folder),
+            directories: RemoteKeyDirectories::new(sources, store)?,
         })
     }
 

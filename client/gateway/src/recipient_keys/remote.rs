@@ -31,7 +31,7 @@ const WAITED_FOR: Span = Span::from_seconds(30 * 86_400);
 /// How many answers, and silent domains, are cached.
 const KEPT: usize = 10_000;
 
-pub(super) struct RemoteDirectories {
+pub(super) struct RemoteKeyDirectories {
     store: Store,
     /// Whether domains that the configuration does not name are asked.
     ask_providers: bool,
@@ -44,7 +44,7 @@ pub(super) struct RemoteDirectories {
     silent: Mutex<LruCache<String, (Instant, Arc<str>)>>,
 }
 
-impl RemoteDirectories {
+impl RemoteKeyDirectories {
     pub(super) fn new(sources: &Sources, store: &Store) -> anyhow::Result<Self> {
         let named = sources.directories.iter().map(|(domain, address)| {
             let url = Url::parse(address).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
@@ -168,7 +168,7 @@ mod tests {
     async fn a_domain_with_a_directory_is_waited_for() {
         let provider = Provider::new();
         let gateway = provider.gateway().await;
-        let directories = RemoteDirectories::new(&Sources::default(), &gateway.store).unwrap();
+        let directories = RemoteKeyDirectories::new(&Sources::default(), &gateway.store).unwrap();
         let silent = |domain| directories.without_answer(domain, "timed out");
         assert!(silent("example.net").await.unwrap().is_none());
         // That there is no card is no proof of a directory: any web server says so.

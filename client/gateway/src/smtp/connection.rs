@@ -11,12 +11,13 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::Error;
-use crate::files::Content;
+use crate::files::SpooledBuffer;
 
 /// So much of a mail is sent at a time.
 const CHUNK: usize = 64 << 10;
 /// The commands before a mail's content, with the first digit of the reply that accepts each.
-const STEPS: [(Step, u16); 3] = [(Step::Sender, 2), (Step::Recipient, 2), (Step::Data, 3)];
+const STEPS: [(TransactionStage, u16); 3] =
+    [(TransactionStage::Sender, 2), (TransactionStage::Recipient, 2), (TransactionStage::Data, 3)];
 /// The longest answer that is read.
 const MAX_ANSWER: usize = 64 << 10;
 
@@ -28,12 +29,12 @@ pub(crate) struct OutgoingMail {
     pub(crate) to: String,
     /// Addresses or header have letters beyond ASCII (RFC 6531).
     pub(crate) is_utf8: bool,
-    pub(crate) mail: Content,
+    pub(crate) mail: SpooledBuffer,
 }
 
 /// What a reply answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum TransactionStage {
     Sender,
     Recipient,
     Data,
@@ -44,7 +45,7 @@ pub(super) enum Step {
 #[derive(Debug)]
 pub(super) enum Failure {
     /// The server has refused it.
-    Refused(Step, Response<String>),
+    Refused(TransactionStage, Response<String>),
     /// The connection broke before the mail's end was sent: the server does not have it.
     Early(io::Error),
     /// It broke after that: the server may have it.
@@ -103,7 +104,7 @@ impl Connection {
         self.write(b".\r\n").await.map_err(Failure::Late)?;
         match self.answer().await {
             Ok(answer) if answer.code / 100 == 2 => Ok(()),
-            Ok(answer) => Err(Failure::Refused(Step::Content, answer)),
+            Ok(answer) => Err(Failure::Refused(TransactionStage::Content, answer)),
             Err(error) => Err(Failure::Late(error)),
         }
     }
@@ -124,7 +125,7 @@ impl Connection {
     }
 
     /// Sends the mail's lines. The last one has its end.
-    async fn content(&mut self, mail: &mut Content) -> io::Result<()> {
+    async fn content(&mut self, mail: &mut SpooledBuffer) -> io::Result<()> {
         mail.rewind()?;
         let (mut chunk, mut lines) = (vec![0; CHUNK], Lines::default());
         loop {
@@ -138,7 +139,7 @@ impl Connection {
     }
 
     /// The answer to a command before the mail.
-    async fn expect(&mut self, step: Step, class: u16) -> Result<(), Failure> {
+    async fn expect(&mut self, step: TransactionStage, class: u16) -> Result<(), Failure> {
         match self.answer().await {
             Ok(answer) if answer.code / 100 == class => Ok(()),
             Ok(answer) if answer.code == 421 => Err(Failure::Early(io::Error::other(shown(&answer)))),
@@ -194,7 +195,7 @@ impl From<Failure> for Error {
 
 /// Whether a 5xx reply is about this mail or its recipient. All others are about the gateway, and end when the
 /// operator has fixed Postfix: it reports a refused client, HELO or sender at RCPT (`smtpd_delay_reject`).
-fn is_about_mail(step: Step, answer: &Response<String>) -> bool {
+fn is_about_mail(step: TransactionStage, answer: &Response<String>) -> bool {
     // RFC 3463 §3: no such mailbox or domain, bad syntax, moved, null MX; mailbox status; non-ASCII address.
     let is_about_recipient = || match answer.esc {
         [5, 1, 1 | 2 | 3 | 4 | 6 | 10] | [5, 2, _] | [5, 6, 7] => true,
@@ -208,9 +209,9 @@ fn is_about_mail(step: Step, answer: &Response<String>) -> bool {
     let is_about_size = answer.code == 552 || answer.esc == [5, 3, 4];
     answer.code / 10 == 55
         && match step {
-            Step::Sender | Step::Data => is_about_size,
-            Step::Recipient => is_about_size || is_about_recipient(),
-            Step::Content => true,
+            TransactionStage::Sender | TransactionStage::Data => is_about_size,
+            TransactionStage::Recipient => is_about_size || is_about_recipient(),
+            TransactionStage::Content => true,
         }
 }
 
@@ -222,7 +223,7 @@ fn shown(answer: &Response<String>) -> String {
     format!("{} {status}{}", answer.code, words.join(" "))
 }
 
-fn has_8bit(mail: &mut Content) -> io::Result<bool> {
+fn has_8bit(mail: &mut SpooledBuffer) -> io::Result<bool> {
     mail.rewind()?;
     let mut chunk = vec![0; CHUNK];
     loop {

@@ -19,7 +19,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::Semaphore;
 
 use crate::config::{Config, Relay as Settings};
-use crate::files::Content;
+use crate::files::SpooledBuffer;
 use crate::metrics;
 use crate::model::Mail;
 pub(crate) use connection::OutgoingMail;
@@ -83,7 +83,7 @@ impl Relay {
         &self,
         from: Option<&str>,
         to: &Address,
-        mail: impl Into<Content>,
+        mail: impl Into<SpooledBuffer>,
     ) -> Result<(), Error> {
         let from = from.unwrap_or_default().to_owned();
         self.hand_over(OutgoingMail { from, to: to.to_string(), is_utf8: false, mail: mail.into() }).await

@@ -5,7 +5,7 @@ use futures::{StreamExt as _, stream};
 
 use super::Store;
 use super::retention::BATCH;
-use crate::model::{Delivery, Mail};
+use crate::model::{Mail, MailForPickup};
 use crate::vault;
 
 /// So many mails are encrypted at a time: each waits for the disk or the bucket.
@@ -57,7 +57,7 @@ impl Store {
         Ok(())
     }
 
-    async fn encrypt_delivery(&self, delivery: Delivery) -> anyhow::Result<()> {
+    async fn encrypt_delivery(&self, delivery: MailForPickup) -> anyhow::Result<()> {
         self.files.encrypt_in_place(&delivery.sealed_file()).await?;
         let plain = delivery.token.as_deref().filter(|token| !vault::is_encrypted(token));
         let update =

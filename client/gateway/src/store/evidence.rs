@@ -4,7 +4,7 @@ use fairpost::Timestamp;
 use sqlx::{AnyConnection, Row as _};
 
 use super::{Result, Store, millis, tasks, time};
-use crate::model::{Mail, Step, TimelineEntry};
+use crate::model::{Mail, TimelineEntry, TimelineEventKind};
 
 /// Whoever has a link can ask for codes without end. Only the newest so many entries of one kind are kept.
 const MAX_PER_STEP: i64 = 20;
@@ -39,7 +39,7 @@ impl Store {
     }
 
     /// Adds what has just happened to an exchange's time line.
-    pub(crate) async fn record(&self, exchange: &str, step: Step, detail: &str) -> Result<()> {
+    pub(crate) async fn record(&self, exchange: &str, step: TimelineEventKind, detail: &str) -> Result<()> {
         let (exchange, detail) = (exchange.to_owned(), detail.to_owned());
         let change = self.database.change(move |connection| {
             Box::pin(async move {
@@ -60,7 +60,7 @@ impl Store {
         let mut entries = Vec::new();
         for row in self.database.fetch_all(query).await? {
             let name: &str = row.try_get("step")?;
-            if let Some(step) = Step::ALL.into_iter().find(|step| step.name() == name) {
+            if let Some(step) = TimelineEventKind::ALL.into_iter().find(|step| step.name() == name) {
                 entries.push(TimelineEntry {
                     at: time(row.try_get("happened")?),
                     step,
@@ -75,7 +75,7 @@ impl Store {
 pub(super) async fn record(
     connection: &mut AnyConnection,
     exchange: &str,
-    step: Step,
+    step: TimelineEventKind,
     detail: &str,
 ) -> Result<()> {
     let insert = "INSERT INTO timeline (exchange, step, happened, detail) VALUES ($1, $2, $3, $4) ON CONFLICT DO \

@@ -5,8 +5,8 @@ use sha2::{Digest as _, Sha256};
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Row as _};
 
-use super::{Store, address, deliveries, evidence, millis, protocol, tasks, time, unreadable, usage};
-use crate::model::{Delivery, Factor, Mail, MailOptions, Stage, Step, Task, domain};
+use super::{Store, address, evidence, mails_for_pickup, millis, protocol, tasks, time, unreadable, usage};
+use crate::model::{Mail, MailForPickup, MailOptions, SecondFactor, Stage, Task, TimelineEventKind, domain};
 
 impl Store {
     /// Stores a mail that was sealed, and what is to be done with it. Gives `false`, and changes nothing, if a mail
@@ -27,7 +27,7 @@ impl Store {
     pub async fn add_mail_for(
         &self,
         mail: &Mail,
-        delivery: Option<&Delivery>,
+        delivery: Option<&MailForPickup>,
         tasks: &[Task],
     ) -> sqlx::Result<bool> {
         let (mail, delivery, tasks) = (mail.clone(), delivery.cloned(), tasks.to_owned());
@@ -39,7 +39,7 @@ impl Store {
                 let is_new = insert(connection, &mail, subject, options).await?;
                 if is_new {
                     if let Some(delivery) = delivery {
-                        deliveries::insert(connection, &delivery).await?;
+                        mails_for_pickup::insert(connection, &delivery).await?;
                     }
                     tasks::insert(connection, &tasks, fairpost::now()).await?;
                     for (number, delay) in mail.options.reminders.iter().enumerate() {
@@ -116,7 +116,8 @@ impl Store {
         let change = self.database.change(|connection| {
             Box::pin(async move {
                 let Some(row) = update.fetch_optional(&mut *connection).await? else { return Ok(false) };
-                evidence::record(connection, row.try_get("exchange")?, Step::Bounced, &reason).await?;
+                evidence::record(connection, row.try_get("exchange")?, TimelineEventKind::Bounced, &reason)
+                    .await?;
                 tasks::insert(connection, &withdraw, fairpost::now()).await?;
                 Ok(true)
             })
@@ -143,7 +144,8 @@ impl Store {
         Ok(options.unwrap_or_else(|| {
             tracing::error!(mail = row.try_get::<&str, _>("id").ok(), "a mail's options can't be decrypted");
             // They may have had a second factor, so the mail gets one that nobody knows.
-            let factor = Factor::Passphrase { passphrase: crate::model::random_id(), is_generated: false };
+            let factor =
+                SecondFactor::Passphrase { passphrase: crate::model::random_id(), is_generated: false };
             MailOptions { factor: Some(factor), ..MailOptions::default() }
         }))
     }
@@ -219,7 +221,7 @@ pub(super) async fn advance(
     let event = event.bind(id).bind(stage.name()).bind(mail.sender.as_str().to_ascii_lowercase());
     event.bind(domain(&mail.sender)).bind(millis(fairpost::now())).execute(&mut *connection).await?;
     if stage == Stage::Sent {
-        evidence::record(connection, &mail.exchange, Step::Invited, "").await?;
+        evidence::record(connection, &mail.exchange, TimelineEventKind::Invited, "").await?;
     }
     Ok(Some(mail))
 }

@@ -4,7 +4,7 @@
 use fairpost::{Span, Timestamp};
 
 use super::{Store, millis};
-use crate::model::{Delivery, Event, Mail, Stage};
+use crate::model::{Event, Mail, MailForPickup, Stage};
 
 /// So many are removed at a time, so that others can write meanwhile.
 pub(super) const BATCH: i64 = 100;
@@ -91,7 +91,7 @@ impl Store {
     }
 
     /// Removes the recipient's side of a mail. The sealed file stays if the sender is a customer, whose it is.
-    pub(super) async fn remove_delivery(&self, delivery: &Delivery) -> anyhow::Result<()> {
+    pub(super) async fn remove_delivery(&self, delivery: &MailForPickup) -> anyhow::Result<()> {
         let mut deletions = delivery_deletions(&delivery.exchange);
         if self.mail_by_exchange(&delivery.exchange).await?.is_none() {
             self.files.remove(&delivery.sealed_file()).await?;

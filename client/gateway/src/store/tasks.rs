@@ -5,7 +5,7 @@ use fairpost::{Protocol, Span, Timestamp};
 use sqlx::{AnyConnection, Row as _};
 
 use super::{Store, mails, millis};
-use crate::model::{MAX_REMINDERS, Progress, Stage, Task};
+use crate::model::{MAX_REMINDERS, Stage, Task, TaskOutcome};
 
 /// How long whoever takes a task has for it, unless he [renews](Store::renew) it. After that another may take it.
 pub const LEASE: Span = Span::from_seconds(30);
@@ -62,7 +62,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written. Then the task is done again once its lease is over.
-    pub async fn complete(&self, task: &Task, progress: &Progress) -> sqlx::Result<()> {
+    pub async fn complete(&self, task: &Task, progress: &TaskOutcome) -> sqlx::Result<()> {
         let (task, progress) = (task.clone(), progress.clone());
         self.database
             .change(|connection| Box::pin(async move { complete(connection, &task, &progress).await }))
@@ -136,14 +136,14 @@ impl Store {
 }
 
 /// Writes what came of a task.
-async fn complete(connection: &mut AnyConnection, task: &Task, progress: &Progress) -> sqlx::Result<()> {
-    if let Progress::Again(at) = progress {
+async fn complete(connection: &mut AnyConnection, task: &Task, progress: &TaskOutcome) -> sqlx::Result<()> {
+    if let TaskOutcome::Again(at) = progress {
         let query = sqlx::query("UPDATE tasks SET due = $2 WHERE name = $1");
         query.bind(task.name()).bind(millis(*at)).execute(connection).await?;
         return Ok(());
     }
     remove(connection, task).await?;
-    let Progress::Reached { stage, at } = progress else { return Ok(()) };
+    let TaskOutcome::Reached { stage, at } = progress else { return Ok(()) };
     let Some(advanced) = mails::advance(connection, task.mail(), *stage, *at).await? else { return Ok(()) };
     let (now, mail) = (fairpost::now(), || task.mail().to_owned());
     let awaits_posting = *stage == Stage::Sent

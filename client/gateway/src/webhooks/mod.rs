@@ -27,7 +27,7 @@ use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};
 use tokio::time::timeout;
 
-use crate::model::{Event, Mail, Progress, Stage};
+use crate::model::{Event, Mail, Stage, TaskOutcome};
 use crate::store::Store;
 use crate::store::webhooks::{Endpoint, PendingDelivery, WebhookStore};
 use crate::vault::Vault;
@@ -76,10 +76,15 @@ impl Webhooks {
     }
 
     /// Tries all endpoints whose turn it is.
-    pub(crate) async fn tell(&self, mail: &Mail, stage: Stage, now: Timestamp) -> anyhow::Result<Progress> {
+    pub(crate) async fn tell(
+        &self,
+        mail: &Mail,
+        stage: Stage,
+        now: Timestamp,
+    ) -> anyhow::Result<TaskOutcome> {
         let id = Event::id(&mail.id, stage);
         let calls = self.endpoints.calls(&id, &Event::kind(stage), &mail.sender, now).await?;
-        let Some(created) = calls.iter().map(|call| call.created).min() else { return Ok(Progress::Done) };
+        let Some(created) = calls.iter().map(|call| call.created).min() else { return Ok(TaskOutcome::Done) };
         let body: Arc<str> = serde_json::to_string(&Event::new(mail, stage, created))?.into();
         let mut tries = Vec::new();
         for call in calls.into_iter().filter(|call| call.due.is_some_and(|due| due <= now)) {
@@ -107,10 +112,10 @@ impl Webhooks {
         // Those that take longer go on by themselves.
         let _ = timeout(MOMENT, join_all(tries)).await;
         match self.endpoints.known_calls(&id).await?.iter().filter_map(|call| call.due).min() {
-            Some(due) => Ok(Progress::Again(due)),
+            Some(due) => Ok(TaskOutcome::Again(due)),
             None => {
                 self.endpoints.forget(&id).await?;
-                Ok(Progress::Done)
+                Ok(TaskOutcome::Done)
             }
         }
     }

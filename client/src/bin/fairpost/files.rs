@@ -81,7 +81,7 @@ pub(crate) struct SealedMailArgs {
 }
 
 /// What [`SealedMailArgs`] names, read.
-pub(crate) struct LoadedExchange {
+pub(crate) struct LoadedMailAndClient {
     pub(crate) identity: Identity,
     pub(crate) client: CachingClient,
     pub(crate) mail: SealedMail,
@@ -95,9 +95,9 @@ impl SealedMailArgs {
     }
 
     /// Reads all of it. To be called in a Tokio runtime.
-    pub(crate) fn load(&self) -> anyhow::Result<LoadedExchange> {
+    pub(crate) fn load(&self) -> anyhow::Result<LoadedMailAndClient> {
         let (identity, client) = self.asker()?;
-        Ok(LoadedExchange { identity, client, mail: sealed_mail(&self.mail)? })
+        Ok(LoadedMailAndClient { identity, client, mail: sealed_mail(&self.mail)? })
     }
 
     /// All files that it names.

@@ -22,7 +22,7 @@ const PIN_VARIABLE: &str = "FAIRPOST_PKCS11_PIN";
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("key").args(["seal_key", "pkcs11_module"]).requires("seal_cert"))]
-pub(crate) struct Pdf {
+pub(crate) struct PdfArgs {
     /// The certificate's language.
     #[arg(long, value_name = "LANGUAGE", requires = "pdf", value_parser = languages())]
     language: Option<Language>,
@@ -70,7 +70,7 @@ fn languages() -> impl clap::builder::TypedValueParser<Value = Language> {
         .map(|code| Language::from_code(&code).unwrap_or_default())
 }
 
-impl Pdf {
+impl PdfArgs {
     /// The files that the flags name.
     pub(crate) fn files(&self) -> impl Iterator<Item = &Path> {
         [&self.opening, &self.seal_cert, &self.seal_key, &self.pkcs11_pin_file]

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::exit::Exit;
 use crate::files::{OutputFileArgs, SealedMailArgs, block_on, write};
-use crate::pdf::Pdf;
+use crate::pdf::PdfArgs;
 use crate::query::load_header;
 use crate::show::{VERSION, names, table};
 use crate::trust_cache::CachingClient;
@@ -33,7 +33,7 @@ pub(crate) struct ProofOfPostingArgs {
     #[arg(long)]
     pdf: bool,
     #[command(flatten)]
-    certificate: Pdf,
+    certificate: PdfArgs,
     #[command(flatten)]
     output: OutputFileArgs,
 }

@@ -14,8 +14,10 @@ use fairpost_proto::ids::{Protocol, Verdict};
 use serde::Serialize;
 
 use crate::exit::{Exit, UsageError};
-use crate::files::{LoadedExchange, OutputFileArgs, SealedMailArgs, block_on, named, open, shown, write};
-use crate::pdf::Pdf;
+use crate::files::{
+    LoadedMailAndClient, OutputFileArgs, SealedMailArgs, block_on, named, open, shown, write,
+};
+use crate::pdf::PdfArgs;
 use crate::show::{OutputFormat, VERSION, meaning, names, print, table, word};
 use crate::trust_cache::CachingClient;
 use crate::verify::evidence::read_evidence;
@@ -146,7 +148,7 @@ pub(crate) struct MakeProof {
     #[arg(long, value_name = "FILE", requires = "pdf", value_parser = named())]
     posting: Option<PathBuf>,
     #[command(flatten)]
-    certificate: Pdf,
+    certificate: PdfArgs,
     #[command(flatten)]
     output: OutputFileArgs,
 }
@@ -161,7 +163,7 @@ impl MakeProof {
         let (file, report) = block_on(async {
             let has_mail = self.pdf && !self.without_content;
             let (identity, client, mut mail) = if has_mail {
-                let LoadedExchange { identity, client, mail } = self.exchange.load()?;
+                let LoadedMailAndClient { identity, client, mail } = self.exchange.load()?;
                 (identity, client, mail)
             } else {
                 load_header(&self.exchange)?

@@ -33,7 +33,7 @@ const STEP: Duration = Duration::from_millis(5);
 const MOST: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Refusal {
+pub(crate) struct RejectionDelays {
     pub(crate) hold: Duration,
     /// The time that it names.
     pub(crate) retry: Duration,
@@ -55,14 +55,14 @@ impl<S: Copy + Eq + Hash, W: Eq + Hash> RejectedClients<S, W> {
         Self { most, told: HashMap::new(), haste: HashMap::new() }
     }
 
-    pub(crate) fn refuse(&mut self, source: S, who: W, now: Instant) -> Refusal {
+    pub(crate) fn refuse(&mut self, source: S, who: W, now: Instant) -> RejectionDelays {
         let client = (source, who);
         let hasty = self.told.get(&client).is_some_and(|until| *until > now);
         let hold = if hasty { self.hurry(source, now).max(RETRY) } else { Duration::ZERO };
         let retry = RETRY + self.haste(&source, now);
         let until = now + hold + retry;
         remember(&mut self.told, self.most, client, until, now);
-        Refusal { hold, retry }
+        RejectionDelays { hold, retry }
     }
 
     fn haste(&self, source: &S, now: Instant) -> Duration {
@@ -106,7 +106,7 @@ mod tests {
         let mut now = Instant::now();
         for _ in 0..1000 {
             let refusal = refusals.refuse(1, 1, now);
-            assert_eq!(refusal, Refusal { hold: Duration::ZERO, retry: RETRY });
+            assert_eq!(refusal, RejectionDelays { hold: Duration::ZERO, retry: RETRY });
             now += refusal.retry;
         }
     }
@@ -130,7 +130,7 @@ mod tests {
         // Another client of the same source has its first refusal at once, and is told of the wait that there is.
         let other = refusals.refuse(1, 2, now);
         assert!(other.hold.is_zero() && other.retry > millis(2000), "{other:?}");
-        assert_eq!(refusals.refuse(2, 1, now), Refusal { hold: Duration::ZERO, retry: RETRY });
+        assert_eq!(refusals.refuse(2, 1, now), RejectionDelays { hold: Duration::ZERO, retry: RETRY });
     }
 
     #[test]
@@ -141,7 +141,7 @@ mod tests {
         assert_eq!(holds.iter().max(), Some(&MOST));
         // The last one was told to wait until all of it is over.
         let after = refusals.refuse(1, 1, now + MOST + RETRY + MOST);
-        assert_eq!(after, Refusal { hold: Duration::ZERO, retry: RETRY });
+        assert_eq!(after, RejectionDelays { hold: Duration::ZERO, retry: RETRY });
     }
 
     #[test]

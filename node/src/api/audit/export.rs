@@ -13,12 +13,12 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tonic::Status;
 
-use super::{AuditSource, replaced};
+use super::{AuditDataSources, replaced};
 use crate::api::error::{self, internal};
 use crate::history_replication::{entry_of, kept_of};
 use crate::host::background_work::BackgroundThrottle;
 use crate::host::shutdown::halted;
-use crate::ledger::VerdictBlock;
+use crate::ledger::AppliedEntryRecord;
 use crate::signing::vote_tally::Tally;
 
 /// How many bytes are read and sent together, about: at most a record more.
@@ -27,8 +27,8 @@ pub(in crate::api) const PIECE: usize = 256 * 1024;
 /// Far less than clients wait for a piece.
 const LONGEST_REST: Duration = Duration::from_millis(500);
 
-pub(super) struct Export {
-    source: AuditSource,
+pub(super) struct EvidenceLogExport {
+    source: AuditDataSources,
     /// The header, until it was sent.
     header: Option<Header>,
     /// Sequence of the entry to go on with.
@@ -39,7 +39,7 @@ pub(super) struct Export {
 }
 
 /// A log that is read piece by piece.
-pub(in crate::api) trait Pieces: Send + 'static {
+pub(in crate::api) trait LogChunkReader: Send + 'static {
     /// The next piece; empty at the end.
     fn piece(&mut self) -> Result<Vec<u8>, Status>;
 }
@@ -74,8 +74,8 @@ pub(super) fn span(
     if next > until.saturating_add(1) { beyond("entry", next) } else { Ok((next, until)) }
 }
 
-impl Export {
-    pub(super) fn begin(source: AuditSource, asked: &ExportEvidenceRequest) -> Result<Self, Status> {
+impl EvidenceLogExport {
+    pub(super) fn begin(source: AuditDataSources, asked: &ExportEvidenceRequest) -> Result<Self, Status> {
         let size_at = |sequence: u64| match sequence {
             0 => Ok(0),
             sequence => {
@@ -100,7 +100,7 @@ impl Export {
     }
 }
 
-impl Pieces for Export {
+impl LogChunkReader for EvidenceLogExport {
     fn piece(&mut self) -> Result<Vec<u8>, Status> {
         let mut records = Vec::new();
         if let Some(header) = self.header.take() {
@@ -127,7 +127,7 @@ impl Pieces for Export {
     }
 }
 
-impl Export {
+impl EvidenceLogExport {
     fn resume_from(&mut self, tally: Arc<Tally>, place: usize) {
         if place < tally.block().leaves.len() {
             self.entry = Some((tally, place));
@@ -136,7 +136,7 @@ impl Export {
 
     /// What is kept of the leaf at `place`.
     fn kept(&self, tally: &Tally, place: usize) -> Result<Vec<u8>, Status> {
-        let VerdictBlock { log_size, leaves, .. } = tally.block();
+        let AppliedEntryRecord { log_size, leaves, .. } = tally.block();
         let kept = kept_of(&self.source.ledger, tally, place).map_err(internal)?.ok_or_else(replaced)?;
         Ok(kept.to_bytes(log_size.saturating_sub(leaves.len() as u64).saturating_add(place as u64)))
     }
@@ -144,7 +144,7 @@ impl Export {
 
 /// The pieces of an export, each read when it is asked for; its place is free at the end.
 pub(in crate::api) fn stream(
-    export: impl Pieces,
+    export: impl LogChunkReader,
     place: ConcurrencyPermit<KeyId>,
     stop: watch::Receiver<bool>,
 ) -> BoxStream<'static, Result<ExportEvidenceResponse, Status>> {

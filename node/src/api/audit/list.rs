@@ -8,9 +8,9 @@ use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::verdict_leaf::Leaf;
 use tonic::Status;
 
-use super::{AuditSource, code};
+use super::{AuditDataSources, code};
 use crate::api::error::{bad_field, internal};
-use crate::ledger::{DecidedMails as _, VerdictBlock};
+use crate::ledger::{AppliedEntryRecord, MailOutcomeLookup as _};
 use crate::signing::vote_tally::Tally;
 
 /// The most exchanges in an answer.
@@ -77,11 +77,11 @@ fn write_cursor(sequence: u64, place: u32) -> Vec<u8> {
     [&sequence.to_be_bytes()[..], &place.to_be_bytes()].concat()
 }
 
-pub(super) fn page(source: &AuditSource, asked: &ListQuery) -> Result<ListExchangesResponse, Status> {
+pub(super) fn page(source: &AuditDataSources, asked: &ListQuery) -> Result<ListExchangesResponse, Status> {
     let (mut sequence, mut skip) = match asked.from {
         Some((sequence, place)) => (sequence, place),
         None => {
-            let reached = |block: &VerdictBlock| block.time.millis() >= asked.since;
+            let reached = |block: &AppliedEntryRecord| block.time.millis() >= asked.since;
             (source.ledger.first_entry(reached).map_err(internal)?, 0)
         }
     };
@@ -111,7 +111,7 @@ pub(super) fn page(source: &AuditSource, asked: &ListQuery) -> Result<ListExchan
 
 /// The exchange in a line, if it is asked for and this leaf is its last.
 fn summary(
-    source: &AuditSource,
+    source: &AuditDataSources,
     asked: &ListQuery,
     leaf: &Leaf,
     tally: &Tally,

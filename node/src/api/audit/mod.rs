@@ -32,8 +32,8 @@ use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 
 use super::auth::Authenticator;
-use super::epoch_routing::{EnginesByEpoch, named_epoch};
-use super::error::{self, Answer};
+use super::epoch_routing::{EpochRoutingTable, named_epoch};
+use super::error::{self, GrpcResult};
 use crate::history_replication;
 use crate::host::fair_semaphore::off_thread;
 use crate::members::wire;
@@ -50,7 +50,7 @@ const CHECKING: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
-pub struct AuditSource {
+pub struct AuditDataSources {
     pub name: String,
     pub view: Arc<View>,
     pub ledger: Ledger,
@@ -60,7 +60,7 @@ pub struct AuditSource {
 
 pub struct AuditService {
     gate: Authenticator,
-    engines: EnginesByEpoch,
+    engines: EpochRoutingTable,
     history: history_replication::Handle,
     calls: Arc<ConcurrencyLimit<KeyId>>,
     exports: Arc<ConcurrencyLimit<KeyId>>,
@@ -70,7 +70,7 @@ pub struct AuditService {
 impl AuditService {
     pub fn new(
         gate: Authenticator,
-        engines: EnginesByEpoch,
+        engines: EpochRoutingTable,
         history: history_replication::Handle,
         halted: watch::Receiver<bool>,
     ) -> Self {
@@ -92,7 +92,7 @@ impl AuditService {
 
 #[tonic::async_trait]
 impl Audit for AuditService {
-    async fn get_exchange(&self, request: Request<GetExchangeRequest>) -> Answer<ExchangeDetails> {
+    async fn get_exchange(&self, request: Request<GetExchangeRequest>) -> GrpcResult<ExchangeDetails> {
         let (operator, place) = self.enter(&request, &self.calls)?;
         let GetExchangeRequest { exchange, addresses } = request.into_inner();
         let exchange = wire::exchange(&exchange)?;
@@ -104,7 +104,10 @@ impl Audit for AuditService {
         reading.await.map_err(error::internal)?.map(Response::new)
     }
 
-    async fn list_exchanges(&self, request: Request<ListExchangesRequest>) -> Answer<ListExchangesResponse> {
+    async fn list_exchanges(
+        &self,
+        request: Request<ListExchangesRequest>,
+    ) -> GrpcResult<ListExchangesResponse> {
         let (_, place) = self.enter(&request, &self.calls)?;
         let source = self.engines.of(&request)?.audit.clone();
         let asked = list::ListQuery::parse(&request.into_inner())?;
@@ -117,17 +120,19 @@ impl Audit for AuditService {
     async fn export_evidence(
         &self,
         request: Request<ExportEvidenceRequest>,
-    ) -> Answer<Self::ExportEvidenceStream> {
+    ) -> GrpcResult<Self::ExportEvidenceStream> {
         let (operator, place) = self.enter(&request, &self.exports)?;
         let (epoch, asked) = (named_epoch(request.metadata().as_ref())?, *request.get_ref());
         info!(%operator, epoch, from = asked.from_index, after = asked.after_sequence, "an operator is exporting the \
             evidence log");
         let is_past = |epoch: &u32| {
-            past_epochs::PastExport::is_available(&self.history, *epoch) || self.engines.get(*epoch).is_none()
+            past_epochs::PastEpochLogExport::is_available(&self.history, *epoch)
+                || self.engines.get(*epoch).is_none()
         };
         if let Some(epoch) = epoch.filter(is_past) {
             let history = self.history.clone();
-            let export = spawn_blocking(move || past_epochs::PastExport::begin(history, epoch, &asked)).await;
+            let export =
+                spawn_blocking(move || past_epochs::PastEpochLogExport::begin(history, epoch, &asked)).await;
             let pieces = export::stream(export.map_err(error::internal)??, place, self.halted.clone());
             return Ok(Response::new(match self.engines.newest() {
                 Some(engine) => export::paced(pieces, engine.contact.ledger.pace()),
@@ -141,7 +146,7 @@ impl Audit for AuditService {
             warn!(%problem, "failed to store the threshold signatures received from other members: this export may \
                 lack some of them");
         }
-        let begin = spawn_blocking(move || export::Export::begin(source, &asked));
+        let begin = spawn_blocking(move || export::EvidenceLogExport::begin(source, &asked));
         let export = begin.await.map_err(error::internal)??;
         Ok(Response::new(export::paced(export::stream(export, place, halted), engine.contact.ledger.pace())))
     }
@@ -149,7 +154,7 @@ impl Audit for AuditService {
 
 /// The exchange as the epoch has it in which it has come furthest.
 fn search(
-    engines: &EnginesByEpoch,
+    engines: &EpochRoutingTable,
     history: &history_replication::Handle,
     exchange: &fairpost_proto::ids::ExchangeId,
     addresses: bool,

@@ -6,17 +6,17 @@ use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::vote::QuorumCertificate;
 use tonic::Status;
 
-use super::export::{PIECE, Pieces, span};
+use super::export::{LogChunkReader, PIECE, span};
 use super::show::describe;
 use super::{code, replaced};
 use crate::api::error::{self, internal};
 use crate::history_replication;
 use crate::host::clock;
-use crate::store::{self, EpochCompleteness, History};
+use crate::store::{self, EpochImportStatus, PastEpochStore};
 
-pub(in crate::api) struct PastExport {
+pub(in crate::api) struct PastEpochLogExport {
     history: history_replication::Handle,
-    store: History,
+    store: PastEpochStore,
     epoch: u32,
     /// The header, until it was sent.
     header: Option<Header>,
@@ -26,11 +26,11 @@ pub(in crate::api) struct PastExport {
     leaves: std::ops::Range<u64>,
 }
 
-impl PastExport {
+impl PastEpochLogExport {
     /// Whether the history has a log of this epoch to give.
     pub(super) fn is_available(history: &history_replication::Handle, epoch: u32) -> bool {
         let state = history.state(epoch);
-        state.origin.is_some() && state.completeness != EpochCompleteness::Unfinished
+        state.origin.is_some() && state.completeness != EpochImportStatus::Unfinished
     }
 
     pub(in crate::api) fn begin(
@@ -60,7 +60,7 @@ impl PastExport {
     }
 }
 
-impl Pieces for PastExport {
+impl LogChunkReader for PastEpochLogExport {
     fn piece(&mut self) -> Result<Vec<u8>, Status> {
         let mut records = self.header.take().map(|header| frame(&header.to_bytes())).unwrap_or_default();
         let failed = |error| failure(&self.history, error);

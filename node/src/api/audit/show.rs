@@ -6,13 +6,13 @@ use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use tonic::Status;
 
-use super::{AuditSource, code, replaced};
+use super::{AuditDataSources, code, replaced};
 use crate::api::error::internal;
 use crate::host::clock;
 use crate::ledger::DecidedMailRecord;
 
 pub(super) fn details(
-    source: &AuditSource,
+    source: &AuditDataSources,
     id: &ExchangeId,
     addresses: bool,
 ) -> Result<ExchangeDetails, Status> {
@@ -63,7 +63,7 @@ pub(super) fn describe(
 }
 
 /// One round; and whether all is here that a share takes.
-fn round(source: &AuditSource, exchange: &DecidedMailRecord) -> Result<(ExchangeRound, bool), Status> {
+fn round(source: &AuditDataSources, exchange: &DecidedMailRecord) -> Result<(ExchangeRound, bool), Status> {
     let block = source.ledger.block(exchange.sequence).map_err(internal)?.ok_or_else(replaced)?;
     let (leaf, place) = (exchange.leaf, exchange.place as usize);
     let tally = source.witness.tally(&block).map_err(internal)?;

@@ -14,16 +14,16 @@ use prost::Message as _;
 
 use crate::api::admission::Admission;
 use crate::api::call_metrics::CallMetricsLayer;
-use crate::api::epoch_routing::EnginesByEpoch;
-use crate::ledger::DecidingEpoch;
+use crate::api::epoch_routing::EpochRoutingTable;
+use crate::ledger::EpochResponsibleForMail;
 
-pub struct EarlyShedder {
+pub struct EarlyLoadShedder {
     pub admission: Arc<Admission>,
-    pub engines: EnginesByEpoch,
+    pub engines: EpochRoutingTable,
     pub calls: CallMetricsLayer,
 }
 
-impl LoadShedder for EarlyShedder {
+impl LoadShedder for EarlyLoadShedder {
     fn is_overloaded(&self) -> bool {
         self.admission.window.is_full()
     }
@@ -37,7 +37,7 @@ impl LoadShedder for EarlyShedder {
         let method = cose::unverified_payload::<Request>(&request.request).ok()?.method;
         let path = submission_path(method)?;
         let engine = self.engines.newest()?;
-        if engine.contact.ledger.tenure().owner_of(&request.nro) != DecidingEpoch::This {
+        if engine.contact.ledger.tenure().owner_of(&request.nro) != EpochResponsibleForMail::This {
             return None;
         }
         let rejection = engine.exchange.shed_at_once(client.remote_addr.ip().into(), method, &request)?;

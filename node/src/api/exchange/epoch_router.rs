@@ -30,22 +30,22 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status};
 
-use super::forward::{EpochDirection, Forwarder, is_from_legacy_server, watched};
+use super::forward::{EarlierOrLaterEpoch, Forwarder, is_from_legacy_server, watched};
 use super::unproven_answers::UnprovenAnswer;
 use super::{dropped_by_policy, request_timeout, state};
 use crate::api::admission::{Admission, Client};
-use crate::api::epoch_routing::{ActiveEngine, EnginesByEpoch, not_begun};
-use crate::api::error::{self, Answer};
+use crate::api::epoch_routing::{EpochRoutingTable, RunningEpochServices, not_begun};
+use crate::api::error::{self, GrpcResult};
 use crate::coordinator;
 use crate::history_replication;
 use crate::host::clock;
-use crate::ledger::{DecidingEpoch, Ownership};
+use crate::ledger::{EpochResponsibleForMail, OwningEpochOfOlderMail};
 
 /// How long a forwarded watch may last: longer than any server keeps one open.
 const WATCHED: Duration = Duration::from_secs(300);
 
-pub struct ExchangeRouter {
-    pub engines: EnginesByEpoch,
+pub struct RequestToEpochRouter {
+    pub engines: EpochRoutingTable,
     pub history: history_replication::Handle,
     pub admission: Arc<Admission>,
     /// How long a request may take whose caller sets no deadline, or a later one.
@@ -53,7 +53,7 @@ pub struct ExchangeRouter {
 }
 
 enum Route {
-    Engine(Arc<ActiveEngine>),
+    Engine(Arc<RunningEpochServices>),
     History(Box<VerdictRecord>),
     Forward(Forwarder),
 }
@@ -84,12 +84,13 @@ macro_rules! routed {
     }};
 }
 
-impl ExchangeRouter {
+impl RequestToEpochRouter {
     async fn route(&self, method: Method, request: &Request<PartyRequest>) -> Result<Route, Status> {
         let (newest, nro) = (self.engines.newest().ok_or_else(not_begun)?, &request.get_ref().nro);
         let owner = newest.contact.ledger.tenure().owner_of(nro);
         // What is no NRO is for the engine to refuse.
-        let parsed = (owner != DecidingEpoch::This).then(|| Signed::<Nro>::parse(nro).ok()).flatten();
+        let parsed =
+            (owner != EpochResponsibleForMail::This).then(|| Signed::<Nro>::parse(nro).ok()).flatten();
         let Some(parsed) = parsed else { return Ok(Route::Engine(newest)) };
         let (exchange, created) = (parsed.payload().terms.exchange(), parsed.payload().terms.created);
         let (mut oldest, mut is_decided, mut is_consulted) = (newest, false, false);
@@ -104,17 +105,17 @@ impl ExchangeRouter {
                 return self.admit(method, request, record).await;
             }
             match oldest.contact.ledger.tenure().owner_of(nro) {
-                DecidingEpoch::This => return Ok(Route::Engine(oldest)),
-                DecidingEpoch::Next if owner == DecidingEpoch::Next => {
-                    return Forwarder::new(&self.history, request, &oldest, EpochDirection::Later)
+                EpochResponsibleForMail::This => return Ok(Route::Engine(oldest)),
+                EpochResponsibleForMail::Next if owner == EpochResponsibleForMail::Next => {
+                    return Forwarder::new(&self.history, request, &oldest, EarlierOrLaterEpoch::Later)
                         .map(Route::Forward);
                 }
-                DecidingEpoch::Next => {
+                EpochResponsibleForMail::Next => {
                     return Err(error::unavailable(
                         "a reconfiguration is moving this mail to the cluster's new members: retry",
                     ));
                 }
-                DecidingEpoch::Before => {}
+                EpochResponsibleForMail::Before => {}
             }
             if !is_consulted && Box::pin(self.consult(&oldest, method, request)).await {
                 is_consulted = true;
@@ -125,16 +126,22 @@ impl ExchangeRouter {
             };
             (oldest, is_consulted) = (before, false);
         }
-        let forwarding = Forwarder::new(&self.history, request, &oldest, EpochDirection::Earlier)?;
+        let forwarding = Forwarder::new(&self.history, request, &oldest, EarlierOrLaterEpoch::Earlier)?;
         let is_over = !is_decided && self.is_abandoned(&oldest, &exchange, created);
         Ok(Route::Forward(forwarding.or_else(if is_over { over() } else { self.not_here(oldest.epoch()) })))
     }
 
     /// Has this engine ask the epoch before about the exchange, if it has to. Returns whether it did.
-    async fn consult(&self, engine: &ActiveEngine, method: Method, request: &Request<PartyRequest>) -> bool {
+    async fn consult(
+        &self,
+        engine: &RunningEpochServices,
+        method: Method,
+        request: &Request<PartyRequest>,
+    ) -> bool {
         let tenure = engine.contact.ledger.tenure();
         let has_begun = engine.member.hand_over.begins().is_some_and(|begins| begins < clock::now());
-        if !has_begun || tenure.ownership_of(&request.get_ref().nro) != Some(Ownership::Unknown) {
+        if !has_begun || tenure.ownership_of(&request.get_ref().nro) != Some(OwningEpochOfOlderMail::Unknown)
+        {
             return false;
         }
         let PartyRequest { request: signed, nro, evidence } = request.get_ref().clone();
@@ -157,7 +164,7 @@ impl ExchangeRouter {
     }
 
     /// Whether this member has all that earlier epochs decided, and nobody can decide the exchange any more.
-    fn is_abandoned(&self, oldest: &ActiveEngine, exchange: &ExchangeId, created: Timestamp) -> bool {
+    fn is_abandoned(&self, oldest: &RunningEpochServices, exchange: &ExchangeId, created: Timestamp) -> bool {
         oldest.member.hand_over.can_never_take_over(exchange, created)
             && self.history.missing_epochs(oldest.epoch()).is_empty()
     }
@@ -199,30 +206,30 @@ impl ExchangeRouter {
 }
 
 #[tonic::async_trait]
-impl Service for ExchangeRouter {
-    async fn redeem(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
+impl Service for RequestToEpochRouter {
+    async fn redeem(&self, request: Request<PartyRequest>) -> GrpcResult<Outcome> {
         routed!(self, request, redeem, Method::Redeem, outcome)
     }
 
-    async fn withdraw(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
+    async fn withdraw(&self, request: Request<PartyRequest>) -> GrpcResult<Outcome> {
         routed!(self, request, withdraw, Method::Withdraw, outcome)
     }
 
-    async fn refuse(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
+    async fn refuse(&self, request: Request<PartyRequest>) -> GrpcResult<Outcome> {
         routed!(self, request, refuse, Method::Refuse, outcome)
     }
 
-    async fn get_status(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
+    async fn get_status(&self, request: Request<PartyRequest>) -> GrpcResult<Outcome> {
         routed!(self, request, get_status, Method::Status, outcome)
     }
 
-    async fn get_proof(&self, request: Request<PartyRequest>) -> Answer<ProofParts> {
+    async fn get_proof(&self, request: Request<PartyRequest>) -> GrpcResult<ProofParts> {
         routed!(self, request, get_proof, Method::Proof, proof)
     }
 
     type WatchStream = BoxStream<'static, Result<Outcome, Status>>;
 
-    async fn watch(&self, request: Request<PartyRequest>) -> Answer<Self::WatchStream> {
+    async fn watch(&self, request: Request<PartyRequest>) -> GrpcResult<Self::WatchStream> {
         match self.route(Method::Status, &request).await? {
             Route::Engine(engine) => engine.exchange.watch(request).await,
             Route::History(record) => Ok(Response::new(stream::iter([Ok(outcome(*record))]).boxed())),
@@ -234,16 +241,16 @@ impl Service for ExchangeRouter {
         }
     }
 
-    async fn confirm_posting(&self, request: Request<PartyRequest>) -> Answer<PostingParts> {
+    async fn confirm_posting(&self, request: Request<PartyRequest>) -> GrpcResult<PostingParts> {
         let current = self.engines.get(self.history.trust().view().epoch());
         let current =
             current.ok_or_else(|| error::unavailable("this server is not a member of the newest epoch"))?;
         current.exchange.confirm_posting(request).await
     }
 
-    async fn get_share(&self, request: Request<PartyRequest>) -> Answer<ShareParts> {
-        let owns = |engine: &Arc<ActiveEngine>| {
-            engine.contact.ledger.tenure().owner_of(&request.get_ref().nro) == DecidingEpoch::This
+    async fn get_share(&self, request: Request<PartyRequest>) -> GrpcResult<ShareParts> {
+        let owns = |engine: &Arc<RunningEpochServices>| {
+            engine.contact.ledger.tenure().owner_of(&request.get_ref().nro) == EpochResponsibleForMail::This
         };
         let engine = self.engines.all().into_iter().find(owns);
         let engine = engine

@@ -22,7 +22,7 @@ use tonic_types::StatusExt as _;
 use tracing::debug;
 
 use super::unproven_answers::{ForwardedResponse, UnprovenAnswer, UnprovenAnswerTally};
-use crate::api::epoch_routing::ActiveEngine;
+use crate::api::epoch_routing::RunningEpochServices;
 use crate::api::error;
 use crate::history_replication::{self, Peer};
 
@@ -34,7 +34,7 @@ pub(super) type Client = ExchangeClient<Channel>;
 
 /// Whose the exchange is, seen from an engine.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum EpochDirection {
+pub(super) enum EarlierOrLaterEpoch {
     Earlier,
     Later,
 }
@@ -52,8 +52,8 @@ impl Forwarder {
     pub(super) fn new(
         history: &history_replication::Handle,
         request: &Request<PartyRequest>,
-        engine: &ActiveEngine,
-        direction: EpochDirection,
+        engine: &RunningEpochServices,
+        direction: EarlierOrLaterEpoch,
     ) -> Result<Self, Status> {
         let (from, metadata) = (engine.epoch(), request.metadata());
         if metadata.contains_key(FORWARDED) {
@@ -62,12 +62,12 @@ impl Forwarder {
         let sender = metadata.get(FROM_EPOCH).and_then(|epoch| epoch.to_str().ok()?.parse::<u32>().ok());
         let mut peers = history.peers();
         peers.retain(|peer| match (direction, sender) {
-            (EpochDirection::Later, _) => {
+            (EarlierOrLaterEpoch::Later, _) => {
                 peer.is_current && peer.epoch > from.max(sender.unwrap_or_default())
             }
-            (EpochDirection::Earlier, Some(sender)) => peer.epoch < from.min(sender),
+            (EarlierOrLaterEpoch::Earlier, Some(sender)) => peer.epoch < from.min(sender),
             // Former members that don't answer are most likely switched off.
-            (EpochDirection::Earlier, None) => {
+            (EarlierOrLaterEpoch::Earlier, None) => {
                 peer.is_current || peer.holdings.is_some() || peer.epoch + 1 == from
             }
         });
@@ -76,8 +76,8 @@ impl Forwarder {
         let otherwise =
             error::unavailable("the epoch that decides this exchange has not begun on this server yet");
         let epochs = match direction {
-            EpochDirection::Earlier => 0..from,
-            EpochDirection::Later => from + 1..trust.view().epoch() + 1,
+            EarlierOrLaterEpoch::Earlier => 0..from,
+            EarlierOrLaterEpoch::Later => from + 1..trust.view().epoch() + 1,
         };
         Ok(Self { peers, from, tally: UnprovenAnswerTally::new(trust, epochs), otherwise })
     }
@@ -85,7 +85,7 @@ impl Forwarder {
     /// Asks the other members of an engine that has denied the verdict. None if its own denial is enough.
     pub(super) fn confirming(
         history: &history_replication::Handle,
-        engine: &ActiveEngine,
+        engine: &RunningEpochServices,
         denial: &UnprovenAnswer,
     ) -> Option<Self> {
         let (from, own) = (engine.epoch(), key_id(&engine.exchange.identity.verifying_key()));

@@ -15,7 +15,7 @@ use fairpost_proto::trust::Trust;
 use tonic::{Code, Streaming};
 use tonic_types::StatusExt as _;
 
-use crate::api::error::Answer;
+use crate::api::error::GrpcResult;
 
 /// The rejections that a member with the verdict would not have given.
 const REASONS: [&str; 4] = ["UNDECIDED", "TOO_LATE", "CERTIFICATE", "INVALID"];
@@ -47,7 +47,7 @@ pub(super) enum UnprovenAnswer {
 
 impl UnprovenAnswer {
     /// None if the answer is a verdict, which the client verifies.
-    pub(super) fn of<T: ForwardedResponse>(answer: &Answer<T>) -> Option<Self> {
+    pub(super) fn of<T: ForwardedResponse>(answer: &GrpcResult<T>) -> Option<Self> {
         match answer {
             Ok(response) => response.get_ref().is_undecided().then_some(Self::Undecided),
             Err(status) => {

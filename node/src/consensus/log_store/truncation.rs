@@ -1,4 +1,4 @@
-//! Truncates the Raft log to recover from a fork ([`crate::recovery::fork`]).
+//! Truncates the Raft log to recover from a fork ([`crate::recovery::log_fork`]).
 //!
 //! # Guarantees
 //!
@@ -17,7 +17,7 @@ use super::{
     AFTER_ALL, BACK, CUT, ENTRIES, Error, LogStore, META, PURGED, VOTE, damaged, put_committed, read_entry,
 };
 use crate::consensus::codec::Encode as _;
-use crate::consensus::log_reset_numbering;
+use crate::consensus::log_reset_term_encoding;
 use crate::consensus::types::{Entry, LogId, Vote};
 use crate::store::{Database, Durability, Order, WriteOps};
 
@@ -26,9 +26,9 @@ type Place = (KeyId, u64, u64);
 
 /// The heads of what was cut off.
 #[derive(Debug, Default)]
-pub(super) struct TruncatedHeaders(HashMap<Place, Signed<EntryHeader>>);
+pub(super) struct TruncatedEntryHeaders(HashMap<Place, Signed<EntryHeader>>);
 
-impl TruncatedHeaders {
+impl TruncatedEntryHeaders {
     pub(super) fn read(db: &Database) -> Result<Self, Error> {
         let mut heads = HashMap::new();
         for stored in db.range(CUT, &[], None, Order::Ascending)? {
@@ -117,7 +117,7 @@ impl LogStore {
     fn end(&self, index: Option<u64>) -> Result<Option<LogId>, Error> {
         let purged: Option<LogId> = self.meta(PURGED)?;
         let Some(index) = index else {
-            if let Some(beginning) = purged.filter(log_reset_numbering::is_beginning) {
+            if let Some(beginning) = purged.filter(log_reset_term_encoding::is_beginning) {
                 return Ok(Some(beginning));
             }
             let mut last = None;
@@ -165,7 +165,7 @@ impl LogStore {
     }
 
     pub(super) fn restore_truncated(&self) -> Result<(), Error> {
-        *self.severed.write() = TruncatedHeaders::read(&self.db)?;
+        *self.severed.write() = TruncatedEntryHeaders::read(&self.db)?;
         Ok(())
     }
 

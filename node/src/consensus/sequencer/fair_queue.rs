@@ -35,7 +35,7 @@ pub struct QueuePermit {
 }
 
 /// Commands that were handed in together.
-pub(super) struct QueuedCall {
+pub(super) struct QueuedCommandBatch {
     /// Held until they are answered.
     pub(super) room: QueuePermit,
     pub(super) commands: Vec<Command>,
@@ -67,7 +67,7 @@ impl MemberQuotas {
 #[derive(Default)]
 pub(super) struct FairQueue {
     /// By when they begin; those that begin together, as they came.
-    calls: BTreeMap<(u64, u64), QueuedCall>,
+    calls: BTreeMap<(u64, u64), QueuedCommandBatch>,
     /// When each member's last call ends.
     ends: BTreeMap<u16, u64>,
     /// When the last one that was taken began.
@@ -80,7 +80,7 @@ impl FairQueue {
         self.calls.is_empty()
     }
 
-    pub(super) fn add(&mut self, call: QueuedCall) {
+    pub(super) fn add(&mut self, call: QueuedCommandBatch) {
         let end = self.ends.entry(call.room.from).or_default();
         let begins = self.now.max(*end);
         *end = begins + u64::from(call.room.weight);
@@ -89,7 +89,7 @@ impl FairQueue {
     }
 
     /// The calls whose turn it is: one, and what goes with it in an entry of so many commands. None if all callers have gone.
-    pub(super) fn take(&mut self, most: usize) -> Vec<QueuedCall> {
+    pub(super) fn take(&mut self, most: usize) -> Vec<QueuedCommandBatch> {
         self.forget_gone();
         let (mut taken, mut commands, mut bytes) = (Vec::new(), 0, 0);
         while let Some(next) = self.calls.first_entry() {
@@ -133,16 +133,16 @@ mod tests {
         callers: &mut Callers,
         from: u16,
         count: usize,
-    ) -> Result<QueuedCall, Error> {
+    ) -> Result<QueuedCommandBatch, Error> {
         let demand = ClientCommand { verdict: Verdict::Expired, nro: vec![7; 1000], evidence: None };
         let commands = vec![Command::Party(demand); count];
         let room = rooms.take(from, &commands)?;
         let (answer, caller) = oneshot::channel();
         callers.push(caller);
-        Ok(QueuedCall { room, commands, span: Span::none(), answer })
+        Ok(QueuedCommandBatch { room, commands, span: Span::none(), answer })
     }
 
-    fn from(calls: &[QueuedCall]) -> Vec<u16> {
+    fn from(calls: &[QueuedCommandBatch]) -> Vec<u16> {
         calls.iter().map(|call| call.room.from).collect()
     }
 

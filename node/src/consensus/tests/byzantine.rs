@@ -9,15 +9,15 @@ use tokio::time::timeout;
 
 use super::cluster::Cluster;
 use super::mocks::{WAIT, in_front, may_call, members, options, shown_in_front};
-use crate::consensus::clocks::CannotLeadReason;
+use crate::consensus::clock_skew::CannotLeadReason;
 use crate::consensus::codec::Encode as _;
 use crate::consensus::failure_detector::tests::suspicion;
 use crate::consensus::message::{self, AppendRequest, ElectionRequest, ElectionResponse, MessageHeader};
 use crate::consensus::message_filter::Violation;
 use crate::consensus::message_filter::tests::stamped;
+use crate::consensus::signed_election_votes::tests::granted;
 use crate::consensus::types::{Entry, LogId, Membership, Vote};
-use crate::consensus::vote_grants::tests::granted;
-use crate::consensus::{Error, Handle, LogComparison, Refusal};
+use crate::consensus::{Error, Handle, LogComparison, PeerMessageError};
 use crate::testing::until;
 
 /// A cluster of four that has worked, its leader, and the others. The leader stays until they are [free](Cluster::free).
@@ -102,7 +102,7 @@ async fn a_leader_that_does_nothing_is_replaced() {
     until("that nobody follows it", || first.inner().doubts.check_candidate(mute, bad).is_err()).await;
     let again = ElectionRequest { vote: Vote::new(bad + 100, mute), last_log_id: far(bad + 99) };
     let refused = first.vote(mute, in_front(&message::encode(&again).unwrap())).await;
-    assert!(matches!(refused, Err(Refusal::Guarded(Violation::Dropped { .. }))), "{refused:?}");
+    assert!(matches!(refused, Err(PeerMessageError::Guarded(Violation::Dropped { .. }))), "{refused:?}");
     cluster.free();
     replaced(&cluster, &others, mute).await;
     cluster.propose("after").await;
@@ -127,7 +127,7 @@ fn says(leader: u64, term: u64, previous: Option<LogId>, entries: Vec<Entry>) ->
 
 async fn refused(node: &Handle, from: u64, append: &AppendRequest) -> Violation {
     match node.append_entries(from, in_front(&message::encode(append).unwrap())).await {
-        Err(Refusal::Guarded(violation)) => violation,
+        Err(PeerMessageError::Guarded(violation)) => violation,
         other => panic!("{other:?}"),
     }
 }
@@ -216,7 +216,7 @@ fn far(term: u64) -> Option<LogId> {
 }
 
 /// What a node answers to a call by `liar` for this term.
-async fn call(node: &Handle, liar: u64, term: u64) -> Result<bool, Refusal> {
+async fn call(node: &Handle, liar: u64, term: u64) -> Result<bool, PeerMessageError> {
     let elect = ElectionRequest { vote: Vote::new(term, liar), last_log_id: far(term - 1) };
     let answer = node.vote(liar, in_front(&message::encode(&elect).unwrap())).await?;
     let answer: ElectionResponse = message::decode(MessageHeader::split(answer).unwrap().1).unwrap();
@@ -234,7 +234,7 @@ async fn a_node_that_was_rolled_back_follows_and_neither_votes_nor_stands() {
     cluster.propose("after").await;
     cluster.servers[&leader].book.wait_for(b"after").await;
     let later = term(&cluster, leader) + 100;
-    assert_eq!(call(old, others[0], later).await, Err(Refusal::SetBack));
+    assert_eq!(call(old, others[0], later).await, Err(PeerMessageError::SetBack));
     // Alone with one other of the four, that one stands again and again, and this one never.
     let (next, before) = cluster.settle().await;
     let rest: Vec<u64> = others.into_iter().filter(|id| *id != next).collect();
@@ -338,7 +338,7 @@ async fn where_nobody_leads_a_member_gets_its_votes_by_turns() {
     let mut refused = 0;
     for term in (1000..2000).step_by(100) {
         match call(node, 3, term).await {
-            Err(Refusal::Guarded(Violation::TooSoon { node: 3, .. })) => refused += 1,
+            Err(PeerMessageError::Guarded(Violation::TooSoon { node: 3, .. })) => refused += 1,
             other => assert_eq!(other, Ok(true), "term {term}"),
         }
     }
@@ -353,7 +353,10 @@ async fn where_nobody_leads_a_member_gets_its_votes_by_turns() {
     // Unless the machine was too busy, so that an election came in between or the pause was over.
     if started.elapsed() < cluster.hub.options(1).election_min / 4 {
         assert_eq!(same, Ok(true));
-        assert!(matches!(next, Err(Refusal::Guarded(Violation::TooSoon { node: 4, .. }))), "{next:?}");
+        assert!(
+            matches!(next, Err(PeerMessageError::Guarded(Violation::TooSoon { node: 4, .. }))),
+            "{next:?}"
+        );
     }
     cluster.stop().await;
 }
@@ -377,9 +380,9 @@ async fn a_candidate_out_of_turn_gets_the_vote_if_an_honest_member_has_voted_for
         granted([2, 3], 3, term - 1),
         granted([2, 3], 2, term),
     ] {
-        let refused: Result<bool, Refusal> = call(shown.clone()).await;
+        let refused: Result<bool, PeerMessageError> = call(shown.clone()).await;
         assert!(
-            matches!(refused, Err(Refusal::Guarded(Violation::TooSoon { node: 3, .. }))),
+            matches!(refused, Err(PeerMessageError::Guarded(Violation::TooSoon { node: 3, .. }))),
             "{refused:?} {shown:?}"
         );
     }
@@ -414,7 +417,7 @@ async fn a_convicted_member_is_followed_no_more() {
     cluster.free();
     replaced(&cluster, &others, leader).await;
     let refused = call(cluster.handle(others[0]), leader, term(&cluster, others[0]) + 10).await;
-    assert_eq!(refused, Err(Refusal::Guarded(Violation::Convicted { node: leader })));
+    assert_eq!(refused, Err(PeerMessageError::Guarded(Violation::Convicted { node: leader })));
     cluster.propose("after").await;
     cluster.stop().await;
 }

@@ -11,11 +11,11 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::mocks::{self, Hub, WAIT, Wire, fixed_clock, may_call, members, options, settle};
-use crate::consensus::vote_grants::tests::electorate;
+use crate::consensus::signed_election_votes::tests::electorate;
 use crate::consensus::{Handle, start};
-use crate::key_ceremony::leader_progress_probe::ProbeRequester;
-use crate::key_ceremony::service::{MessageProposer, PeerLinks};
-use crate::key_ceremony::state_machine::CeremonyMachine;
+use crate::key_ceremony::leader_progress_probe::ProbeOrigin;
+use crate::key_ceremony::service::{MessageProposer, PeerTransport};
+use crate::key_ceremony::state_machine::KeyCeremonyStateMachine;
 use crate::key_ceremony::testing;
 use crate::testing::{World, until};
 
@@ -32,7 +32,7 @@ struct Link {
     own: u16,
 }
 
-impl PeerLinks for Link {
+impl PeerTransport for Link {
     fn submit(&self, member: u16, message: Vec<u8>) -> BoxFuture<'static, Result<String, String>> {
         let orderers = self.net.orderers.lock();
         let found = orderers.iter().find(|(of, _)| *of == member).map(|(_, orderer)| orderer.clone());
@@ -41,7 +41,7 @@ impl PeerLinks for Link {
             if mute {
                 return std::future::pending().await;
             }
-            found.ok_or("no such member")?.submit(ProbeRequester::Member(own), message, true).await
+            found.ok_or("no such member")?.submit(ProbeOrigin::Member(own), message, true).await
         })
     }
 
@@ -71,7 +71,7 @@ async fn four(world: &World, net: &Arc<Net>) -> Vec<Node> {
     for id in 1..=4_u16 {
         let folder = tempfile::tempdir().unwrap();
         let stored = mocks::log(folder.path(), fixed_clock(1)).await;
-        let log = CeremonyMachine::new(&proposal, ApprovedProposal::new(proposal.clone()));
+        let log = KeyCeremonyStateMachine::new(&proposal, ApprovedProposal::new(proposal.clone()));
         let (own, wire) = (u64::from(id), Wire { from: id.into(), hub: Arc::clone(&hub) });
         let consensus =
             start(options(own), electorate(own, 4), stored, Arc::new(log.clone()), wire).await.unwrap();
@@ -93,7 +93,7 @@ async fn what_a_member_would_have_tried_is_read_in_its_turn() {
     let nodes = four(&world, &net).await;
     let orderer = &nodes[0].orderer;
     let ((begin, begun), (end, ended)) = (oneshot::channel(), mpsc::channel::<()>());
-    let member = ProbeRequester::Member(2);
+    let member = ProbeOrigin::Member(2);
     let first = orderer.read(member, move || {
         begin.send(()).unwrap();
         ended.recv()
@@ -127,10 +127,10 @@ async fn a_leader_that_does_not_order_a_message_is_replaced() {
     until("a leader", || nodes.iter().all(|node| leads(node).is_some_and(|of| Some(of) == leads(&nodes[0]))))
         .await;
     let (began, patience) = (Instant::now(), nodes[0].orderer.consensus.progress_timeout());
-    nodes[0].orderer.order_with_retry(ProbeRequester::Own, first.clone());
+    nodes[0].orderer.order_with_retry(ProbeOrigin::Own, first.clone());
     let attempt = |node: &Node| node.orderer.log.ceremony().progress().attempt;
     let begun = async {
-        while nodes[0].orderer.submit(ProbeRequester::Own, first.clone(), false).await.is_err() {
+        while nodes[0].orderer.submit(ProbeOrigin::Own, first.clone(), false).await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
@@ -149,7 +149,7 @@ async fn a_leader_that_does_not_order_a_message_is_replaced() {
     let others: Vec<&Node> = (1..).zip(&nodes).filter(|(id, _)| *id != mute).map(|(_, node)| node).collect();
     let second = testing::begin(&mut state, &world);
     // Whoever sent it goes on until it is there.
-    let insist = || others[0].orderer.order_with_retry(ProbeRequester::Operators, second.clone());
+    let insist = || others[0].orderer.order_with_retry(ProbeOrigin::Operators, second.clone());
     let replaced = || {
         insist();
         others.iter().all(|node| leads(node).is_some_and(|of| of != mute))

@@ -24,12 +24,14 @@ use crate::consensus::message::{
 };
 use crate::consensus::message_filter::tests::stamped;
 use crate::consensus::message_filter::{AHEAD, Violation};
+use crate::consensus::signed_election_votes::tests::{electorate, granted};
 use crate::consensus::snapshot::tests::packed;
 use crate::consensus::types::{
     Entry, LogId, Member, Membership, Proposal, SnapshotMeta, StoredMembership, Vote,
 };
-use crate::consensus::vote_grants::tests::{electorate, granted};
-use crate::consensus::{CHUNK_BYTES, Error, Handle, LogRetention, Options, Refusal, SnapshotError, start};
+use crate::consensus::{
+    CHUNK_BYTES, Error, Handle, LogRetention, Options, PeerMessageError, SnapshotError, start,
+};
 use crate::store::{self, Database, DatabaseKind, Writer};
 
 /// The first node of a cluster of this size, alone.
@@ -77,7 +79,7 @@ async fn forged_messages_reach_nothing() {
     let vote = Vote::new_committed(9, 2);
     let forged = AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
     let forged = in_front(&message::encode(&forged).unwrap());
-    let refused = Err(Refusal::Guarded(Violation::NotTheSender { expected: 2, found: 3 }));
+    let refused = Err(PeerMessageError::Guarded(Violation::NotTheSender { expected: 2, found: 3 }));
     assert_eq!(handle.append_entries(3, forged.clone()).await, refused);
     let elect = message::encode(&ElectionRequest { vote: Vote::new(9, 2), last_log_id: None }).unwrap();
     let elect = in_front(&elect);
@@ -89,9 +91,9 @@ async fn forged_messages_reach_nothing() {
 
     for bytes in [Bytes::new(), Bytes::from_static(b"\x01"), forged.slice(..forged.len() - 1)] {
         let malformed = handle.append_entries(2, bytes.clone()).await;
-        assert!(matches!(malformed, Err(Refusal::Malformed(_))), "{malformed:?}");
+        assert!(matches!(malformed, Err(PeerMessageError::Malformed(_))), "{malformed:?}");
         let malformed = handle.vote(2, bytes).await;
-        assert!(matches!(malformed, Err(Refusal::Malformed(_))), "{malformed:?}");
+        assert!(matches!(malformed, Err(PeerMessageError::Malformed(_))), "{malformed:?}");
     }
     proposed(handle, b"still leading").await.unwrap();
     server.stop(&hub).await;
@@ -107,8 +109,8 @@ async fn what_a_guards_rule_refuses_reaches_no_raft() {
     let append = async |term, before, entries, committed| {
         handle.append_entries(2, append(2, term, before, entries, committed)).await
     };
-    let refused = |answer: Result<Bytes, Refusal>| match answer {
-        Err(Refusal::Guarded(violation)) => violation,
+    let refused = |answer: Result<Bytes, PeerMessageError>| match answer {
+        Err(PeerMessageError::Guarded(violation)) => violation,
         other => panic!("{other:?}"),
     };
     // What there is: one entry, committed.
@@ -166,9 +168,9 @@ async fn what_a_guards_rule_refuses_reaches_no_raft() {
 }
 
 /// What is wrong with the snapshot's bytes.
-fn problem(refused: &Refusal) -> Option<SnapshotError> {
+fn problem(refused: &PeerMessageError) -> Option<SnapshotError> {
     match refused {
-        Refusal::Snapshot(error) => Some(error.clone().problem()),
+        PeerMessageError::Snapshot(error) => Some(error.clone().problem()),
         _ => None,
     }
 }
@@ -192,25 +194,28 @@ async fn a_damaged_snapshot_stops_nobody() {
     };
 
     let refused = send(vec![Ok(message::encode(&ungranted).unwrap())]).await;
-    assert!(matches!(refused, Refusal::Guarded(Violation::NotGranted { .. })), "{refused}");
+    assert!(matches!(refused, PeerMessageError::Guarded(Violation::NotGranted { .. })), "{refused}");
     let refused = send(vec![Ok(head.clone()), Ok(damaged.into())]).await;
     assert!(matches!(problem(&refused), Some(SnapshotError::Checksum { .. })), "{refused}");
     let refused = send(vec![Ok(head.clone()), Err("connection lost")]).await;
-    assert_eq!(refused, Refusal::BrokenOff("connection lost".into()));
+    assert_eq!(refused, PeerMessageError::BrokenOff("connection lost".into()));
     let found = CHUNK_BYTES + 1;
     let refused = send(vec![Ok(head.clone()), Ok(vec![0; found].into())]).await;
-    assert_eq!(refused, Refusal::LargeChunk { expected: CHUNK_BYTES, found });
-    assert!(matches!(send(Vec::new()).await, Refusal::BrokenOff(_)));
+    assert_eq!(refused, PeerMessageError::LargeChunk { expected: CHUNK_BYTES, found });
+    assert!(matches!(send(Vec::new()).await, PeerMessageError::BrokenOff(_)));
     let refused = send(vec![Ok(head.clone()), Ok(whole[..whole.len() - 1].to_vec().into())]).await;
     assert!(matches!(problem(&refused), Some(SnapshotError::Malformed(_))), "{refused}");
     let refused = send(vec![Ok(head.clone()), Ok(packed(&[b"a page", b"a lie", b"a page"]).into())]).await;
-    assert!(matches!(&refused, Refusal::NotTaken(why) if why.contains("a page with a lie")), "{refused}");
+    assert!(
+        matches!(&refused, PeerMessageError::NotTaken(why) if why.contains("a page with a lie")),
+        "{refused}"
+    );
     // It goes on for ever, and is given up at the first record that does not hold.
     let lie = packed(&[b"a lie"]);
     let endless = stream::iter([Ok::<_, Infallible>(head.clone())])
         .chain(stream::repeat_with(move || Ok(lie[..10].to_vec().into())));
     let refused = timeout(WAIT, handle.install_snapshot(2, endless)).await.unwrap().unwrap_err();
-    assert!(matches!(refused, Refusal::NotTaken(_)), "{refused}");
+    assert!(matches!(refused, PeerMessageError::NotTaken(_)), "{refused}");
 
     proposed(handle, b"still leading").await.unwrap();
     server.stop(&hub).await;
@@ -319,7 +324,7 @@ async fn a_snapshot_that_fits_no_more_once_it_was_verified_stops_nobody() {
     };
     book.parted.store(true, Ordering::SeqCst);
     let refused = send().await.unwrap_err();
-    assert!(matches!(&refused, Refusal::NotTaken(why) if why.contains("another page")), "{refused}");
+    assert!(matches!(&refused, PeerMessageError::NotTaken(why) if why.contains("another page")), "{refused}");
     assert!(works(handle).await && book.pages().is_empty());
     book.parted.store(false, Ordering::SeqCst);
     send().await.unwrap();
@@ -351,7 +356,7 @@ async fn what_comes_before_a_snapshot_is_installed_is_compared_with_it() {
     };
     let both = async { tokio::join!(taken, meanwhile) };
     let (taken, refused) = timeout(WAIT, both).await.expect("answers");
-    assert!(matches!(refused, Err(Refusal::Guarded(Violation::Rewrites { .. }))), "{refused:?}");
+    assert!(matches!(refused, Err(PeerMessageError::Guarded(Violation::Rewrites { .. }))), "{refused:?}");
     taken.unwrap();
     assert!(works(handle).await);
     assert_eq!(book.pages(), [Bytes::from_static(b"a page")]);

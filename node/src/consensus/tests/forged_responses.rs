@@ -16,11 +16,11 @@ use crate::consensus::message::{
 };
 use crate::consensus::message_filter::AHEAD;
 use crate::consensus::network::{Network, OutgoingSnapshots};
+use crate::consensus::signed_election_votes::tests::{electorate, granted};
 use crate::consensus::snapshot::SnapshotData;
 use crate::consensus::state_machine_trait::{self, RecordSink, SnapshotSource};
 use crate::consensus::transport::{Error, Transport};
 use crate::consensus::types::{LogId, Vote};
-use crate::consensus::vote_grants::tests::{electorate, granted};
 use crate::consensus::{Member, start};
 
 /// What it says.

@@ -11,7 +11,7 @@ use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::TestRunner;
 
 use super::mocks::{Server, fixed_clock, in_front, member, shown_in_front, works};
-use crate::consensus::Refusal;
+use crate::consensus::PeerMessageError;
 use crate::consensus::codec::tests::entries;
 use crate::consensus::codec::{self, Encode};
 use crate::consensus::message::{
@@ -19,12 +19,12 @@ use crate::consensus::message::{
     MessageHeader,
 };
 use crate::consensus::message_filter::{self, Violation};
+use crate::consensus::signed_election_votes::SignedVotesOfTerm;
+use crate::consensus::signed_election_votes::tests::granted;
 use crate::consensus::snapshot;
 use crate::consensus::types::{
     Entry, LogId, Member, Membership, Proposal, SnapshotMeta, StoredMembership, Vote,
 };
-use crate::consensus::vote_grants::TermGrants;
-use crate::consensus::vote_grants::tests::granted;
 
 fn log_id(index: u64) -> LogId {
     LogId::new(CommittedLeaderId::new(3, 2), index)
@@ -105,7 +105,7 @@ fn what_raft_reads_from_peers_and_from_disk() {
             .seed(shown_in_front(granted([1], 2, 3), &Bytes::from_static(b"message"))),
         value(
             "raft-grants",
-            &TermGrants { term: 3, grants: [(1, granted([1], 2, 3)), (2, Bytes::new())].into() },
+            &SignedVotesOfTerm { term: 3, grants: [(1, granted([1], 2, 3)), (2, Bytes::new())].into() },
         ),
     ]);
 }
@@ -211,7 +211,10 @@ async fn a_false_leader_does_not_stop_raft() {
         for term in [9, 10, message_filter::MAX_NUMBER] {
             let story = message::encode(&false_leaders_story(&mut runner, term)).unwrap();
             let alone = handle.append_entries(2, in_front(&story)).await;
-            assert!(matches!(alone, Err(Refusal::Guarded(Violation::NotGranted { .. }))), "{alone:?}");
+            assert!(
+                matches!(alone, Err(PeerMessageError::Guarded(Violation::NotGranted { .. }))),
+                "{alone:?}"
+            );
             // With grants, as if a majority were in league with it.
             let granted = shown_in_front(granted([1, 2], 2, term), &story);
             let told = handle.append_entries(2, granted).await;

@@ -7,8 +7,8 @@ use openraft::{CommittedLeaderId, EntryPayload, RaftLogReader as _};
 use super::mocks::{self, Disk, Noted, fixed_clock, note, open};
 use crate::consensus::LogRetention;
 use crate::consensus::log_store::{Error, LogStore};
+use crate::consensus::signed_election_votes::SignedVotesOfTerm;
 use crate::consensus::types::{Entry, LogId, Proposal, Vote};
-use crate::consensus::vote_grants::TermGrants;
 use crate::store::{ColumnFamilySpec, Database, DatabaseKind, Durability, Handle, WriteOps, Writer};
 use crate::testing::until;
 
@@ -167,7 +167,7 @@ async fn all_that_is_written_is_synced() {
     log.blocking_append([entry(1, 0, 1), entry(1, 1, 1)]).await.unwrap();
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     log.truncate(last).await.unwrap();
-    log.put_grants(&TermGrants::default()).await.unwrap();
+    log.put_grants(&SignedVotesOfTerm::default()).await.unwrap();
     // An election waits for no disk, but they are written.
     until("what is written", || noted.lock().len() >= 4).await;
     log.save_committed(Some(last)).await.unwrap();

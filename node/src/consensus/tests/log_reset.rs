@@ -10,10 +10,10 @@ use openraft::{CommittedLeaderId, EntryPayload};
 
 use super::truncation::Node;
 use crate::consensus::codec::Encode as _;
-use crate::consensus::log_reset_numbering::{beginning, first_vote, is_beginning};
+use crate::consensus::log_reset_term_encoding::{beginning, first_vote, is_beginning};
 use crate::consensus::types::{Entry, LogId, Member};
-use crate::ledger::DecidedMails as _;
-use crate::recovery::{apply_log_reset as begins, fork};
+use crate::ledger::MailOutcomeLookup as _;
+use crate::recovery::{apply_log_reset as begins, log_fork};
 use crate::testing::{World, after};
 
 const ENTRIES: u64 = 6;
@@ -45,12 +45,13 @@ async fn an_era_begins_whenever_a_node_is_killed() {
         let Node { world, ledger, log, witness, .. } = &node;
         let member = |name: &str| Member { name: name.into(), address: "127.0.0.1:1".into() };
         let voters: BTreeMap<_, _> = (0..4).zip(["n1", "n2", "n3", "n4"].map(member)).collect();
-        let parts = begins::ResetContext { view: &world.view, ledger, log, witness, voters };
+        let parts = begins::LogResetContext { view: &world.view, ledger, log, witness, voters };
         if killed && to < ENTRIES {
-            let held = |sequence| fork::held(to, sequence, &world.view, ledger, log).map(|(left, _)| left);
-            let (last, left) = fork::newest(to, 1, ledger, held).unwrap();
+            let held =
+                |sequence| log_fork::held(to, sequence, &world.view, ledger, log).map(|(left, _)| left);
+            let (last, left) = log_fork::newest(to, 1, ledger, held).unwrap();
             witness.leave(&left).await.unwrap();
-            let footing = crate::consensus::log_reset_numbering::PositionAfterLogReset::new(
+            let footing = crate::consensus::log_reset_term_encoding::PositionAfterLogReset::new(
                 3,
                 is_whole,
                 parts.voters.clone(),
@@ -81,7 +82,8 @@ async fn an_era_begins_whenever_a_node_is_killed() {
         assert!(!is_beginning(&next));
         node.log.blocking_append([Entry { log_id: next, payload: EntryPayload::Blank }]).await.unwrap();
         let Node { world, ledger, log, witness, .. } = &node;
-        let parts = begins::ResetContext { view: &world.view, ledger, log, witness, voters: BTreeMap::new() };
+        let parts =
+            begins::LogResetContext { view: &world.view, ledger, log, witness, voters: BTreeMap::new() };
         assert_eq!(begins::resume(&parts).await.unwrap(), Some(begun));
         assert_eq!(node.log.get_log_state().await.unwrap().last_log_id, Some(next));
     }

@@ -16,22 +16,22 @@ use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
-use crate::consensus::clocks::{Clocks, SkewPolicy};
+use crate::consensus::clock_skew::{ClockSkewTracker, SkewPolicy};
 use crate::consensus::failure_detector::FailureDetector;
 use crate::consensus::follower_acks::FollowerAcks;
 use crate::consensus::leader_transfer::Transfers;
 use crate::consensus::log_store::{Clock, LogStore};
 use crate::consensus::message::{self, AppendRequest, AppendResponse, ElectionResponse, MessageHeader};
 use crate::consensus::network::PeerState;
+use crate::consensus::signed_election_votes::ElectionVoteTracker;
+use crate::consensus::signed_election_votes::tests::electorate;
 use crate::consensus::state_machine_trait::{
     self, AppliedPosition, CommittedEntry, ReplicatedStateMachine, Snapshot, SnapshotRecords, SnapshotSource,
     SnapshotStager, StagedSnapshot,
 };
 use crate::consensus::transport::{Error, Transport};
 use crate::consensus::types::Vote;
-use crate::consensus::vote_grants::VoteGrants;
-use crate::consensus::vote_grants::tests::electorate;
-use crate::consensus::{self, Handle, LogRetention, Member, Options, Refusal, start};
+use crate::consensus::{self, Handle, LogRetention, Member, Options, PeerMessageError, start};
 use crate::store::{
     self, ColumnFamilySpec, Database, DatabaseKind, Durability, MemoryBudget, Order, WriteBatchSink,
     WriteOps, Writer,
@@ -423,7 +423,7 @@ impl Wire {
     }
 }
 
-fn refused(refusal: Refusal) -> Error {
+fn refused(refusal: PeerMessageError) -> Error {
     Error::Refused(refusal.to_string())
 }
 
@@ -496,12 +496,12 @@ pub(in crate::consensus) fn options(id: u64) -> Options {
 pub(in crate::consensus) fn known(log: LogStore, size: u64) -> PeerState {
     let (options, electorate) = (options(1), electorate(1, size));
     PeerState {
-        clocks: Clocks::new(fixed_clock(1), options.agreement),
+        clocks: ClockSkewTracker::new(fixed_clock(1), options.agreement),
         doubts: FailureDetector::new(1, electorate.clone(), options.election_min, WAIT),
         failures: Arc::default(),
         transfers: Transfers::new(electorate.faulty()),
         confirmed: FollowerAcks::new(electorate.members().len()),
-        grants: VoteGrants::new(electorate, log).unwrap(),
+        grants: ElectionVoteTracker::new(electorate, log).unwrap(),
         silent: Arc::default(),
     }
 }

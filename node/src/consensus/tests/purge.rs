@@ -16,9 +16,9 @@ use super::mocks::{
     Far, Hub, Server, WAIT, fixed_clock, in_front, may_call, members, options, propose, settle,
 };
 use crate::consensus::message::{self, ElectionRequest};
-use crate::consensus::purge::{self, LogReaders};
+use crate::consensus::purge::{self, PurgeBlockingLogReaders};
 use crate::consensus::types::{LogId, Vote};
-use crate::consensus::{Handle, LogRetention, Refusal};
+use crate::consensus::{Handle, LogRetention, PeerMessageError};
 use crate::testing::until;
 
 const LITTLE: LogRetention = LogRetention { bytes: 64 << 10, time: Duration::from_secs(3600) };
@@ -35,7 +35,7 @@ impl From {
     }
 }
 
-impl LogReaders for From {
+impl PurgeBlockingLogReaders for From {
     fn needed(&self) -> Result<u64, String> {
         Ok(*self.0.lock())
     }
@@ -44,7 +44,7 @@ impl LogReaders for From {
 /// Purges this node's log, as long as what is returned lives.
 fn purging(handle: &Handle, needed: &Arc<From>) -> watch::Sender<bool> {
     let (stop, stopped) = watch::channel(false);
-    let needed = Arc::clone(needed) as Arc<dyn LogReaders>;
+    let needed = Arc::clone(needed) as Arc<dyn PurgeBlockingLogReaders>;
     tokio::spawn(purge::Service::new(purge::Options { consensus: handle.clone(), needed }).run(stopped));
     stop
 }
@@ -149,7 +149,7 @@ async fn a_node_that_lost_its_ledger_behind_the_log_takes_no_part_until_it_is_ba
             last_log_id: Some(LogId { leader_id: CommittedLeaderId::new(999, 9), index: 1000 }),
         };
         let vote = lost.handle.vote(9, in_front(&message::encode(&elect).unwrap())).await;
-        assert!(matches!(vote, Err(Refusal::Recovering(_))), "{vote:?}");
+        assert!(matches!(vote, Err(PeerMessageError::Recovering(_))), "{vote:?}");
         // It does not stand for election either, however long nobody leads: and starts so again.
         let term =
             async || lost.handle.raft().with_raft_state(|raft| raft.vote_ref().leader_id.term).await.unwrap();

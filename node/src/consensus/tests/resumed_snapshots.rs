@@ -15,7 +15,7 @@ use crate::consensus::state_machine_trait::{
 use crate::ledger::UnverifiedSnapshotPosition;
 use crate::members::Members;
 use crate::messages::ReceivedVote;
-use crate::state_machine::LedgerMachine;
+use crate::state_machine::LedgerStateMachine;
 use crate::store::Ledger;
 use crate::testing::{LIFETIME, World, after};
 
@@ -45,14 +45,14 @@ impl Members for Vouching {
 }
 
 /// The machine of a server to which members vouch for what these have.
-fn machine(of: &Node, vouched: &[&Node]) -> LedgerMachine {
+fn machine(of: &Node, vouched: &[&Node]) -> LedgerStateMachine {
     let ledgers = vouched.iter().map(|node| node.ledger.clone()).collect();
     let view = Arc::new(of.world.view.clone());
-    LedgerMachine::new(view, of.ledger.clone(), Arc::new(Vouching(ledgers))).at(|| after(LIFETIME))
+    LedgerStateMachine::new(view, of.ledger.clone(), Arc::new(Vouching(ledgers))).at(|| after(LIFETIME))
 }
 
 /// Sends a snapshot that breaks off after so many records. Gives how many there would be, and what came of it.
-async fn send(from: &Node, to: &LedgerMachine, most: usize) -> (usize, Option<Box<dyn StagedSnapshot>>) {
+async fn send(from: &Node, to: &LedgerStateMachine, most: usize) -> (usize, Option<Box<dyn StagedSnapshot>>) {
     let Snapshot { applied, source } = from.machine.snapshot().unwrap();
     let mut sent = Vec::new();
     let read = source.read(&to.held(), &mut |record| {

@@ -8,8 +8,8 @@ use openraft::CommittedLeaderId;
 use super::cluster::Cluster;
 use super::mocks::{Hub, shown_in_front};
 use crate::consensus::message::{self, ElectionRequest, ElectionResponse, MessageHeader};
+use crate::consensus::signed_election_votes::{self, ElectionVoteTracker};
 use crate::consensus::types::{LogId, Vote};
-use crate::consensus::vote_grants::{self, VoteGrants};
 use crate::consensus::{Handle, TransferDeclined};
 use crate::testing::until;
 
@@ -24,7 +24,7 @@ async fn led(size: u64) -> (Cluster, u64, u64) {
     (cluster, leader, term)
 }
 
-fn grants(cluster: &Cluster, id: u64) -> &VoteGrants {
+fn grants(cluster: &Cluster, id: u64) -> &ElectionVoteTracker {
     &cluster.handle(id).inner().grants
 }
 
@@ -91,7 +91,7 @@ async fn earlier_versions_elect_another_leader() {
 async fn calls(node: &Handle, candidate: u64, term: u64, transfer: &Bytes) -> bool {
     let last = LogId::new(CommittedLeaderId::new(term - 1, 1), 1_000_000);
     let elect = ElectionRequest { vote: Vote::new(term, candidate), last_log_id: Some(last) };
-    let shown = [&vote_grants::NONE[..], transfer].concat().into();
+    let shown = [&signed_election_votes::NONE[..], transfer].concat().into();
     let call = shown_in_front(shown, &message::encode(&elect).unwrap());
     let Ok(answer) = node.vote(candidate, call).await else { return false };
     message::decode::<ElectionResponse>(MessageHeader::split(answer).unwrap().1).unwrap().vote_granted

@@ -24,14 +24,14 @@ use crate::consensus::log_store::LogStore;
 use crate::consensus::state_machine_trait::{CommittedEntry, ReplicatedStateMachine as _, Snapshot};
 use crate::consensus::types::{Entry, LogId, Proposal, Vote};
 use crate::keys::MissingKeyShare;
-use crate::ledger::{DecidedMails as _, LedgerState, voting_round};
-use crate::members::NoMembers;
+use crate::ledger::{LedgerState, MailOutcomeLookup as _, voting_round};
+use crate::members::NoOpMembers;
 use crate::recovery::evidence_retention;
-use crate::recovery::fork::equivocation::EntryHeaders;
-use crate::recovery::fork::{self, CommandResubmitter, ForkTruncation};
-use crate::signing::store::{ObservedReceipt, Store as WitnessStore};
+use crate::recovery::log_fork::equivocation::EntryHeaders;
+use crate::recovery::log_fork::{self, CommandResubmitter, DivergentLogTruncation};
+use crate::signing::store::{SeenRecipientReceipt, Store as WitnessStore};
 use crate::signing::{self, misbehavior};
-use crate::state_machine::{LedgerMachine, SnapshotBoundary};
+use crate::state_machine::{LedgerStateMachine, SnapshotEndSelector};
 use crate::store::{self, DatabaseKind, Durability, Ledger, Writer};
 use crate::testing::{LIFETIME, World, after};
 
@@ -40,7 +40,7 @@ pub(super) struct Node {
     pub(super) log: LogStore,
     pub(super) ledger: Ledger,
     pub(super) witness: WitnessStore,
-    pub(super) machine: LedgerMachine,
+    pub(super) machine: LedgerStateMachine,
     folder: tempfile::TempDir,
 }
 
@@ -54,7 +54,8 @@ impl Node {
         let ledger = world.ledger(folder.path());
         let mut log = mocks::log(folder.path(), fixed_clock(7_000)).await;
         let witness = signing::tests::open(folder.path(), &world, 0).await.store;
-        let machine = LedgerMachine::new(Arc::new(world.view.clone()), ledger.clone(), Arc::new(NoMembers));
+        let machine =
+            LedgerStateMachine::new(Arc::new(world.view.clone()), ledger.clone(), Arc::new(NoOpMembers));
         // Raft's own entries, before and in between.
         let blank = |index| Entry { log_id: log_id(index), payload: EntryPayload::Blank };
         log.blocking_append([blank(0), blank(1)]).await.unwrap();
@@ -127,26 +128,26 @@ impl Node {
     }
 
     /// Its machine, with snapshots up to what is vouched for.
-    fn ending(&self) -> LedgerMachine {
-        self.machine.clone().ending(SnapshotBoundary::new(self.witness.clone(), self.log.clone()))
+    fn ending(&self) -> LedgerStateMachine {
+        self.machine.clone().ending(SnapshotEndSelector::new(self.witness.clone(), self.log.clone()))
     }
 
     async fn last(&mut self) -> Option<LogId> {
         self.log.get_log_state().await.unwrap().last_log_id
     }
 
-    async fn truncate_fork(&self, to: u64) -> Result<usize, fork::Error> {
-        fork::truncate_fork(to, &self.world.view, &self.ledger, &self.log, &self.witness).await
+    async fn truncate_fork(&self, to: u64) -> Result<usize, log_fork::Error> {
+        log_fork::truncate_fork(to, &self.world.view, &self.ledger, &self.log, &self.witness).await
     }
 
     async fn planned(&self) -> Option<u64> {
-        fork::planned(&self.ledger, &self.log, &self.witness).await.unwrap()
+        log_fork::planned(&self.ledger, &self.log, &self.witness).await.unwrap()
     }
 
     /// Has seen the receipt of this exchange.
-    async fn see_receipt(&self, number: u8, seen: Timestamp) -> ObservedReceipt {
+    async fn see_receipt(&self, number: u8, seen: Timestamp) -> SeenRecipientReceipt {
         let ClientCommand { nro, evidence, .. } = self.world.command(number, Verdict::Released);
-        let receipt = ObservedReceipt { seen, signed: evidence.map(|nrr| (nro, nrr)) };
+        let receipt = SeenRecipientReceipt { seen, signed: evidence.map(|nrr| (nro, nrr)) };
         self.witness.put_receipt(&self.world.exchange(number), &receipt).await.unwrap();
         receipt
     }
@@ -162,14 +163,14 @@ impl Node {
         let lies = Arc::new(lies.map(AtomicBool::new));
         let order =
             Order { node: Arc::new(tokio::sync::Mutex::new(self)), tries: Arc::default(), time, lies };
-        let handed = fork::resubmit(Arc::new(view), ledger.clone(), witness, order);
+        let handed = log_fork::resubmit(Arc::new(view), ledger.clone(), witness, order);
         tokio::time::timeout(WAIT, handed).await.expect("all of it, in time").unwrap();
         ledger
     }
 }
 
 /// Up to where in Raft's log a snapshot goes that begins now, and what it has.
-fn snapshot(machine: &LedgerMachine) -> (Option<Bytes>, Vec<Vec<u8>>) {
+fn snapshot(machine: &LedgerStateMachine) -> (Option<Bytes>, Vec<Vec<u8>>) {
     let Snapshot { applied, source } = machine.snapshot().unwrap();
     let mut records = Vec::new();
     let read = source.read(&[], &mut |record| {
@@ -192,8 +193,8 @@ async fn a_node_goes_back_whenever_it_is_killed() {
             node.log.plan(to).await.unwrap();
             // It was killed after so many halves of steps, of an entry each.
             for half in 0..done {
-                let ForkTruncation { to, left, position } =
-                    fork::step(to, 1, &node.world.view, &node.ledger, &node.log).unwrap();
+                let DivergentLogTruncation { to, left, position } =
+                    log_fork::step(to, 1, &node.world.view, &node.ledger, &node.log).unwrap();
                 if half % 2 == 0 {
                     node.witness.leave(&left).await.unwrap();
                 } else {
@@ -205,7 +206,7 @@ async fn a_node_goes_back_whenever_it_is_killed() {
             let most = if done % 2 == 0 { 1 } else { usize::MAX };
             let Node { world, ledger, log, witness, .. } = &node;
             let cut =
-                fork::truncate_fork_in_steps(most, to, &world.view, ledger, log, witness).await.unwrap();
+                log_fork::truncate_fork_in_steps(most, to, &world.view, ledger, log, witness).await.unwrap();
             assert_eq!(witness.times_left().unwrap(), 1, "however many steps it takes");
             assert_eq!(node.log.planned().unwrap(), None);
             // Before the first entry stand Raft's own.
@@ -244,7 +245,7 @@ async fn a_node_goes_back_whenever_it_is_killed() {
 #[tokio::test]
 async fn what_a_node_leaves_at_a_time_is_bounded() {
     let node = Node::with(ENTRIES).await;
-    let step = |most| fork::step(1, most, &node.world.view, &node.ledger, &node.log).unwrap();
+    let step = |most| log_fork::step(1, most, &node.world.view, &node.ledger, &node.log).unwrap();
     let all = step(usize::MAX);
     assert_eq!((all.to, all.left.len()), (1, 5));
     let [last, before, ..] = &all.left[..] else { panic!("five entries") };
@@ -252,7 +253,7 @@ async fn what_a_node_leaves_at_a_time_is_bounded() {
     assert!(last.size() > signed, "{} bytes, {signed} of them signed", last.size());
     let two = last.size() + before.size();
     for (most, count) in [(0, 1), (two - 1, 1), (two, 2)] {
-        let ForkTruncation { to, left, .. } = step(most);
+        let DivergentLogTruncation { to, left, .. } = step(most);
         assert_eq!((to, left.len() as u64), (ENTRIES - count, count), "at most {most} bytes");
     }
 }
@@ -442,9 +443,10 @@ fn leaves(ledger: &Ledger, exchange: &ExchangeId) -> Vec<Leaf> {
 #[tokio::test]
 async fn a_node_does_not_go_back_to_what_is_not_here() {
     let mut node = Node::with(ENTRIES).await;
-    let refused = fork::truncate_fork(ENTRIES + 1, &node.world.view, &node.ledger, &node.log, &node.witness)
-        .await
-        .unwrap_err();
+    let refused =
+        log_fork::truncate_fork(ENTRIES + 1, &node.world.view, &node.ledger, &node.log, &node.witness)
+            .await
+            .unwrap_err();
     assert!(refused.to_string().contains("its block"), "{refused}");
     node.log.purge(log_id(9)).await.unwrap();
     let records = node.records();
@@ -465,12 +467,12 @@ async fn a_node_does_not_go_back_to_what_is_not_here() {
 #[tokio::test]
 async fn a_node_does_not_go_back_once_a_snapshot_has_come() {
     let (other, mut node) = (Node::with(4).await, Node::with(3).await);
-    fork::plan(2, &node.ledger, &node.log).await.unwrap();
+    log_fork::plan(2, &node.ledger, &node.log).await.unwrap();
     assert_eq!(node.planned().await, Some(2));
     // Raft purges the log, and has the snapshot installed: the node may be killed in between.
     node.log.purge(log_id(9)).await.unwrap();
     assert_eq!(node.planned().await, None);
-    fork::plan(2, &node.ledger, &node.log).await.unwrap();
+    log_fork::plan(2, &node.ledger, &node.log).await.unwrap();
     let staging = node.ledger.stage().await.unwrap();
     let position = other.ledger.position().unwrap().map(Bytes::from);
     let ready = staging.finish(position, None, other.ledger.state()).await.unwrap();
@@ -483,7 +485,7 @@ async fn a_node_does_not_go_back_once_a_snapshot_has_come() {
 async fn a_node_does_not_go_back_behind_what_a_quorum_has_signed_since() {
     let mut node = Node::with(ENTRIES).await;
     node.set_checkpoint(2).await;
-    fork::plan(2, &node.ledger, &node.log).await.unwrap();
+    log_fork::plan(2, &node.ledger, &node.log).await.unwrap();
     assert_eq!(node.planned().await, Some(2));
     // Its votes are counted until it ends, and the log is purged by them.
     node.set_checkpoint(4).await;
@@ -524,12 +526,12 @@ async fn where_the_log_lacks_what_comes_next_a_snapshot_goes_as_far_as_the_ledge
 #[tokio::test]
 async fn a_node_plans_to_go_back_only_once_its_ledger_is_on_disk() {
     let node = Node::with(2).await;
-    fork::plan(2, &node.ledger, &node.log).await.unwrap();
+    log_fork::plan(2, &node.ledger, &node.log).await.unwrap();
     assert_eq!(node.log.planned().unwrap(), Some(2));
     node.log.drop_plan().await.unwrap();
     // From now on it can't be synced.
     node.ledger.close().await.unwrap();
-    fork::plan(1, &node.ledger, &node.log).await.unwrap_err();
+    log_fork::plan(1, &node.ledger, &node.log).await.unwrap_err();
     assert_eq!(node.log.planned().unwrap(), None, "a power cut could leave a ledger without that entry");
 }
 
@@ -646,7 +648,10 @@ async fn what_the_ledger_drops_the_witness_store_drops_too() {
     node.retention(Span::from_seconds(1)).drop_due().await.unwrap();
     assert_eq!([&twice, &refused, &last].map(of), [0, 0, 1]);
     assert_eq!(node.witness.left_openings().unwrap().len(), 0);
-    assert_eq!(node.witness.receipt(&refused).unwrap(), Some(ObservedReceipt { signed: None, ..receipt }));
+    assert_eq!(
+        node.witness.receipt(&refused).unwrap(),
+        Some(SeenRecipientReceipt { signed: None, ..receipt })
+    );
     let kept = node.witness.receipt(&last).unwrap().unwrap();
     assert!(kept.signed.is_some(), "{kept:?}");
     assert_eq!((node.witness.kept_from().unwrap(), node.ledger.kept_from().unwrap()), (4, 4));
@@ -691,7 +696,7 @@ async fn what_never_got_a_verdict_is_dropped_too() {
     }
     assert_eq!(
         node.witness.receipt(&never).unwrap(),
-        Some(ObservedReceipt { seen: after(12), signed: None })
+        Some(SeenRecipientReceipt { seen: after(12), signed: None })
     );
 }
 

@@ -4,7 +4,7 @@
 //!
 //! 1. **Stop.** When the next epoch begins, the server submits no new commands. It first needs to know which exchanges
 //!    it received from the previous epoch.
-//! 2. **Close.** Once it has everything that the leader committed, it writes its [claims](VotedMails): the
+//! 2. **Close.** Once it has everything that the leader committed, it writes its [claims](VotedMailIdFile): the
 //!    exchanges that it voted for, those in its ledger, and those that earlier epochs retained. It then votes for no
 //!    others. The next epoch [takes over](crate::reconfiguration::fetch_previous_epoch_votes) those that a quorum does
 //!    not claim.
@@ -37,9 +37,9 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tracing::info;
 
 use super::{EpochHandover, Error, Options};
-use crate::ledger::{HandoverStage, VotedMails, votes_at_epoch_end};
+use crate::ledger::{EpochHandoverStage, VotedMailIdFile, votes_at_epoch_end};
 use crate::reconfiguration::backoff::{self, Backoff, persist};
-use crate::reconfiguration::fetch_previous_epoch_votes::ClaimFetcher;
+use crate::reconfiguration::fetch_previous_epoch_votes::PreviousEpochVoteFetcher;
 use crate::signing::store::MailIndex;
 use crate::store::IdPage;
 
@@ -56,7 +56,7 @@ impl EpochHandover {
             begun.zip(own.epoch().checked_sub(1).and_then(|before| trust.view_of(before)))
         {
             backoff::until(begun.from).await;
-            ClaimFetcher { before, own, files, tenure, credentials }.run().await;
+            PreviousEpochVoteFetcher { before, own, files, tenure, credentials }.run().await;
         }
         pending().await
     }
@@ -72,11 +72,11 @@ impl EpochHandover {
 
     pub(super) async fn close(&self) {
         let Options { ledger, witness, sequencer, .. } = &*self.own;
-        if matches!(ledger.tenure().stage(), HandoverStage::Closed(_)) {
+        if matches!(ledger.tenure().stage(), EpochHandoverStage::Closed(_)) {
             return;
         }
         let ordering = sequencer.pause().await;
-        ledger.tenure().reach(HandoverStage::Stopped);
+        ledger.tenure().reach(EpochHandoverStage::Stopped);
         drop(ordering);
         let pauses = Backoff::new();
         // Only a server that may sign knows all that it has signed.
@@ -85,7 +85,7 @@ impl EpochHandover {
         }
         self.catch_up().await;
         let _voting = witness.pause_voting().await;
-        ledger.tenure().reach(HandoverStage::Closing);
+        ledger.tenure().reach(EpochHandoverStage::Closing);
         let own = self.clone();
         let claims = persist(
             "writing the list of mails that this server has voted on or may still vote on",
@@ -97,10 +97,10 @@ impl EpochHandover {
             "epoch closed: this server keeps the mails that it has voted on or may still vote on, and the members of \
              the new cluster configuration take over the rest"
         );
-        ledger.tenure().reach(HandoverStage::Closed(Arc::new(claims)));
+        ledger.tenure().reach(EpochHandoverStage::Closed(Arc::new(claims)));
     }
 
-    fn write_claims(&self) -> Result<VotedMails, Error> {
+    fn write_claims(&self) -> Result<VotedMailIdFile, Error> {
         let Options { files, ledger, witness, .. } = &*self.own;
         let kept = ledger.tenure().claimed_before();
         let voted = IdPage::chain(|from| witness.exchange_ids(MailIndex::Voted, from));

@@ -22,7 +22,7 @@ use super::import::{answered, client, is_transient};
 use super::{Error, StateImporter, merge_member_reports};
 use crate::host::background_work;
 use crate::reconfiguration::backoff::{self, Backoff};
-use crate::store::{History, IdPage};
+use crate::store::{IdPage, PastEpochStore};
 
 /// How many exchanges of one list are inherited at a time.
 const AT_ONCE: usize = 8;
@@ -97,7 +97,11 @@ impl StateImporter {
     }
 
     /// Inherits the exchanges of the archived log that have no token: the lists leave that log out.
-    async fn inherit_unproved(self: &Arc<Self>, store: &History, held: &[LogPrefix]) -> Result<(), Error> {
+    async fn inherit_unproved(
+        self: &Arc<Self>,
+        store: &PastEpochStore,
+        held: &[LogPrefix],
+    ) -> Result<(), Error> {
         let (epoch, last) = (self.before.epoch(), held.first().map_or(0, |longest| longest.sequence));
         let mut next = store.state(epoch).proved_until + 1;
         while next <= last {
@@ -187,13 +191,13 @@ impl StateImporter {
 }
 
 /// The archived log, and ever shorter prefixes of it: an old member's ledger may end earlier, or in a branch.
-fn prefixes(store: &History, epoch: u32) -> Result<Vec<LogPrefix>, Error> {
+fn prefixes(store: &PastEpochStore, epoch: u32) -> Result<Vec<LogPrefix>, Error> {
     let last = store.state(epoch).sequence;
     let sequences = (0..u64::BITS).map_while(|doublings| last.checked_sub((1 << doublings) - 1));
     sequences.filter_map(|sequence| prefix(store, epoch, sequence).transpose()).collect()
 }
 
-fn prefix(store: &History, epoch: u32, sequence: u64) -> Result<Option<LogPrefix>, Error> {
+fn prefix(store: &PastEpochStore, epoch: u32, sequence: u64) -> Result<Option<LogPrefix>, Error> {
     let entry = store.entry(epoch, sequence)?;
     Ok(entry.map(|entry| LogPrefix { sequence, log_root: entry.log_root.as_bytes().to_vec() }))
 }

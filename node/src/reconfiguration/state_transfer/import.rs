@@ -29,13 +29,13 @@ use tonic::{Code, Response, Status};
 use tracing::{debug, info};
 
 use super::Error;
-use super::merge_member_reports::{MemberMailReport, combine};
+use super::merge_member_reports::{ReportedMailState, combine};
 use crate::host::clock;
 use crate::host::keyed_lock::KeyedLock;
-use crate::ledger::{Ownership, PreviousEpochState};
+use crate::ledger::{OwningEpochOfOlderMail, PreviousEpochState};
 use crate::members::{self, calls::connect};
 use crate::messages::EVIDENCE;
-use crate::signing::records::{ObservedReceipt, StateFromEarlierEpochs};
+use crate::signing::records::{InheritedMailState, SeenRecipientReceipt};
 use crate::signing::store::Store;
 use crate::{history_replication, signing};
 
@@ -61,7 +61,7 @@ pub struct StateImporter {
     pub(super) history: history_replication::Handle,
     /// As [`Store::completion`].
     pub(super) completion: OnceLock<(Timestamp, u64)>,
-    /// With their [`StateFromEarlierEpochs::since`].
+    /// With their [`InheritedMailState::since`].
     empty: Mutex<LruCache<ExchangeId, Timestamp>>,
     asking: KeyedLock<ExchangeId>,
     places: Arc<Semaphore>,
@@ -77,9 +77,9 @@ struct Answers {
 enum Finding {
     Decided(VerdictRecord),
     Undecided {
-        inherited: StateFromEarlierEpochs,
+        inherited: InheritedMailState,
         evidence: Vec<ClientCommand>,
-        receipt: Option<ObservedReceipt>,
+        receipt: Option<SeenRecipientReceipt>,
     },
 }
 
@@ -120,7 +120,7 @@ impl StateImporter {
         self.trust.view().epoch()
     }
 
-    /// The [`StateFromEarlierEpochs::since`] of all exchanges, once everything is inherited. That rests on the history,
+    /// The [`InheritedMailState::since`] of all exchanges, once everything is inherited. That rests on the history,
     /// so it does
     /// not count while this has fewer verdicts than it had then.
     pub fn complete_since(&self) -> Option<Timestamp> {
@@ -129,10 +129,10 @@ impl StateImporter {
     }
 
     /// What an exchange brings that has no token in the history; none if the old members have to be asked.
-    pub(super) fn known(&self, exchange: &ExchangeId) -> Result<Option<StateFromEarlierEpochs>, Error> {
+    pub(super) fn known(&self, exchange: &ExchangeId) -> Result<Option<InheritedMailState>, Error> {
         // In this order: whatever is stored was stored before the completion.
         let since = self.complete_since().or_else(|| self.empty.lock().get(exchange).copied());
-        Ok(self.store.inherited(exchange)?.or(since.map(StateFromEarlierEpochs::nothing)))
+        Ok(self.store.inherited(exchange)?.or(since.map(InheritedMailState::nothing)))
     }
 
     /// Has the token of this exchange in the history afterwards, or else [knows](Self::known) it.
@@ -152,7 +152,7 @@ impl StateImporter {
             Ok::<_, Error>(finding)
         });
         let Finding::Undecided { inherited, evidence, receipt } = judged.await?? else { return Ok(()) };
-        let StateFromEarlierEpochs { since, is_blocked, voted, certificate } = &inherited;
+        let InheritedMailState { since, is_blocked, voted, certificate } = &inherited;
         if !is_blocked && voted.is_none() && certificate.is_none() && receipt.is_none() {
             self.empty.lock().insert(exchange, *since);
             return Ok(());
@@ -232,13 +232,13 @@ impl StateImporter {
                     valid record of its outcome",
             ));
         }
-        let summaries = all.iter().zip(&certificates).map(|(answer, certificate)| MemberMailReport {
+        let summaries = all.iter().zip(&certificates).map(|(answer, certificate)| ReportedMailState {
             certified: certificate.as_ref().and_then(|it| Some((it.epoch()?, it.leaf().round))),
             receipt: answer.receipt_millis.and_then(Timestamp::from_millis),
             is_blocked: answer.is_blocked,
             since: Timestamp::from_millis(answer.since_millis).unwrap_or(Timestamp::MAX),
         });
-        let summaries: Vec<MemberMailReport> = summaries.collect();
+        let summaries: Vec<ReportedMailState> = summaries.collect();
         let combined = combine(&summaries, self.before.quorum().f());
         let certificate = combined.highest.and_then(|place| certificates.get(place)?.clone());
         let own_receipt = own.and_then(|own| summaries.get(own)?.receipt);
@@ -246,17 +246,13 @@ impl StateImporter {
         let receipt = seen.and_then(|seen| Some((seen, self.timely_receipt(exchange, seen, &evidence)?)));
         let certified = certificate.as_ref().and_then(|certificate| named(certificate.leaf()));
         let voted = own.and_then(|own| VotingRound::new(all.get(own)?.voted_round));
-        let inherited = StateFromEarlierEpochs {
-            since: combined.since,
-            is_blocked: combined.is_blocked,
-            voted,
-            certificate,
-        };
+        let inherited =
+            InheritedMailState { since: combined.since, is_blocked: combined.is_blocked, voted, certificate };
         let submitted = certified.into_iter().chain(receipt.map(|(_, demand)| demand.clone()));
         Ok(Finding::Undecided {
             evidence: submitted.filter(|_| !inherited.is_blocked).collect(),
             inherited,
-            receipt: receipt.map(|(seen, demand)| ObservedReceipt {
+            receipt: receipt.map(|(seen, demand)| SeenRecipientReceipt {
                 seen,
                 signed: demand.evidence.clone().map(|nrr| (demand.nro.clone(), nrr)),
             }),
@@ -307,13 +303,15 @@ impl StateImporter {
 }
 
 impl PreviousEpochState for StateImporter {
-    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> Ownership {
+    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> OwningEpochOfOlderMail {
         // The history is read last: a token gets there before the completion.
         match (self.known(exchange), self.history.has(exchange)) {
-            (_, Ok(true)) => Ownership::Earlier,
-            (Ok(Some(known)), Ok(false)) if known.is_blocked || created <= known.since => Ownership::Earlier,
-            (Ok(Some(_)), Ok(false)) => Ownership::Inherited,
-            _ => Ownership::Unknown,
+            (_, Ok(true)) => OwningEpochOfOlderMail::Earlier,
+            (Ok(Some(known)), Ok(false)) if known.is_blocked || created <= known.since => {
+                OwningEpochOfOlderMail::Earlier
+            }
+            (Ok(Some(_)), Ok(false)) => OwningEpochOfOlderMail::Inherited,
+            _ => OwningEpochOfOlderMail::Unknown,
         }
     }
 

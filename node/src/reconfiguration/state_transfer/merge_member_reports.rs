@@ -5,7 +5,7 @@ use fairpost_proto::verdict_leaf::VotingRound;
 
 /// One member's closing, verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MemberMailReport {
+pub struct ReportedMailState {
     /// The epoch and round of its quorum certificate.
     pub certified: Option<(u32, VotingRound)>,
     /// When it first saw a receipt.
@@ -24,7 +24,7 @@ pub struct MergedMailState {
 }
 
 /// A certificate proves itself, so one is enough. All else is somebody's word, and takes more than `faults` members.
-pub fn combine(closings: &[MemberMailReport], faults: usize) -> MergedMailState {
+pub fn combine(closings: &[ReportedMailState], faults: usize) -> MergedMailState {
     let certified = closings.iter().zip(0..).filter_map(|(closing, place)| Some((closing.certified?, place)));
     let mut receipts: Vec<Timestamp> = closings.iter().filter_map(|closing| closing.receipt).collect();
     receipts.sort_unstable();
@@ -47,26 +47,27 @@ mod tests {
     use super::*;
     use crate::testing::after;
 
-    const EMPTY: MemberMailReport =
-        MemberMailReport { certified: None, receipt: None, is_blocked: false, since: Timestamp::EPOCH };
+    const EMPTY: ReportedMailState =
+        ReportedMailState { certified: None, receipt: None, is_blocked: false, since: Timestamp::EPOCH };
 
     #[test]
     fn one_member_blocks_and_backdates_nothing() {
         let false_one =
-            MemberMailReport { receipt: Some(after(1)), is_blocked: true, since: after(99), ..EMPTY };
+            ReportedMailState { receipt: Some(after(1)), is_blocked: true, since: after(99), ..EMPTY };
         let found = combine(&[EMPTY, false_one, EMPTY], 1);
         assert_eq!(
             found,
             MergedMailState { highest: None, receipt: None, is_blocked: false, since: Timestamp::EPOCH }
         );
-        let honest = MemberMailReport { receipt: Some(after(5)), is_blocked: true, since: after(7), ..EMPTY };
+        let honest =
+            ReportedMailState { receipt: Some(after(5)), is_blocked: true, since: after(7), ..EMPTY };
         let found = combine(&[honest, false_one, EMPTY], 1);
         assert_eq!((found.receipt, found.is_blocked, found.since), (Some(after(5)), true, after(7)));
     }
 
     #[test]
     fn a_later_epoch_outranks_a_higher_round() {
-        let certified = |epoch, round| MemberMailReport {
+        let certified = |epoch, round| ReportedMailState {
             certified: Some((epoch, VotingRound::new(round).unwrap())),
             ..EMPTY
         };

@@ -39,7 +39,7 @@ fn has(log: &[u8], landmark: &LedgerPoint) -> bool {
 
 struct Honest {
     log: Log,
-    calls: ResetVotes,
+    calls: LogResetVotes,
 }
 
 struct Cluster<'w> {
@@ -67,7 +67,7 @@ impl Cluster<'_> {
         let honest = &mut self.members[usize::from(member)];
         let common = beginning.landmarks.iter().find(|landmark| has(&honest.log, landmark));
         honest.log.truncate(common.map_or(0, |landmark| usize::try_from(landmark.sequence).unwrap()));
-        honest.calls = ResetVotes::new(Arc::clone(&self.view), member, beginning.era);
+        honest.calls = LogResetVotes::new(Arc::clone(&self.view), member, beginning.era);
     }
 
     /// They call until an era begins; gives how.
@@ -142,7 +142,7 @@ fn from_every_state_all_find_together() {
         for (one, two, three) in threes(&logs) {
             let member = |(log, member): (&Log, u16)| Honest {
                 log: log.clone(),
-                calls: ResetVotes::new(Arc::clone(&view), member, 0),
+                calls: LogResetVotes::new(Arc::clone(&view), member, 0),
             };
             let members = [one, two, three].into_iter().zip(0..).map(member).collect();
             let (view, now) = (Arc::clone(&view), Instant::now());

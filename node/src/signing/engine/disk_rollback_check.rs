@@ -5,7 +5,7 @@ use fairpost_proto::quorum::Quorum;
 use tracing::{error, info, warn};
 
 use super::{DurableWrite, Engine, EngineInputs, OutgoingMessage, SigningDisabled};
-use crate::signing::latest_signatures::{self, NumberedSignature};
+use crate::signing::latest_signatures::{self, SequencedSignedMessage};
 use crate::signing::records::SigningState;
 use crate::signing::{metrics, safety_rules};
 
@@ -88,7 +88,7 @@ impl<F: EngineInputs> Engine<F> {
     /// The number of what a member shows; 0 if this one did not sign it.
     fn number_of(&self, member: u16, bytes: &[u8]) -> u64 {
         let (view, own) = (&self.past.member.view, self.past.member.key());
-        let checked = NumberedSignature::parse(bytes).map_err(latest_signatures::Error::from);
+        let checked = SequencedSignedMessage::parse(bytes).map_err(latest_signatures::Error::from);
         match checked.and_then(|object| object.check(view, own)) {
             Ok(number) => number,
             Err(problem) => {

@@ -12,11 +12,12 @@ use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 
-use crate::ledger::{DecidedMailRecord, DecidedMailStatus, VerdictBlock};
+use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
 use crate::signing::records::{
-    ChosenBallot, ObservedReceipt, QuorumCertificateLocation, StateFromEarlierEpochs, StoredRoundChange,
+    InheritedMailState, PersistedRoundReport, PersistedVoteBatch, QuorumCertificateLocation,
+    SeenRecipientReceipt,
 };
-use crate::signing::safety_rules::{MerkleTreeHead, PriorSignatures, Refusal};
+use crate::signing::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
 use crate::signing::vote_tally::CountedVote;
 
 /// This server signs nothing now, and why.
@@ -26,7 +27,7 @@ pub(crate) struct SigningDisabled(pub(crate) String);
 
 /// What an engine asks of what is around it. Asking changes nothing.
 pub(crate) trait EngineInputs {
-    type Error: From<Refusal> + From<SigningDisabled> + Debug;
+    type Error: From<RefusalToSign> + From<SigningDisabled> + Debug;
 
     /// The number of what this member has signed last.
     fn number(&self) -> Result<u64, Self::Error>;
@@ -37,7 +38,7 @@ pub(crate) trait EngineInputs {
     /// Whether it has chosen a ballot under this sequence, whatever stood there: none if not, else whether it was for any leaf.
     fn chose(&self, sequence: u64) -> Result<Option<bool>, Self::Error>;
     /// The ballot that it chose for just this block.
-    fn chosen(&self, block: &VerdictBlock) -> Result<Option<ChosenBallot>, Self::Error>;
+    fn chosen(&self, block: &AppliedEntryRecord) -> Result<Option<PersistedVoteBatch>, Self::Error>;
     /// What it has signed about an exchange in this round.
     fn signed(&self, exchange: &ExchangeId, round: VotingRound) -> Result<PriorSignatures, Self::Error>;
     /// The exchanges of which it has promised a round.
@@ -47,7 +48,7 @@ pub(crate) trait EngineInputs {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Option<StoredRoundChange>, Self::Error>;
+    ) -> Result<Option<PersistedRoundReport>, Self::Error>;
     /// What it has acknowledged for an exchange and round: the number, and the leaf's hash.
     fn acknowledged(
         &self,
@@ -56,9 +57,9 @@ pub(crate) trait EngineInputs {
     ) -> Result<Option<(u64, Digest)>, Self::Error>;
 
     /// The stored votes on an entry.
-    fn votes(&self, block: &VerdictBlock) -> Result<Vec<CountedVote>, Self::Error>;
+    fn votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Self::Error>;
     /// The votes on this entry that came with the ledger, if that was by a snapshot up to it.
-    fn checkpoint_votes(&self, block: &VerdictBlock) -> Result<Vec<CountedVote>, Self::Error>;
+    fn checkpoint_votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Self::Error>;
     /// The stored acknowledgements of a quorum for an exchange and round.
     fn acknowledgements(
         &self,
@@ -70,9 +71,9 @@ pub(crate) trait EngineInputs {
     /// The certificate of the highest round that another member handed over.
     fn received_bundle(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificate>, Self::Error>;
     /// The block of a branch that was left, or of a certificate, by its [`name`](crate::signing::records::name).
-    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<VerdictBlock>, Self::Error>;
+    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, Self::Error>;
     /// The first receipt that was seen for an exchange.
-    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ObservedReceipt>, Self::Error>;
+    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<SeenRecipientReceipt>, Self::Error>;
     /// Evidence for an exchange beside the ledger's: of branches that were left, and what came with certificates.
     fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Self::Error>;
 
@@ -91,8 +92,8 @@ pub(crate) trait EngineInputs {
     /// By which rules the ledger judges its next entry.
     fn level(&self, view: &View) -> FeatureLevel;
     /// What an entry added.
-    fn block(&self, sequence: u64) -> Result<Option<VerdictBlock>, Self::Error>;
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailStatus>, Self::Error>;
+    fn block(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, Self::Error>;
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<RecordedMailOutcome>, Self::Error>;
     /// An exchange as each of its rounds had it.
     fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<DecidedMailRecord>, Self::Error>;
     /// Whether the members of this epoch decide this exchange, which is in the ledger.
@@ -104,7 +105,7 @@ pub(crate) trait EngineInputs {
     fn is_of_earlier_epoch(&self, _exchange: &ExchangeId) -> Result<bool, Self::Error> {
         Ok(false)
     }
-    fn inherited(&self, _exchange: &ExchangeId) -> Result<Option<StateFromEarlierEpochs>, Self::Error> {
+    fn inherited(&self, _exchange: &ExchangeId) -> Result<Option<InheritedMailState>, Self::Error> {
         Ok(None)
     }
     /// Whether the token for the verdict that stands is here.

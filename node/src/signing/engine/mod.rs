@@ -23,10 +23,10 @@
 //! Those of [`super`], which [`super::simulation`] checks on this code.
 
 mod disk_rollback_check;
-mod fork_detection;
 mod inputs;
+mod log_fork_detection;
+mod new_voting_round;
 mod own_signed_messages;
-mod round_change;
 mod side_effects;
 mod signature_shares;
 mod votes;
@@ -40,18 +40,18 @@ use fairpost_proto::verdict_leaf::VotingRound;
 use super::metrics;
 use super::records::SigningState;
 use super::refusals::SignatureKind;
-use super::safety_rules::Refusal;
+use super::safety_rules::RefusalToSign;
 use super::vote_tally::{ReceivedVote, Tally};
-pub(crate) use fork_detection::PARTED_TIME;
 pub(crate) use inputs::{EngineInputs, SigningDisabled};
+pub(crate) use log_fork_detection::PARTED_TIME;
+pub(crate) use new_voting_round::ROUND_TIME;
 pub(crate) use own_signed_messages::{OwnSignedMessages, SigningIdentity};
-pub(crate) use round_change::ROUND_TIME;
 pub(crate) use side_effects::{DurableWrite, OutgoingMessage, ThrottledLogEvent};
 pub(crate) use votes::{AddVoteResult, BATCH as VOTED_TOGETHER};
 
 /// A contested exchange behind where it was ordered: the sequence of its entry, and how many before it are contested there. So the newest is
 /// the greatest.
-pub type ContestedPosition = (u64, usize, ExchangeId);
+pub type DisputedMailSortKey = (u64, usize, ExchangeId);
 
 /// What the clocks say.
 #[derive(Clone, Copy, Debug)]
@@ -87,11 +87,11 @@ pub(crate) struct Engine<F> {
     /// The last entry that this member had voted on then.
     voted: u64,
     /// Since when this member has promised a round of these exchanges, without a token and without that round in the log.
-    promised: BTreeMap<ContestedPosition, Instant>,
+    promised: BTreeMap<DisputedMailSortKey, Instant>,
     /// The later rounds that came lately, the last of each exchange, and since when they are known here: also where their tallies are forgotten.
     later: HashMap<ExchangeId, (VotingRound, Instant)>,
     /// What the others have signed, as against this ledger.
-    others: fork_detection::ForkDetector,
+    others: log_fork_detection::ForkDetector,
     /// The last entry of whose log a quorum has signed the root, whether or not that is on disk.
     vouched: u64,
     /// The next entry about which others are asked because no quorum has signed the log after it.
@@ -125,7 +125,7 @@ impl<F: EngineInputs> Engine<F> {
             voted: 0,
             promised: BTreeMap::new(),
             later: HashMap::new(),
-            others: fork_detection::ForkDetector::default(),
+            others: log_fork_detection::ForkDetector::default(),
             vouched,
             unvouched: 0,
             writes: VecDeque::new(),
@@ -187,7 +187,13 @@ impl<F: EngineInputs> Engine<F> {
     }
 
     /// Keeps in mind that something was not signed, and why.
-    fn refuse(&mut self, asked: SignatureKind, exchange: &ExchangeId, round: VotingRound, refusal: &Refusal) {
+    fn refuse(
+        &mut self,
+        asked: SignatureKind,
+        exchange: &ExchangeId,
+        round: VotingRound,
+        refusal: &RefusalToSign,
+    ) {
         let (exchange, refusal) = (*exchange, refusal.clone());
         self.messages.push(OutgoingMessage::Refused { asked, exchange, round, refusal });
     }

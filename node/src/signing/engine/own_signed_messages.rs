@@ -13,9 +13,9 @@ use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
 
 use super::EngineInputs;
-use crate::ledger::{DecidedMailRecord, DecidedMailStatus, VerdictBlock};
-use crate::signing::records::{QuorumCertificateLocation, StoredRoundChange, name};
-use crate::signing::safety_rules::Refusal;
+use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
+use crate::signing::records::{PersistedRoundReport, QuorumCertificateLocation, name};
+use crate::signing::safety_rules::RefusalToSign;
 use crate::signing::vote_tally::{self, CountedVote, Tally};
 
 #[derive(Clone)]
@@ -42,7 +42,7 @@ pub(crate) struct OwnSignedMessages<F> {
 }
 
 impl<F: EngineInputs> OwnSignedMessages<F> {
-    pub(crate) fn own_vote(&self, block: &VerdictBlock) -> Result<Option<CountedVote>, F::Error> {
+    pub(crate) fn own_vote(&self, block: &AppliedEntryRecord) -> Result<Option<CountedVote>, F::Error> {
         let Some(chosen) = self.facts.chosen(block)? else { return Ok(None) };
         let view = &self.member.view;
         let payload = Vote {
@@ -78,7 +78,7 @@ impl<F: EngineInputs> OwnSignedMessages<F> {
         round: VotingRound,
     ) -> Result<Option<Cose<RoundChangeStatement>>, F::Error> {
         let Some(stated) = self.facts.stated(exchange, round)? else { return Ok(None) };
-        let StoredRoundChange { number, certificate, receipt, clock } = stated;
+        let PersistedRoundReport { number, certificate, receipt, clock } = stated;
         let (cluster, epoch) = (self.member.view.cluster(), self.member.view.epoch());
         let exchange = *exchange;
         let payload =
@@ -87,7 +87,7 @@ impl<F: EngineInputs> OwnSignedMessages<F> {
     }
 
     /// An entry's tally as it is stored. The own acknowledgements are in it only if this member `may_sign`.
-    pub(crate) fn tally(&self, block: VerdictBlock, may_sign: bool) -> Result<Tally, F::Error> {
+    pub(crate) fn tally(&self, block: AppliedEntryRecord, may_sign: bool) -> Result<Tally, F::Error> {
         let view = &self.member.view;
         let (votes, quorums) = (self.facts.votes(&block)?, self.acknowledgements(&block, may_sign)?);
         let vouchers = self.facts.checkpoint_votes(&block)?;
@@ -102,7 +102,7 @@ impl<F: EngineInputs> OwnSignedMessages<F> {
     }
 
     /// The stored acknowledgements of leaves of this entry: those of a quorum, or the own one.
-    fn acknowledgements(&self, block: &VerdictBlock, may_sign: bool) -> Result<Vec<Quorum>, F::Error> {
+    fn acknowledgements(&self, block: &AppliedEntryRecord, may_sign: bool) -> Result<Vec<Quorum>, F::Error> {
         let mut quorums = Vec::new();
         let later = block.leaves.iter().enumerate().filter(|(_, leaf)| leaf.round > VotingRound::FIRST);
         for (place, leaf) in later {
@@ -121,7 +121,7 @@ impl<F: EngineInputs> OwnSignedMessages<F> {
     /// The stored certificate of an exchange as it stood then.
     pub(crate) fn certificate(
         &self,
-        stood: &DecidedMailStatus,
+        stood: &RecordedMailOutcome,
     ) -> Result<Option<QuorumCertificate>, F::Error> {
         let Some(block) = self.facts.block(stood.sequence)? else { return Ok(None) };
         let votes = self.facts.votes(&block)?;
@@ -154,7 +154,7 @@ impl<F: EngineInputs> OwnSignedMessages<F> {
             None => None,
         };
         // A certificate that can't be shown may not be passed over either.
-        let elsewhere = || Refusal::Elsewhere { round };
+        let elsewhere = || RefusalToSign::Elsewhere { round };
         let block = match block.filter(|block| name(block) == entry) {
             Some(block) => block,
             None => self.facts.left_block(sequence, &entry)?.ok_or_else(elsewhere)?,

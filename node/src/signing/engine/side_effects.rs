@@ -7,11 +7,11 @@ use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 
-use crate::ledger::{DecidedMailStatus, VerdictBlock};
-use crate::signing::records::StoredRoundChange;
+use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
+use crate::signing::records::PersistedRoundReport;
 use crate::signing::refusals::SignatureKind;
-use crate::signing::safety_rules::Refusal;
-use crate::signing::vote_tally::{ReceivedVote, Tally, VerdictBitmap};
+use crate::signing::safety_rules::RefusalToSign;
+use crate::signing::vote_tally::{EntryOutcomeBitmap, ReceivedVote, Tally};
 
 /// What is to be on disk, synced and as a whole, before [`Engine::synced`](super::Engine::synced) is told. What is signed and sent because of it
 /// comes out of that.
@@ -22,15 +22,15 @@ pub(crate) enum DurableWrite {
         /// Of which edition of the ledger the entries are.
         edition: u64,
         /// All entries that were looked at.
-        blocks: Vec<VerdictBlock>,
+        blocks: Vec<AppliedEntryRecord>,
         /// Those on which it votes.
-        choices: Vec<(VerdictBlock, VerdictBitmap)>,
+        choices: Vec<(AppliedEntryRecord, EntryOutcomeBitmap)>,
         /// Receipts that it does not vote for.
         receipts: Vec<(ExchangeId, Timestamp)>,
     },
     /// The votes on these entries, which certify these of their leaves.
     Certificates {
-        tallies: Vec<(Tally, VerdictBitmap)>,
+        tallies: Vec<(Tally, EntryOutcomeBitmap)>,
         /// The last entry of whose log a quorum has signed the root, if that is news.
         vouched: Option<u64>,
     },
@@ -42,12 +42,12 @@ pub(crate) enum DurableWrite {
         leaves: Vec<Leaf>,
     },
     /// The acknowledgements of a quorum, each for an exchange as it stands.
-    Quorums(Vec<(DecidedMailStatus, Vec<Cose<CertificateAcknowledgement>>)>),
+    Quorums(Vec<(RecordedMailOutcome, Vec<Cose<CertificateAcknowledgement>>)>),
     /// A statement, the promise in it, and what opened earlier rounds.
     Statement {
         exchange: ExchangeId,
         round: VotingRound,
-        stated: StoredRoundChange,
+        stated: PersistedRoundReport,
         /// What may be gone with the ledger.
         openings: Vec<NewRoundJustification>,
     },
@@ -86,7 +86,7 @@ pub(crate) enum OutgoingMessage {
     /// To who blames: this member sent something whose signature does not hold.
     Forged { from: u16, what: String, bytes: Vec<u8> },
     /// To operators: something was not signed.
-    Refused { asked: SignatureKind, exchange: ExchangeId, round: VotingRound, refusal: Refusal },
+    Refused { asked: SignatureKind, exchange: ExchangeId, round: VotingRound, refusal: RefusalToSign },
     /// To the log file.
     Report(ThrottledLogEvent),
 }
@@ -94,8 +94,8 @@ pub(crate) enum OutgoingMessage {
 /// What others can bring about again and again, and the log tells of once in a while.
 #[derive(Clone, Debug)]
 pub(crate) enum ThrottledLogEvent {
-    EntryRefused { sequence: u64, refusal: Refusal },
-    LeafRefused { leaf: Leaf, refusal: Refusal },
+    EntryRefused { sequence: u64, refusal: RefusalToSign },
+    LeafRefused { leaf: Leaf, refusal: RefusalToSign },
     Fork { from: u16, signer: KeyId, sequence: u64, ours: Digest, theirs: Digest },
     VoteIgnored { from: u16, signer: KeyId, sequence: u64, problem: String },
     AcknowledgementIgnored { from: u16, signer: KeyId, exchange: ExchangeId, problem: String },

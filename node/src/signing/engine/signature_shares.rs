@@ -10,14 +10,14 @@ use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 
 use super::{Engine, EngineInputs};
-use crate::ledger::{DecidedMailStatus, VerdictBlock};
+use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
 use crate::signing::refusals::SignatureKind;
-use crate::signing::safety_rules::{self, AcknowledgementCount};
+use crate::signing::safety_rules::{self, QuorumCertAckCount};
 use crate::signing::vote_tally::{ReceivedVote, Tally};
 
 impl<F: EngineInputs> Engine<F> {
     /// For which verdict this member may give its share of the token for an exchange that stands so.
-    pub(crate) fn release(&mut self, last: &DecidedMailStatus) -> Result<Verdict, F::Error> {
+    pub(crate) fn release(&mut self, last: &RecordedMailOutcome) -> Result<Verdict, F::Error> {
         self.check_open()?;
         // First the certificate, then the promise: whoever promised after that had the certificate, and stated it.
         let stored =
@@ -56,7 +56,7 @@ impl<F: EngineInputs> Engine<F> {
     ) -> Result<Verdict, F::Error> {
         let (exchange, round) = asked;
         let signed = self.past.facts.signed(&exchange, round)?;
-        let acknowledged = AcknowledgementCount { needed: self.past.member.view.quorum().q(), found };
+        let acknowledged = QuorumCertAckCount { needed: self.past.member.view.quorum().q(), found };
         safety_rules::may_share(&signed, asked, certified, acknowledged).map_err(|refusal| {
             self.refuse(SignatureKind::Share, &exchange, round, &refusal);
             refusal.into()
@@ -64,7 +64,7 @@ impl<F: EngineInputs> Engine<F> {
     }
 
     /// Whether all that a share for this exchange's last round takes is stored here.
-    pub(crate) fn is_releasable(&mut self, last: &DecidedMailStatus) -> Result<bool, F::Error> {
+    pub(crate) fn is_releasable(&mut self, last: &RecordedMailOutcome) -> Result<bool, F::Error> {
         Ok(self.look_up(last, |tally, place| tally.releasable(place).map(drop))?.is_some())
     }
 
@@ -96,19 +96,19 @@ impl<F: EngineInputs> Engine<F> {
         self.tallies.get(&sequence).map(|tally| tally.all_acknowledgements().cloned().collect())
     }
 
-    pub(crate) fn held_tally(&self, block: &VerdictBlock) -> Option<Tally> {
+    pub(crate) fn held_tally(&self, block: &AppliedEntryRecord) -> Option<Tally> {
         self.tallies.get(&block.sequence).filter(|tally| tally.block() == block).cloned()
     }
 
     /// The stored certificate of an exchange as it stood then, if its entry is in memory.
-    pub(crate) fn held_certificate(&self, stood: &DecidedMailStatus) -> Option<Option<QuorumCertificate>> {
+    pub(crate) fn held_certificate(&self, stood: &RecordedMailOutcome) -> Option<Option<QuorumCertificate>> {
         let tally = self.tallies.get(&stood.sequence)?;
         let place = tally.place_of(stood).filter(|place| tally.stored(*place).is_some())?;
         Some(tally.certificate(&self.past.member.view, place))
     }
 
     /// The votes for the leaf by which an exchange stands.
-    pub(crate) fn voted(&mut self, stood: &DecidedMailStatus) -> Result<Vec<VerdictVote>, F::Error> {
+    pub(crate) fn voted(&mut self, stood: &RecordedMailOutcome) -> Result<Vec<VerdictVote>, F::Error> {
         Ok(self.look_up(stood, |tally, place| Some(tally.voted(place)))?.unwrap_or_default())
     }
 }

@@ -12,12 +12,12 @@ use fairpost_proto::vote::Vote;
 use tracing::info;
 
 use super::{DurableWrite, Engine, EngineInputs, OutgoingMessage, ROUND_TIME, ThrottledLogEvent};
-use crate::ledger::{DecidedMailStatus, VerdictBlock};
+use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
 use crate::messages::signer::SignerError;
 use crate::signing::metrics;
 use crate::signing::refusals::SignatureKind;
-use crate::signing::safety_rules::{self, MerkleTreeHead, ObservedMailState, Refusal};
-use crate::signing::vote_tally::{CountedVote, InvalidVoteReason, ReceivedVote, Tally, VerdictBitmap};
+use crate::signing::safety_rules::{self, MailFirstSeenTimes, MerkleTreeHead, RefusalToSign};
+use crate::signing::vote_tally::{CountedVote, EntryOutcomeBitmap, InvalidVoteReason, ReceivedVote, Tally};
 
 /// How many entries' tallies are kept in memory once they are complete; older ones are read from the store.
 const KEPT: usize = 256;
@@ -122,10 +122,10 @@ impl<F: EngineInputs> Engine<F> {
     /// has signed. Receipts among the other leaves go to `receipts`: what it does not vote for, it has seen all the same.
     fn choose(
         &mut self,
-        block: &VerdictBlock,
+        block: &AppliedEntryRecord,
         log: Option<MerkleTreeHead>,
         receipts: &mut Vec<(ExchangeId, Timestamp)>,
-    ) -> Result<Option<VerdictBitmap>, F::Error> {
+    ) -> Result<Option<EntryOutcomeBitmap>, F::Error> {
         if !self.may_sign() {
             return Ok(None);
         }
@@ -138,17 +138,17 @@ impl<F: EngineInputs> Engine<F> {
                 .push(OutgoingMessage::Report(ThrottledLogEvent::EntryRefused { sequence, refusal }));
             return Ok(None);
         }
-        let mut leaves = VerdictBitmap::none(block.leaves.len());
+        let mut leaves = EntryOutcomeBitmap::none(block.leaves.len());
         let entry = self.past.facts.first_seen(block.index);
         for (place, leaf) in block.leaves.iter().enumerate() {
             if !self.past.facts.is_of_this_epoch(&leaf.exchange)? {
-                self.refuse(SignatureKind::Vote, &leaf.exchange, leaf.round, &Refusal::OtherEpoch);
+                self.refuse(SignatureKind::Vote, &leaf.exchange, leaf.round, &RefusalToSign::OtherEpoch);
                 continue;
             }
             let signed = self.past.facts.signed(&leaf.exchange, leaf.round)?;
             let receipt = self.past.facts.receipt(&leaf.exchange)?.map(|receipt| receipt.seen);
             let (seen, skew) =
-                (ObservedMailState { entry, receipt }, self.past.member.view.parameters().skew);
+                (MailFirstSeenTimes { entry, receipt }, self.past.member.view.parameters().skew);
             let inherited = self.past.facts.inherited(&leaf.exchange)?.map_or(Ok(()), |inherited| {
                 safety_rules::may_vote_on_inherited(
                     inherited.certificate.is_some(),
@@ -174,7 +174,11 @@ impl<F: EngineInputs> Engine<F> {
     }
 
     /// The choices on these entries are on disk: has their tallies in memory, and sends the votes.
-    pub(super) fn have_voted(&mut self, edition: u64, blocks: Vec<VerdictBlock>) -> Result<(), F::Error> {
+    pub(super) fn have_voted(
+        &mut self,
+        edition: u64,
+        blocks: Vec<AppliedEntryRecord>,
+    ) -> Result<(), F::Error> {
         let (mut own, mut end) = (Vec::new(), self.known);
         for block in blocks {
             end = end.max(block.sequence);
@@ -225,8 +229,8 @@ impl<F: EngineInputs> Engine<F> {
         let Some(tally) = self.tallies.get_mut(&sequence) else { return Ok(AddVoteResult::Nothing) };
         // Leaves that this entry does not have are another's: the vote may be in another log, where this entry decides less, or more.
         let count = tally.block().leaves.len();
-        let leaves =
-            VerdictBitmap::parse(&received.leaves, count).unwrap_or_else(|| VerdictBitmap::none(count));
+        let leaves = EntryOutcomeBitmap::parse(&received.leaves, count)
+            .unwrap_or_else(|| EntryOutcomeBitmap::none(count));
         let (ours, vote) = (tally.block().log_root, received.vote.clone());
         let (signer, theirs) = (*vote.signer(), vote.payload().log_root);
         let problem = match tally.add(&view, CountedVote { vote: received.vote, leaves }) {
@@ -303,7 +307,7 @@ impl<F: EngineInputs> Engine<F> {
             let certified = tally.unstored(&view).or_else(|| vouches.then(|| tally.certified(&view)))?;
             Some((tally.clone(), certified))
         });
-        let tallies: Vec<(Tally, VerdictBitmap)> = written.collect();
+        let tallies: Vec<(Tally, EntryOutcomeBitmap)> = written.collect();
         self.vouched = self.vouched.max(vouched.unwrap_or_default());
         if !tallies.is_empty() {
             self.writes.push_back(DurableWrite::Certificates { tallies, vouched });
@@ -319,7 +323,10 @@ impl<F: EngineInputs> Engine<F> {
     }
 
     /// These votes are on disk, and with them the certificates of these leaves.
-    pub(super) fn have_certified(&mut self, tallies: Vec<(Tally, VerdictBitmap)>) -> Result<(), F::Error> {
+    pub(super) fn have_certified(
+        &mut self,
+        tallies: Vec<(Tally, EntryOutcomeBitmap)>,
+    ) -> Result<(), F::Error> {
         let mut later = Vec::new();
         for (written, certified) in tallies {
             let sequence = written.block().sequence;
@@ -389,7 +396,7 @@ impl<F: EngineInputs> Engine<F> {
     pub(crate) fn load(
         &mut self,
         edition: u64,
-        block: VerdictBlock,
+        block: AppliedEntryRecord,
     ) -> Result<Option<CountedVote>, F::Error> {
         let own = if self.may_sign() { self.past.own_vote(&block)? } else { None };
         self.refresh();
@@ -437,7 +444,7 @@ impl<F: EngineInputs> Engine<F> {
     /// What `look` finds in the tally of a decided exchange's last round, where its leaf stands. Nothing if the ledger does not have it there any more.
     pub(super) fn look_up<T>(
         &mut self,
-        exchange: &DecidedMailStatus,
+        exchange: &RecordedMailOutcome,
         look: impl Fn(&Tally, usize) -> Option<T>,
     ) -> Result<Option<T>, F::Error> {
         self.load_tally(exchange.sequence)?;

@@ -7,8 +7,8 @@ use fairpost_proto::misconduct::VerdictVote;
 
 use super::*;
 use crate::ledger::LedgerState;
-use crate::signing::round_validation;
 use crate::signing::tests::{Files, Opened, open};
+use crate::signing::voting_round_validation;
 use crate::store::{Database, MemoryBudget};
 use crate::testing::{World, after};
 
@@ -33,7 +33,7 @@ impl Node {
     async fn close(self) {
         self.stop.send_replace(true);
         self.running.await.unwrap().unwrap();
-        assert_eq!(self.blame.flush().await, Err(ShuttingDown));
+        assert_eq!(self.blame.flush().await, Err(ShuttingDownError));
         drop(self.blame);
         self.files.close().await;
     }
@@ -113,7 +113,7 @@ async fn who_orders_an_opening_that_does_not_hold_is_blamed_and_nobody_else() {
     let opening = |round| world.opening(1, &statements(round), &[]);
     let ordered =
         |leader, commands: &[Command]| world.entry(leader, &LedgerState::empty(), after(50), commands);
-    let look = |bytes: &[u8]| round_validation::look(&world.view, &node.blame, bytes);
+    let look = |bytes: &[u8]| voting_round_validation::look(&world.view, &node.blame, bytes);
     let party = Command::from(world.command(1, Verdict::Released));
     // They are not the next rounds, and nothing is to be decided: that only the ledger knows.
     look(&ordered(2, &[Command::Round(opening(2)), party.clone(), Command::Round(opening(9))]));

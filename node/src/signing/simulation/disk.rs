@@ -15,14 +15,14 @@ use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 
 use crate::ledger::tests::Memory;
-use crate::ledger::{DecidedMailRecord, DecidedMailStatus, VerdictBlock};
+use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
 use crate::messages::ReceivedVote;
 use crate::signing::engine::{DurableWrite, EngineInputs, SigningDisabled};
 use crate::signing::records::{
-    ChosenBallot, ObservedReceipt, QuorumCertificateLocation, StoredRoundChange, name,
+    PersistedRoundReport, PersistedVoteBatch, QuorumCertificateLocation, SeenRecipientReceipt, name,
 };
-use crate::signing::safety_rules::{MerkleTreeHead, PriorSignatures, Refusal};
-use crate::signing::vote_tally::{self, CountedVote, VerdictBitmap};
+use crate::signing::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
+use crate::signing::vote_tally::{self, CountedVote, EntryOutcomeBitmap};
 use crate::testing::World;
 
 /// A rule that a run goes without, to see whether that is found.
@@ -99,10 +99,11 @@ impl Logs {
     }
 
     /// The newest entries of both logs, with all of their leaves.
-    pub(super) fn everything(&self) -> Vec<(VerdictBlock, VerdictBitmap)> {
+    pub(super) fn everything(&self) -> Vec<(AppliedEntryRecord, EntryOutcomeBitmap)> {
         let inner = self.0.borrow();
         let blocks = inner.logs.iter().flat_map(|log| log.ledger.blocks.iter().rev().take(NEWEST));
-        let all = |block: &VerdictBlock| VerdictBitmap::of(block.leaves.len(), 0..block.leaves.len());
+        let all =
+            |block: &AppliedEntryRecord| EntryOutcomeBitmap::of(block.leaves.len(), 0..block.leaves.len());
         blocks.map(|block| (block.clone(), all(block))).collect()
     }
 
@@ -112,7 +113,7 @@ impl Logs {
         let (author, _) = inner.world.view.member_by_key(*received.vote.signer()).unwrap();
         let blocks = inner.logs.iter().filter_map(|log| log.ledger.blocks.get(vote.sequence as usize - 1));
         let leaves = blocks.filter_map(|block| {
-            let leaves = VerdictBitmap::parse(&received.leaves, block.leaves.len())?;
+            let leaves = EntryOutcomeBitmap::parse(&received.leaves, block.leaves.len())?;
             let is_meant = block.log_root == vote.log_root && vote_tally::root(block, &leaves) == vote.ballot;
             is_meant.then(|| chosen(block, &leaves).copied().collect())
         });
@@ -125,7 +126,7 @@ impl Logs {
     }
 }
 
-fn chosen<'b>(block: &'b VerdictBlock, leaves: &VerdictBitmap) -> impl Iterator<Item = &'b Leaf> {
+fn chosen<'b>(block: &'b AppliedEntryRecord, leaves: &EntryOutcomeBitmap) -> impl Iterator<Item = &'b Leaf> {
     (0..).zip(&block.leaves).filter(|(place, _)| leaves.contains(*place)).map(|(_, leaf)| leaf)
 }
 
@@ -136,15 +137,15 @@ pub(super) struct Disk {
     log: Option<MerkleTreeHead>,
     voted: HashMap<(ExchangeId, VotingRound), Digest>,
     /// By sequence: number, leaves, ballot and log.
-    ballots: BTreeMap<u64, (u64, VerdictBitmap, Digest, Digest)>,
+    ballots: BTreeMap<u64, (u64, EntryOutcomeBitmap, Digest, Digest)>,
     votes: HashMap<(u64, Digest), Vec<CountedVote>>,
     held: BTreeMap<(ExchangeId, VotingRound), QuorumCertificateLocation>,
-    blocks: HashMap<(u64, Digest), VerdictBlock>,
+    blocks: HashMap<(u64, Digest), AppliedEntryRecord>,
     promised: BTreeMap<ExchangeId, VotingRound>,
-    stated: HashMap<(ExchangeId, VotingRound), StoredRoundChange>,
+    stated: HashMap<(ExchangeId, VotingRound), PersistedRoundReport>,
     acknowledged: HashMap<(ExchangeId, VotingRound), (u64, Digest)>,
     quorums: HashMap<(ExchangeId, VotingRound), Vec<Cose<CertificateAcknowledgement>>>,
-    receipts: HashMap<ExchangeId, ObservedReceipt>,
+    receipts: HashMap<ExchangeId, SeenRecipientReceipt>,
     newest: HashMap<KeyId, (u64, Vec<u8>)>,
     vouched: u64,
     tokens: BTreeSet<(ExchangeId, Verdict)>,
@@ -159,7 +160,7 @@ impl Disk {
         match write {
             DurableWrite::Ballots { choices, receipts, .. } => {
                 for (exchange, seen) in receipts {
-                    let receipt = ObservedReceipt { seen: *seen, signed: None };
+                    let receipt = SeenRecipientReceipt { seen: *seen, signed: None };
                     self.receipts.entry(*exchange).or_insert(receipt);
                 }
                 for (block, leaves) in choices {
@@ -206,8 +207,10 @@ impl Disk {
             DurableWrite::Statement { exchange, round, stated, .. } => {
                 self.number += 1;
                 self.promised.insert(*exchange, *round);
-                self.stated
-                    .insert((*exchange, *round), StoredRoundChange { number: self.number, ..stated.clone() });
+                self.stated.insert(
+                    (*exchange, *round),
+                    PersistedRoundReport { number: self.number, ..stated.clone() },
+                );
             }
             DurableWrite::RolledBack { own, found } => self.rolled_back = Some((*own, *found)),
         }
@@ -231,7 +234,7 @@ impl Disk {
         self.newest.get(member).map_or(0, |(number, _)| *number)
     }
 
-    pub(super) fn see_receipt(&mut self, exchange: &ExchangeId, receipt: ObservedReceipt) {
+    pub(super) fn see_receipt(&mut self, exchange: &ExchangeId, receipt: SeenRecipientReceipt) {
         self.receipts.entry(*exchange).or_insert(receipt);
     }
 
@@ -336,7 +339,7 @@ impl Place {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Problem {
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] RefusalToSign),
     #[error(transparent)]
     Closed(#[from] SigningDisabled),
 }
@@ -365,11 +368,11 @@ impl EngineInputs for Place {
         Ok(chose.filter(|_| !self.is(Mutant::Votes)))
     }
 
-    fn chosen(&self, block: &VerdictBlock) -> Result<Option<ChosenBallot>, Problem> {
+    fn chosen(&self, block: &AppliedEntryRecord) -> Result<Option<PersistedVoteBatch>, Problem> {
         let held = self.disk(|disk| disk.ballots.get(&block.sequence).cloned());
         Ok(held.and_then(|(number, leaves, ballot, log)| {
             (leaves.as_bytes().len() == block.leaves.len().div_ceil(8)).then_some(())?;
-            ChosenBallot::of(block, number, leaves, ballot, Some(log))
+            PersistedVoteBatch::of(block, number, leaves, ballot, Some(log))
         }))
     }
 
@@ -395,7 +398,7 @@ impl EngineInputs for Place {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Option<StoredRoundChange>, Problem> {
+    ) -> Result<Option<PersistedRoundReport>, Problem> {
         Ok(self.disk(|disk| disk.stated.get(&(*exchange, round)).cloned()))
     }
 
@@ -407,11 +410,11 @@ impl EngineInputs for Place {
         Ok(self.disk(|disk| disk.acknowledged.get(&(*exchange, round)).copied()))
     }
 
-    fn votes(&self, block: &VerdictBlock) -> Result<Vec<CountedVote>, Problem> {
+    fn votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Problem> {
         Ok(self.disk(|disk| disk.votes.get(&(block.sequence, name(block))).cloned().unwrap_or_default()))
     }
 
-    fn checkpoint_votes(&self, _: &VerdictBlock) -> Result<Vec<CountedVote>, Problem> {
+    fn checkpoint_votes(&self, _: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Problem> {
         Ok(Vec::new())
     }
 
@@ -435,11 +438,11 @@ impl EngineInputs for Place {
         Ok(None)
     }
 
-    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<VerdictBlock>, Problem> {
+    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, Problem> {
         Ok(self.disk(|disk| disk.blocks.get(&(sequence, *entry)).cloned()))
     }
 
-    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ObservedReceipt>, Problem> {
+    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<SeenRecipientReceipt>, Problem> {
         let receipt = self.disk(|disk| disk.receipts.get(exchange).cloned());
         Ok(receipt.filter(|_| !self.is(Mutant::Receipts)))
     }
@@ -484,7 +487,7 @@ impl EngineInputs for Place {
         0
     }
 
-    fn block(&self, sequence: u64) -> Result<Option<VerdictBlock>, Problem> {
+    fn block(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, Problem> {
         let place = sequence.checked_sub(1).map(|place| place as usize);
         Ok(self.read(|log, applied| {
             let block = log.ledger.blocks.get(place?)?;
@@ -492,8 +495,8 @@ impl EngineInputs for Place {
         }))
     }
 
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailStatus>, Problem> {
-        Ok(self.rounds(exchange)?.last().map(DecidedMailStatus::from))
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<RecordedMailOutcome>, Problem> {
+        Ok(self.rounds(exchange)?.last().map(RecordedMailOutcome::from))
     }
 
     fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<DecidedMailRecord>, Problem> {

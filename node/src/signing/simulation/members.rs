@@ -17,7 +17,7 @@ use crate::signing::engine::{
     AddVoteResult, ClockReading, DurableWrite, Engine, EngineInputs as _, OutgoingMessage, OwnSignedMessages,
     SigningIdentity,
 };
-use crate::signing::records::{ObservedReceipt, SigningState};
+use crate::signing::records::{SeenRecipientReceipt, SigningState};
 use crate::testing::{World, after};
 
 /// How many tallies may be incomplete.
@@ -406,7 +406,7 @@ impl Honest {
 
     pub(super) fn see_receipt(&self, clock: u64, exchange: &ExchangeId, demand: &ClientCommand) {
         let signed = demand.evidence.clone().map(|nrr| (demand.nro.clone(), nrr));
-        let receipt = ObservedReceipt { seen: self.now(clock).clock, signed };
+        let receipt = SeenRecipientReceipt { seen: self.now(clock).clock, signed };
         self.place.disk(|disk| disk.see_receipt(exchange, receipt));
     }
 

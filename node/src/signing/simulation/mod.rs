@@ -35,8 +35,8 @@ use rand_chacha::ChaCha8Rng;
 
 use self::disk::{Logs, Mutant};
 use self::members::{Honest, Parcel, Post};
-use super::voting_rounds::{self, CollectedRoundChanges};
-use crate::messages::RoundChangeReply;
+use super::voting_rounds::{self, CollectedRoundReports};
+use crate::messages::NewVotingRoundReply;
 use crate::testing::{LIFETIME, World, after};
 
 const MEMBERS: usize = 4;
@@ -233,13 +233,13 @@ impl<'s> Run<'s> {
         let Some(last) = self.logs.last(log, &exchange) else { return };
         let next = last.next().unwrap();
         let world = Arc::clone(&self.stage.world);
-        let (mut collected, clock) = (CollectedRoundChanges::default(), self.clock);
+        let (mut collected, clock) = (CollectedRoundReports::default(), self.clock);
         for member in asked {
             let answer = if self.lies(*member) {
                 let receipt = self.random.gen_bool(0.5).then(|| after(1));
                 let lie =
                     world.statement(*member, (number, next.get()), self.time(), |lie| lie.receipt = receipt);
-                RoundChangeReply { statement: lie, evidence: Vec::new() }
+                NewVotingRoundReply { statement: lie, evidence: Vec::new() }
             } else {
                 let crash = self.random.gen_bool(crashes).then(|| self.random.gen_range(0..2));
                 let stated = self.members[*member].state(clock, &exchange, next, crash, &mut self.post);
@@ -247,7 +247,7 @@ impl<'s> Run<'s> {
                 self.post.record_statement(*member, &statement);
                 let collects = asked.iter().find(|other| *other != member && !self.lies(**other));
                 collects.iter().for_each(|other| self.members[**other].note(*member, &statement));
-                RoundChangeReply { statement, evidence: self.members[*member].evidence(&exchange) }
+                NewVotingRoundReply { statement, evidence: self.members[*member].evidence(&exchange) }
             };
             collected.add(&world.view, exchange, next, answer).unwrap();
         }

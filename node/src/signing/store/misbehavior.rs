@@ -10,7 +10,7 @@ use crate::store::{Durability, Order, WriteOps};
 const CLEARED: u8 = 0xff;
 
 /// A value of the column, or that there is none any more.
-pub(in crate::signing) enum Change<'a> {
+pub(in crate::signing) enum MisbehaviorRecordUpdate<'a> {
     /// What a member is blamed for.
     Put(&'a Record),
     /// A member is not blamed for this any more.
@@ -46,15 +46,20 @@ impl Store {
     }
 
     /// Makes these changes, synced and as a whole.
-    pub(in crate::signing) async fn blame(&self, changes: &[Change<'_>]) -> Result<(), Error> {
+    pub(in crate::signing) async fn blame(
+        &self,
+        changes: &[MisbehaviorRecordUpdate<'_>],
+    ) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for change in changes {
             match change {
-                Change::Put(record) => {
+                MisbehaviorRecordUpdate::Put(record) => {
                     ops.put(BLAMED, key(&record.member, record.kind.code()), record.to_bytes())
                 }
-                Change::Remove(member, kind) => ops.delete(BLAMED, key(member, kind.code())),
-                Change::Cleared(member, cleared) => ops.put(BLAMED, key(member, CLEARED), cleared.to_bytes()),
+                MisbehaviorRecordUpdate::Remove(member, kind) => ops.delete(BLAMED, key(member, kind.code())),
+                MisbehaviorRecordUpdate::Cleared(member, cleared) => {
+                    ops.put(BLAMED, key(member, CLEARED), cleared.to_bytes())
+                }
             };
         }
         Ok(self.writer.write(ops, Durability::Synced).await?)

@@ -9,10 +9,10 @@ use fairpost_proto::vote::QuorumCertificate;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::truncated_forks::{left_key, write_demand};
-use super::{Error, HANDED, HELD, LEFT, META, ObservedReceipt, RECEIPTS, Store, VOTED, put_receipt};
+use super::truncated_log_forks::{left_key, write_demand};
+use super::{Error, HANDED, HELD, LEFT, META, RECEIPTS, SeenRecipientReceipt, Store, VOTED, put_receipt};
 use crate::ledger::read_time;
-use crate::signing::records::StateFromEarlierEpochs;
+use crate::signing::records::InheritedMailState;
 use crate::store::{Durability, IdPage, WriteOps};
 
 /// Before an exchange's id. A column of its own would keep released versions from opening the store.
@@ -21,7 +21,7 @@ const COMPLETE: &[u8] = b"closings complete";
 
 /// Inherited exchanges whose evidence is yet to be submitted.
 #[derive(Default)]
-pub(super) struct PendingImports {
+pub(super) struct MailsAwaitingResubmission {
     exchanges: Mutex<Vec<ExchangeId>>,
     arrived: Notify,
 }
@@ -56,7 +56,7 @@ impl Store {
         Ok(self.database.exchange_ids(column, prefix, from)?)
     }
 
-    pub fn inherited(&self, exchange: &ExchangeId) -> Result<Option<StateFromEarlierEpochs>, Error> {
+    pub fn inherited(&self, exchange: &ExchangeId) -> Result<Option<InheritedMailState>, Error> {
         let Some(bytes) = self.database.get(META, key(exchange))? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         reader.array_of("a mail imported from the previous cluster configuration", 4, "4")?;
@@ -65,7 +65,7 @@ impl Store {
         let certificate = reader.bytes_or_null()?.map(QuorumCertificate::parse).transpose();
         let certificate = certificate.map_err(|error| Error::Damaged(error.to_string()))?;
         reader.finish()?;
-        Ok(Some(StateFromEarlierEpochs { since, is_blocked, voted, certificate }))
+        Ok(Some(InheritedMailState { since, is_blocked, voted, certificate }))
     }
 
     /// Writes, synced and as a whole, what an exchange brings from earlier epochs. Its evidence is submitted like
@@ -73,11 +73,11 @@ impl Store {
     pub async fn inherit(
         &self,
         exchange: &ExchangeId,
-        inherited: &StateFromEarlierEpochs,
+        inherited: &InheritedMailState,
         evidence: &[ClientCommand],
-        receipt: Option<ObservedReceipt>,
+        receipt: Option<SeenRecipientReceipt>,
     ) -> Result<(), Error> {
-        let (StateFromEarlierEpochs { since, is_blocked, voted, certificate }, mut ops) =
+        let (InheritedMailState { since, is_blocked, voted, certificate }, mut ops) =
             (inherited, WriteOps::new());
         let mut writer = Writer::new();
         writer.array(4).uint(since.millis()).uint(u64::from(*is_blocked));

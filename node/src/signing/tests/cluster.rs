@@ -19,16 +19,16 @@ use tokio::sync::RwLock;
 use super::*;
 use crate::consensus::state_machine_trait::{CommittedEntry, ReplicatedStateMachine as _};
 use crate::ledger::LedgerState;
-use crate::members::{CallFuture, NoMembers};
+use crate::members::{CallFuture, NoOpMembers};
 use crate::messages::{
-    PartialOrFullSignature, QuorumCertificateBundle, ReceivedVote, ReplicatedVerdictSignature,
-    RoundChangeReply, ShareReply, ShareRequestError,
+    NewVotingRoundReply, PartialOrFullSignature, QuorumCertificateBundle, ReceivedVote,
+    ReplicatedVerdictSignature, SignatureShareReply, SignatureShareRequestError,
 };
-use crate::signing::collect_shares::{self, SignatureShareCollector};
-use crate::signing::combine_shares;
+use crate::signing::collect_signature_shares::{self, SignatureShareCollector};
+use crate::signing::combine_signature_shares;
 use crate::signing::verdict_signature_replication::{Handle as Copies, Service as Copying};
-use crate::signing::voting_rounds::{self, LeaderAccess};
-use crate::state_machine::LedgerMachine;
+use crate::signing::voting_rounds::{self, RaftLeaderInterface};
+use crate::state_machine::LedgerStateMachine;
 
 pub(super) const MEMBERS: usize = 4;
 
@@ -64,7 +64,7 @@ pub(super) struct Net {
     pub(super) asked: Mutex<Vec<(u16, u16, Instant)>>,
     pub(super) asked_to_state: Mutex<Vec<(u16, u16, Instant)>>,
     /// The members' machines, and when each entry was first seen by those that are not late.
-    pub(super) machines: Mutex<Vec<(LedgerMachine, Ledger)>>,
+    pub(super) machines: Mutex<Vec<(LedgerStateMachine, Ledger)>>,
     pub(super) seen: Mutex<Vec<Timestamp>>,
     pub(super) ordering: tokio::sync::Mutex<Option<LedgerState>>,
     /// What calls for statements hold that a hasty member has under way.
@@ -109,7 +109,7 @@ impl Net {
 }
 
 /// A member's log has this entry.
-pub(super) async fn commit(machine: &LedgerMachine, index: u64, entry: Bytes) -> Bytes {
+pub(super) async fn commit(machine: &LedgerStateMachine, index: u64, entry: Bytes) -> Bytes {
     let position = Bytes::copy_from_slice(&index.to_be_bytes());
     let committed = CommittedEntry { index, proposal: Some(entry), position, membership: None };
     machine.apply(vec![committed]).await.unwrap().remove(0)
@@ -163,9 +163,9 @@ impl Link {
         &self,
         member: u16,
         exchange: ExchangeId,
-    ) -> Option<Result<PartialOrFullSignature, ShareRequestError>> {
+    ) -> Option<Result<PartialOrFullSignature, SignatureShareRequestError>> {
         if self.net.has(Fault::Garbage, member) {
-            return Some(Err(ShareRequestError::Malformed {
+            return Some(Err(SignatureShareRequestError::Malformed {
                 bytes: vec![7; 96],
                 problem: "not a point".into(),
             }));
@@ -219,7 +219,7 @@ impl Members for Link {
         member: u16,
         exchange: ExchangeId,
         round: VotingRound,
-    ) -> CallFuture<RoundChangeReply> {
+    ) -> CallFuture<NewVotingRoundReply> {
         self.net.asked_to_state.lock().push((self.own, member, Instant::now()));
         let (handle, net, world) = (self.handle(member), Arc::clone(&self.net), Arc::clone(&self.world));
         let hasty = net.has(Fault::Hasty, self.own);
@@ -236,11 +236,11 @@ impl Members for Link {
                 let (said, signer) = (statement.payload().clone(), *statement.signer());
                 statement = Signed::sign(said, signer, &world.identities[own]);
             }
-            Ok(RoundChangeReply { statement, evidence: handle.evidence(&exchange).unwrap() })
+            Ok(NewVotingRoundReply { statement, evidence: handle.evidence(&exchange).unwrap() })
         })
     }
 
-    fn share(&self, member: u16, exchange: ExchangeId) -> BoxFuture<'static, ShareReply> {
+    fn share(&self, member: u16, exchange: ExchangeId) -> BoxFuture<'static, SignatureShareReply> {
         self.net.asked.lock().push((self.own, member, Instant::now()));
         let (handle, lie) = (self.handle(member), self.lie(member, exchange));
         let apart = self.net.has(Fault::Apart, member);
@@ -258,7 +258,7 @@ impl Members for Link {
                 ));
             }
             if apart {
-                return Err(ShareRequestError::Nothing);
+                return Err(SignatureShareRequestError::Nothing);
             }
             let decided = handle.certified(&exchange).await.map_err(|error| none(&error))?;
             let (verdict, share) = handle.share(&decided).map_err(|error| none(&error))?;
@@ -266,7 +266,11 @@ impl Members for Link {
         })
     }
 
-    fn hand_over(&self, member: u16, handed: QuorumCertificateBundle) -> BoxFuture<'static, ShareReply> {
+    fn hand_over(
+        &self,
+        member: u16,
+        handed: QuorumCertificateBundle,
+    ) -> BoxFuture<'static, SignatureShareReply> {
         let exchange = handed.leaf().exchange;
         let (handle, lie) = (self.handle(member), self.lie(member, exchange));
         Box::pin(async move {
@@ -292,11 +296,11 @@ impl Members for Link {
     }
 }
 
-fn none(error: &dyn std::fmt::Display) -> ShareRequestError {
-    ShareRequestError::None(error.to_string())
+fn none(error: &dyn std::fmt::Display) -> SignatureShareRequestError {
+    SignatureShareRequestError::None(error.to_string())
 }
 
-impl LeaderAccess for Link {
+impl RaftLeaderInterface for Link {
     fn leads(&self) -> bool {
         self.own == 0
     }
@@ -410,7 +414,7 @@ impl Cluster {
         &self,
         member: usize,
         exchange: &ExchangeId,
-    ) -> Result<Verdict, collect_shares::Error> {
+    ) -> Result<Verdict, collect_signature_shares::Error> {
         let token = tokio::time::timeout(WAIT, self.members[member].collector.token(exchange));
         let (exchange, token) = token.await.expect("a token in time")?;
         let token = Token::parse(&token.to_bytes()).unwrap();
@@ -425,7 +429,9 @@ impl Cluster {
         let settled = async {
             loop {
                 match self.token(member, exchange).await {
-                    Err(collect_shares::Error::TooFew { .. }) => self.members[0].stuck.stuck(*exchange),
+                    Err(collect_signature_shares::Error::TooFew { .. }) => {
+                        self.members[0].stuck.stuck(*exchange)
+                    }
                     token => return token.unwrap(),
                 }
                 tokio::time::sleep(Duration::from_millis(20)).await;
@@ -457,19 +463,20 @@ async fn member(
     let ledger = world.ledger(folder.path());
     let Opened { store, share, state, .. } = open(folder.path(), world, index).await;
     let link = || Arc::new(Link { net: Arc::clone(net), world: Arc::clone(world), own });
-    let machine = LedgerMachine::new(Arc::clone(&view), ledger.clone(), Arc::new(NoMembers));
+    let machine = LedgerStateMachine::new(Arc::clone(&view), ledger.clone(), Arc::new(NoOpMembers));
     let (leave, back) = watch::channel(None);
     let around =
         (Arc::new(Sight { net: Arc::clone(net), own }) as Arc<dyn RaftLogAccess>, link() as Arc<dyn Members>);
     let (actor, witness, blaming) =
         witness(world, index, (store.clone(), share, state), &ledger, around, |options| {
-            options.signs = ForkSignals::new(net.contradicted.subscribe(), machine.highest_conflict());
+            options.signs =
+                LogDivergenceSignals::new(net.contradicted.subscribe(), machine.highest_conflict());
             options.back = leave;
             change(options);
         });
     tokio::spawn(blaming.run(stop.clone()));
     tokio::spawn(actor.run(stop));
-    let (combining, combiner) = combine_shares::Service::new(Arc::clone(&view));
+    let (combining, combiner) = combine_signature_shares::Service::new(Arc::clone(&view));
     tokio::spawn(combining.run());
     let (copying, copies) =
         Copying::new(Arc::clone(&view), own, ledger.clone(), witness.blame().clone(), link());

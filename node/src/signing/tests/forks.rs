@@ -8,9 +8,9 @@ use super::cluster::{Cluster, Fault, MEMBERS, Member, commit};
 use super::*;
 use crate::api::peer;
 use crate::consensus::state_machine_trait::{AppliedPosition, SnapshotRecords, SnapshotStager as _};
-use crate::ledger::{DecidedMails as _, LedgerState};
-use crate::signing::collect_shares;
-use crate::signing::store::{ObservedReceipt, TruncatedEntry};
+use crate::ledger::{LedgerState, MailOutcomeLookup as _};
+use crate::signing::collect_signature_shares;
+use crate::signing::store::{SeenRecipientReceipt, TruncatedEntry};
 
 impl Cluster {
     /// These members' logs get an entry of their own with this command, in one place of the log: each group its own.
@@ -226,7 +226,7 @@ async fn what_was_in_a_branch_that_was_left_is_still_there() {
     });
     let number = store.number().unwrap();
     // It had heard of the receipt alone, and later.
-    store.put_receipt(&exchange, &ObservedReceipt { seen: after(15), signed: None }).await.unwrap();
+    store.put_receipt(&exchange, &SeenRecipientReceipt { seen: after(15), signed: None }).await.unwrap();
     store.leave(&left).await.unwrap();
     store.count_left().await.unwrap();
     ledger.undo(0, Bytes::from_static(b"position")).await.unwrap();
@@ -319,7 +319,10 @@ async fn who_has_another_log_gives_its_share_on_a_certificate_that_is_handed_ove
         );
         assert!(witness.evidence(&exchange).unwrap().contains(&cluster.world.command(1, Verdict::Released)));
         if promised {
-            assert!(matches!(made, Err(collect_shares::Error::TooFew { needed: 3, found: 2 })), "{made:?}");
+            assert!(
+                matches!(made, Err(collect_signature_shares::Error::TooFew { needed: 3, found: 2 })),
+                "{made:?}"
+            );
             continue;
         }
         assert_eq!(made.unwrap(), Verdict::Released);

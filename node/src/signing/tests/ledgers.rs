@@ -14,13 +14,14 @@ use crate::consensus::state_machine_trait::{AppliedPosition, SnapshotRecords, Sn
 use crate::ledger::UnverifiedSnapshotPosition;
 use crate::ledger::tests::Memory as LedgerMemory;
 use crate::ledger::{
-    self, DecidedMailRecord, DecidedMails as _, LedgerRebuilder, LedgerState, MerkleRootAtEntry, VerdictBlock,
+    self, AppliedEntryRecord, DecidedMailRecord, LedgerRebuilder, LedgerState, MailOutcomeLookup as _,
+    MerkleRootAtEntry,
 };
 use crate::messages::ReceivedVote;
 use crate::signing::checkpoint;
 use crate::signing::store::TruncatedEntry;
-use crate::signing::vote_tally::{Tally, VerdictBitmap};
-use crate::state_machine::LedgerMachine;
+use crate::signing::vote_tally::{EntryOutcomeBitmap, Tally};
+use crate::state_machine::LedgerStateMachine;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_shows_that_the_log_is_vouched_for_is_there_after_a_restart() {
@@ -34,7 +35,7 @@ async fn what_shows_that_the_log_is_vouched_for_is_there_after_a_restart() {
     service.certify(touched).await.unwrap();
     assert_eq!(node.witness.checkpoint(), 2);
     // What a member signs later takes nothing from that.
-    let longer = VerdictBlock { log_size: block.log_size + 1, ..block.clone() };
+    let longer = AppliedEntryRecord { log_size: block.log_size + 1, ..block.clone() };
     let touched = service.count(vec![(3, counted(&world, &longer, 3, 2))]).unwrap();
     assert_eq!(touched, BTreeSet::from([2]), "it counts");
     assert_eq!(signers(&world, &block, &node.witness.votes(2).unwrap()), BTreeSet::from([1, 2, 3]));
@@ -44,7 +45,7 @@ async fn what_shows_that_the_log_is_vouched_for_is_there_after_a_restart() {
 }
 
 /// Who has signed just the log that ends in this block, as these votes show.
-fn signers(world: &World, block: &VerdictBlock, votes: &[ReceivedVote]) -> BTreeSet<u16> {
+fn signers(world: &World, block: &AppliedEntryRecord, votes: &[ReceivedVote]) -> BTreeSet<u16> {
     checkpoint::signers(&world.view, &MerkleRootAtEntry::from(block), votes)
 }
 
@@ -54,8 +55,8 @@ async fn who_signs_a_longer_log_as_well_takes_nothing_from_what_vouches_for_this
     let block = node.order(&world, 1).await;
     let exchange = block.leaves[0].exchange;
     // Member 3 votes for nothing first. Its second vote is the last that the leaf lacks, so that all are written anew.
-    let nothing = VerdictBlock { leaves: Vec::new(), ..block.clone() };
-    let longer = VerdictBlock { log_size: block.log_size + 1, ..block.clone() };
+    let nothing = AppliedEntryRecord { leaves: Vec::new(), ..block.clone() };
+    let longer = AppliedEntryRecord { log_size: block.log_size + 1, ..block.clone() };
     let first = vec![
         (1, counted(&world, &block, 1, 1)),
         (2, counted(&world, &block, 2, 1)),
@@ -113,7 +114,7 @@ async fn who_has_taken_a_snapshot_can_show_that_the_log_is_vouched_for() {
     let position = [0, 0, block.index].map(u64::to_be_bytes).concat();
     let applied = AppliedPosition { position: Some(Bytes::from(position)), membership: None };
     let (view, vouchers) = (Arc::new(world.view.clone()), Arc::new(All(votes.to_vec())));
-    let machine = LedgerMachine::new(view, node.ledger.clone(), vouchers);
+    let machine = LedgerStateMachine::new(view, node.ledger.clone(), vouchers);
     machine.stage(applied, records).await.unwrap().install().await.unwrap();
 
     assert_eq!((node.ledger.taken(), node.ledger.state().sequence), (1, 1));
@@ -166,7 +167,7 @@ async fn no_share_rests_on_what_stood_in_the_same_place_of_another_ledger() {
     let stands = node.ledger.standing(&exchange).unwrap().unwrap();
     assert_eq!((stands.sequence, stands.place), (2, 0));
     let share = node.witness.share(&stands);
-    assert!(matches!(share, Err(Error::Refused(Refusal::NotCertified))), "{share:?}");
+    assert!(matches!(share, Err(Error::Refused(RefusalToSign::NotCertified))), "{share:?}");
     assert!(!node.witness.is_certified(&exchange).unwrap());
     let decided = node.ledger.exchange(&exchange).unwrap().unwrap();
     assert!(node.witness.certificate(&decided).unwrap().is_none());
@@ -292,7 +293,7 @@ async fn who_waits_is_woken_by_an_entry_that_comes_again_with_its_certificate_he
 }
 
 /// Has an exchange certified in a ledger that is lost then; gives its entry.
-async fn certify_and_lose(folder: &Path, world: &World) -> VerdictBlock {
+async fn certify_and_lose(folder: &Path, world: &World) -> AppliedEntryRecord {
     let (node, mut service) = Node::idle(folder, world).await;
     let block = node.order(world, 1).await;
     let touched = service.count(all(world, &block)).unwrap();
@@ -315,7 +316,7 @@ async fn a_certificate_is_stated_although_the_ledger_that_had_it_is_lost() {
     let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
     let block = certify_and_lose(folder.path(), &world).await;
     // In a branch the same log ended with an entry that decided nothing.
-    let empty = VerdictBlock { leaves: Vec::new(), ..block.clone() };
+    let empty = AppliedEntryRecord { leaves: Vec::new(), ..block.clone() };
     let left = TruncatedEntry {
         block: empty,
         seen: after(10),
@@ -340,14 +341,14 @@ async fn a_certificate_that_the_ledger_does_not_have_is_not_passed_over_in_a_sta
         for (number, verdict) in [(2, Verdict::Refused), (1, Verdict::Withdrawn)].into_iter().skip(skipped) {
             other.order(&world, after(11), &[world.command(number, verdict)]);
         }
-        let certified = (Tally::new(other.blocks.last().unwrap().clone()), VerdictBitmap::of(1, [0]));
+        let certified = (Tally::new(other.blocks.last().unwrap().clone()), EntryOutcomeBitmap::of(1, [0]));
         let put = async |store: &Store| store.put_certificates(&[certified]).await.unwrap();
         with_store(folder.path(), &world, put).await;
 
         let node = Node::signing(folder.path(), &world).await;
         let exchange = node.order(&world, 1).await.leaves[0].exchange;
         let stated = node.witness.statement(&exchange, round(2)).await;
-        let elsewhere = Refusal::Elsewhere { round: VotingRound::FIRST };
+        let elsewhere = RefusalToSign::Elsewhere { round: VotingRound::FIRST };
         assert!(matches!(&stated, Err(Error::Refused(refusal)) if *refusal == elsewhere), "{stated:?}");
         node.close().await;
     }

@@ -22,10 +22,10 @@ use fairpost_proto::voting_round::RoundChangeStatement;
 use tokio::sync::watch;
 
 use super::actor::{Actor, Options};
-use super::safety_rules::Refusal;
+use super::safety_rules::RefusalToSign;
 use super::store::{SigningState, Store};
-use super::{Error, ForkSignals, Handle, RaftLogAccess, misbehavior};
-use crate::keys::ShareFile;
+use super::{Error, Handle, LogDivergenceSignals, RaftLogAccess, misbehavior};
+use crate::keys::KeyShareFile;
 use crate::members::Members;
 use crate::store::{self, Database, Ledger, MemoryBudget, Writer};
 use crate::testing::{WAIT, World, after, until};
@@ -33,7 +33,7 @@ use crate::testing::{WAIT, World, after, until};
 /// A member's witness store, and the share that it is bound to.
 pub(crate) struct Opened {
     pub(crate) store: Store,
-    pub(crate) share: ShareFile,
+    pub(crate) share: KeyShareFile,
     pub(crate) state: SigningState,
     pub(crate) files: Files,
 }
@@ -61,9 +61,9 @@ pub(crate) async fn open(folder: &Path, world: &World, member: usize) -> Opened 
         Writer::start(database.clone(), store::DatabaseKind::Witness, |error| panic!("{error}")).unwrap();
     let (path, name) = (folder.join("share.toml"), format!("n{}", member + 1));
     if !path.exists() {
-        ShareFile::create(&path, &world.view, &name, &world.shares[member]).unwrap();
+        KeyShareFile::create(&path, &world.view, &name, &world.shares[member]).unwrap();
     }
-    let mut share = ShareFile::open(&path, &world.view, &name).unwrap();
+    let mut share = KeyShareFile::open(&path, &world.view, &name).unwrap();
     let (store, state) = Store::open(database, writer.clone(), &mut share).await.unwrap();
     Opened { store, share, state, files: Files { writer, thread } }
 }
@@ -81,7 +81,7 @@ async fn with_store<T>(folder: &Path, world: &World, act: impl AsyncFnOnce(&Stor
 fn witness(
     world: &World,
     member: usize,
-    (store, share, state): (Store, ShareFile, SigningState),
+    (store, share, state): (Store, KeyShareFile, SigningState),
     ledger: &Ledger,
     (log, members): (Arc<dyn RaftLogAccess>, Arc<dyn Members>),
     change: impl FnOnce(&mut Options),
@@ -97,7 +97,7 @@ fn witness(
         log,
         members,
         blame,
-        signs: ForkSignals::none(),
+        signs: LogDivergenceSignals::none(),
         back: watch::channel(None).0,
         clock: || after(20),
         incomplete: 4096,
@@ -120,7 +120,7 @@ async fn asked(
     let asking = async {
         loop {
             match witness.statement(exchange, round(number)).await {
-                Err(Error::Refused(Refusal::TooSoon { .. })) => {
+                Err(Error::Refused(RefusalToSign::TooSoon { .. })) => {
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
                 answer => return answer,

@@ -9,7 +9,7 @@ use crate::api::peer;
 use crate::ledger::LedgerState;
 use crate::recovery::evidence_retention;
 use crate::signing::misbehavior::Kind;
-use crate::signing::store::ObservedReceipt;
+use crate::signing::store::SeenRecipientReceipt;
 use crate::signing::voting_rounds::LIMIT;
 use crate::testing::LIFETIME;
 
@@ -57,7 +57,7 @@ async fn who_asks_only_after_the_retention_gets_expired_although_a_receipt_was_s
     for Member { ledger, store, .. } in &cluster.members {
         let service = evidence_retention::Service::new(ledger.clone(), store.clone(), Span::from_millis(0));
         service.drop_undecided(1).await.unwrap();
-        let bare = ObservedReceipt { seen: after(990), signed: None };
+        let bare = SeenRecipientReceipt { seen: after(990), signed: None };
         assert_eq!(store.receipt(&exchange).unwrap(), Some(bare));
     }
     cluster.order(1, Verdict::Expired).await;
@@ -78,7 +78,7 @@ async fn after_the_retention_a_lack_of_shares_takes_no_token_away() {
     cluster.set(Fault::Lost, &[2, 3]);
     for member in &cluster.members[..2] {
         let stated = asked(&member.witness, &exchange, 2).await;
-        assert!(matches!(stated, Err(Error::Refused(Refusal::NothingYet))), "{stated:?}");
+        assert!(matches!(stated, Err(Error::Refused(RefusalToSign::NothingYet))), "{stated:?}");
     }
     cluster.set(Fault::Lost, &[]);
     assert_eq!(cluster.token(0, &exchange).await.unwrap(), Verdict::Released);
@@ -155,7 +155,7 @@ async fn who_has_the_token_hands_it_to_those_that_promised_a_later_round() {
     cluster.set(Fault::Hasty, &[1]);
     cluster.open_rounds();
     let decided = cluster.members[2].collector.statement(&exchange, round(2)).await;
-    assert!(matches!(decided, Err(Error::Refused(Refusal::Decided))), "{decided:?}");
+    assert!(matches!(decided, Err(Error::Refused(RefusalToSign::Decided))), "{decided:?}");
     assert_eq!(cluster.token(0, &exchange).await.unwrap(), Verdict::Released);
     // The other comes to it although nobody asks for it, by asking for statements; also if those are refused before it has it.
     let member = &cluster.members[1];

@@ -7,7 +7,7 @@ use fairpost_proto::log_entry::ClientCommand;
 
 use super::cluster::{Cluster, Fault, MEMBERS, Member};
 use super::*;
-use crate::signing::collect_shares::{self, NEXT_MEMBER_AFTER};
+use crate::signing::collect_signature_shares::{self, NEXT_MEMBER_AFTER};
 use crate::signing::misbehavior::Kind;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -34,7 +34,10 @@ async fn a_wrong_share_is_found_and_done_without() {
     cluster.set(Fault::WrongShare, &[1, 2]);
     let exchange = cluster.order(200, Verdict::Released).await;
     let failed = cluster.token(0, &exchange).await;
-    assert!(matches!(failed, Err(collect_shares::Error::TooFew { needed: 3, found: 2 })), "{failed:?}");
+    assert!(
+        matches!(failed, Err(collect_signature_shares::Error::TooFew { needed: 3, found: 2 })),
+        "{failed:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -99,7 +102,10 @@ async fn a_wrong_share_of_one_who_is_blamed_is_not_combined() {
     // Two are gone: it is asked, and two shares are not even combined.
     cluster.set(Fault::Lost, &[1, 3]);
     let failed = cluster.token(0, &exchange).await;
-    assert!(matches!(failed, Err(collect_shares::Error::TooFew { needed: 3, found: 1 })), "{failed:?}");
+    assert!(
+        matches!(failed, Err(collect_signature_shares::Error::TooFew { needed: 3, found: 1 })),
+        "{failed:?}"
+    );
     assert_eq!(blame.records()[0].count, 2);
 }
 
@@ -219,7 +225,7 @@ async fn a_frozen_member_gives_no_share() {
     let Member { witness, ledger, .. } = &cluster.members[0];
     witness.share_for(&exchange).unwrap();
     // Its share is not erased, as a credential can't be.
-    ledger.tenure().reach(crate::ledger::HandoverStage::Frozen);
+    ledger.tenure().reach(crate::ledger::EpochHandoverStage::Frozen);
     assert!(witness.share_for(&exchange).is_err());
     assert!(witness.undecided(&exchange).unwrap().certificate.is_some(), "its closing has the certificate");
 }

@@ -13,12 +13,12 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::consensus::state_machine_trait::{CommittedEntry, ReplicatedStateMachine as _};
-use crate::ledger::VerdictBlock;
-use crate::members::NoMembers;
+use crate::ledger::AppliedEntryRecord;
+use crate::members::NoOpMembers;
 use crate::messages::ReceivedVote;
 use crate::signing::engine::AddVoteResult;
-use crate::signing::vote_tally::VerdictBitmap;
-use crate::state_machine::LedgerMachine;
+use crate::signing::vote_tally::EntryOutcomeBitmap;
+use crate::state_machine::LedgerStateMachine;
 use crate::store::ColumnFamilySpec;
 
 /// The others: each tells what it is told to tell, and nothing before.
@@ -66,7 +66,7 @@ pub(super) struct Node {
     others: Arc<Others>,
     log: Arc<AtOnce>,
     pub(super) ledger: Ledger,
-    machine: LedgerMachine,
+    machine: LedgerStateMachine,
     stop: watch::Sender<bool>,
     running: Vec<tokio::task::JoinHandle<()>>,
     files: Files,
@@ -98,7 +98,8 @@ impl Node {
         let (actor, witness, blaming) = witness(world, 0, (store, share, state), &ledger, around, |_| {});
         let (stop, stopped) = watch::channel(false);
         let running = vec![tokio::spawn(async move { blaming.run(stopped).await.unwrap() })];
-        let machine = LedgerMachine::new(Arc::new(world.view.clone()), ledger.clone(), Arc::new(NoMembers));
+        let machine =
+            LedgerStateMachine::new(Arc::new(world.view.clone()), ledger.clone(), Arc::new(NoOpMembers));
         let node = Self { witness, others, log, ledger, machine, stop, running, files, _ledger: ledgers };
         (node, actor)
     }
@@ -118,12 +119,16 @@ impl Node {
     }
 
     /// Its log gets an entry with a new exchange.
-    pub(super) async fn order(&self, world: &World, number: u8) -> VerdictBlock {
+    pub(super) async fn order(&self, world: &World, number: u8) -> AppliedEntryRecord {
         self.decide(world, world.command(number, Verdict::Released)).await
     }
 
     /// Its log gets an entry with this command.
-    pub(super) async fn decide(&self, world: &World, command: impl Clone + Into<Command>) -> VerdictBlock {
+    pub(super) async fn decide(
+        &self,
+        world: &World,
+        command: impl Clone + Into<Command>,
+    ) -> AppliedEntryRecord {
         let state = self.ledger.state();
         let entry = Bytes::from(world.entry(0, &state, after(10), &[command]));
         let (index, position) = (state.sequence + 1, Bytes::from_static(b"position"));
@@ -177,23 +182,23 @@ fn shown(world: &World, number: u64) -> Vec<u8> {
 }
 
 /// The vote of a member on this entry, for all of its leaves.
-pub(super) fn counted(world: &World, block: &VerdictBlock, member: usize, number: u64) -> ReceivedVote {
+pub(super) fn counted(world: &World, block: &AppliedEntryRecord, member: usize, number: u64) -> ReceivedVote {
     counted_for(world, block, member, number, 0..block.leaves.len())
 }
 
 /// The same for the leaves at these places alone.
 pub(super) fn counted_for(
     world: &World,
-    block: &VerdictBlock,
+    block: &AppliedEntryRecord,
     member: usize,
     number: u64,
     places: std::ops::Range<usize>,
 ) -> ReceivedVote {
-    world.ballot(member, block, &VerdictBitmap::of(block.leaves.len(), places), number)
+    world.ballot(member, block, &EntryOutcomeBitmap::of(block.leaves.len(), places), number)
 }
 
 /// The votes of all others on this entry, each with who sent it.
-pub(super) fn all(world: &World, block: &VerdictBlock) -> Vec<(u16, ReceivedVote)> {
+pub(super) fn all(world: &World, block: &AppliedEntryRecord) -> Vec<(u16, ReceivedVote)> {
     [1, 2, 3].map(|member| (member, counted(world, block, member.into(), 1))).into()
 }
 

@@ -8,12 +8,12 @@ use fairpost_proto::verdict_leaf::Leaf;
 
 use super::*;
 use crate::host::clock;
-use crate::keys::KeySource as _;
-use crate::ledger::VerdictBlock;
+use crate::keys::KeyShareProvider as _;
+use crate::ledger::AppliedEntryRecord;
 use crate::ledger::tests::Memory as LedgerMemory;
 use crate::signing::safety_rules;
-use crate::signing::store::{ChosenBallot, ObservedReceipt, StoredRoundChange, name};
-use crate::signing::vote_tally::{Tally, VerdictBitmap};
+use crate::signing::store::{PersistedRoundReport, PersistedVoteBatch, SeenRecipientReceipt, name};
+use crate::signing::vote_tally::{EntryOutcomeBitmap, Tally};
 use crate::store::ColumnFamilySpec;
 
 /// A new store, in a folder that goes with what is given.
@@ -23,15 +23,15 @@ async fn new(world: &World) -> (Store, tempfile::TempDir) {
 }
 
 /// The block of an entry that decides exchange 1 so.
-fn decided(world: &World, verdict: Verdict) -> VerdictBlock {
+fn decided(world: &World, verdict: Verdict) -> AppliedEntryRecord {
     let mut ledger = LedgerMemory::new();
     ledger.order(world, after(10), &[world.command(1, verdict)]);
     ledger.blocks.remove(0)
 }
 
 /// The certificate of a block's only leaf.
-async fn certify(store: &Store, block: &VerdictBlock) {
-    store.put_certificates(&[(Tally::new(block.clone()), VerdictBitmap::of(1, [0]))]).await.unwrap();
+async fn certify(store: &Store, block: &AppliedEntryRecord) {
+    store.put_certificates(&[(Tally::new(block.clone()), EntryOutcomeBitmap::of(1, [0]))]).await.unwrap();
 }
 
 #[tokio::test]
@@ -58,7 +58,7 @@ async fn a_share_without_its_store_does_not_sign() {
 async fn a_share_from_a_copy_never_signs() {
     let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
     let path = folder.path().join("share.toml");
-    ShareFile::create_to_deal(&path, &world.view, "n1", &world.shares[0]).unwrap();
+    KeyShareFile::create_to_deal(&path, &world.view, "n1", &world.shares[0]).unwrap();
     for _ in 0..2 {
         let Opened { store, share, state, files } = open(folder.path(), &world, 0).await;
         assert!(matches!(state, SigningState::Lost { found: None, .. }), "{state:?}");
@@ -73,11 +73,11 @@ async fn a_choice_is_for_the_leaves_it_was_made_for() {
     let world = World::new();
     let (store, _folder) = new(&world).await;
     let (chosen, other) = (decided(&world, Verdict::Released), decided(&world, Verdict::Withdrawn));
-    let leaves = VerdictBitmap::of(1, [0]);
+    let leaves = EntryOutcomeBitmap::of(1, [0]);
     store.choose(&[(chosen.clone(), leaves.clone())], &[]).await.unwrap();
-    assert_eq!(store.chosen(&chosen).unwrap(), Some(ChosenBallot { number: 1, leaves }));
+    assert_eq!(store.chosen(&chosen).unwrap(), Some(PersistedVoteBatch { number: 1, leaves }));
     assert_eq!(store.chosen(&other).unwrap(), None, "the same sequence, another block");
-    let elsewhere = VerdictBlock { log_root: Digest::of(b"other leaves before"), ..chosen.clone() };
+    let elsewhere = AppliedEntryRecord { log_root: Digest::of(b"other leaves before"), ..chosen.clone() };
     assert_eq!(store.chosen(&elsewhere).unwrap(), None, "the same leaves, another log");
     assert_eq!(store.last_chosen().unwrap(), 1);
     let exchange = chosen.leaves[0].exchange;
@@ -91,7 +91,7 @@ async fn the_first_sight_of_a_receipt_stands() {
     assert_eq!(store.receipt(&exchange).unwrap(), None);
     let now = clock::now();
     let receipt =
-        |seen, signed: &[u8]| ObservedReceipt { seen, signed: Some((b"nro".to_vec(), signed.to_vec())) };
+        |seen, signed: &[u8]| SeenRecipientReceipt { seen, signed: Some((b"nro".to_vec(), signed.to_vec())) };
     for (seen, signed) in [(now, &b"first"[..]), (after(0), b"second")] {
         store.put_receipt(&exchange, &receipt(seen, signed)).await.unwrap();
         assert_eq!(store.receipt(&exchange).unwrap(), Some(receipt(now, b"first")));
@@ -99,7 +99,7 @@ async fn the_first_sight_of_a_receipt_stands() {
     // Nor does a ballot's own sight of another change it.
     store.choose(&[], &[(exchange, after(5)), (ExchangeId::new([8; 32]), after(6))]).await.unwrap();
     assert_eq!(store.receipt(&exchange).unwrap(), Some(receipt(now, b"first")));
-    let bare = ObservedReceipt { seen: after(6), signed: None };
+    let bare = SeenRecipientReceipt { seen: after(6), signed: None };
     assert_eq!(store.receipt(&ExchangeId::new([8; 32])).unwrap(), Some(bare));
 }
 
@@ -130,7 +130,7 @@ async fn votes_on_an_entry_are_not_taken_for_those_on_another_after_which_the_lo
     ledger.order(&world, after(1), &[1, 2].map(|number| world.command(number, Verdict::Released)));
     // In another branch the first of both came with the entry before.
     let whole = ledger.blocks[0].clone();
-    let second = VerdictBlock { leaves: whole.leaves[1..].to_vec(), ..whole.clone() };
+    let second = AppliedEntryRecord { leaves: whole.leaves[1..].to_vec(), ..whole.clone() };
     certify(&store, &second).await;
     let held = store.held(&second.leaves[0].exchange).unwrap().unwrap();
     assert_eq!(store.left_block(held.sequence, &held.entry).unwrap(), Some(second));
@@ -143,9 +143,9 @@ async fn votes_statements_and_acknowledgements_share_one_counter() {
     let (store, _folder) = new(&world).await;
     let block = decided(&world, Verdict::Released);
     let (first, second) = (block.leaves[0], round(2));
-    store.choose(&[(block, VerdictBitmap::none(1))], &[]).await.unwrap();
+    store.choose(&[(block, EntryOutcomeBitmap::none(1))], &[]).await.unwrap();
     let certificate = Some(world.certificate(first, &[0, 1, 2]));
-    let stated = StoredRoundChange { number: 0, certificate, receipt: Some(after(9)), clock: after(12) };
+    let stated = PersistedRoundReport { number: 0, certificate, receipt: Some(after(9)), clock: after(12) };
     assert_eq!(store.state(&first.exchange, second, stated, &[]).await.unwrap().number, 2);
     let leaf = Leaf { round: second, ..first };
     store.acknowledge(&[leaf]).await.unwrap();

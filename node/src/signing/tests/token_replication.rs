@@ -4,7 +4,7 @@ use fairpost_proto::ids::Verdict;
 
 use super::cluster::{Cluster, Fault, Member};
 use super::*;
-use crate::ledger::DecidedMails as _;
+use crate::ledger::MailOutcomeLookup as _;
 use crate::messages::ReplicatedVerdictSignature;
 
 impl Cluster {

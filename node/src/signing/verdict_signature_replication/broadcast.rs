@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tracing::debug;
 
-use crate::ledger::{EpochOwnership, HandoverStage};
+use crate::ledger::{EpochHandoverStage, EpochMailScope};
 use crate::members::Members;
 use crate::messages::{ReplicatedVerdictSignature, TOKENS};
 
@@ -19,7 +19,7 @@ pub(super) async fn run(
     mut made: mpsc::Receiver<ReplicatedVerdictSignature>,
     others: Vec<u16>,
     members: Arc<dyn Members>,
-    ownership: &EpochOwnership,
+    ownership: &EpochMailScope,
 ) {
     while let Some(first) = made.recv().await {
         gather(GATHER, ownership).await;
@@ -45,10 +45,10 @@ pub(super) async fn run(
 }
 
 /// Ends early in a handover: the members wait for the last tokens before they freeze, and clients wait for that.
-async fn gather(longest: Duration, ownership: &EpochOwnership) {
+async fn gather(longest: Duration, ownership: &EpochMailScope) {
     let _ = timeout(
         longest,
-        ownership.reached(|stage| matches!(stage, HandoverStage::Stopped | HandoverStage::Frozen)),
+        ownership.reached(|stage| matches!(stage, EpochHandoverStage::Stopped | EpochHandoverStage::Frozen)),
     )
     .await;
 }
@@ -61,10 +61,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_handover_sends_tokens_without_delay() {
-        let ownership = EpochOwnership::default();
+        let ownership = EpochMailScope::default();
         let mut gathering = std::pin::pin!(gather(Duration::from_secs(3600), &ownership));
         assert!(poll!(gathering.as_mut()).is_pending());
-        ownership.reach(HandoverStage::Stopped);
+        ownership.reach(EpochHandoverStage::Stopped);
         assert!(poll!(gathering).is_ready());
     }
 }

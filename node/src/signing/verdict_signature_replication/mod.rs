@@ -33,16 +33,16 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::spawn_blocking;
 use tracing::debug;
 
-use super::collect_shares::SignatureShareCollector;
+use super::collect_signature_shares::SignatureShareCollector;
 use super::misbehavior;
 use crate::host::background_work;
 use crate::host::shutdown::halted;
-use crate::ledger::DecidedMails as _;
+use crate::ledger::MailOutcomeLookup as _;
 use crate::members::Members;
 use crate::messages::ReplicatedVerdictSignature;
 use crate::signing;
 use crate::store::{self, Ledger, VerifiedVerdictSignature};
-use pending::PendingTokens;
+use pending::SignatureVerificationQueue;
 use repair::RepairScan;
 use verification::VerificationResult;
 
@@ -53,7 +53,7 @@ struct Inner {
     view: Arc<View>,
     ledger: Ledger,
     blame: misbehavior::Handle,
-    pending: PendingTokens,
+    pending: SignatureVerificationQueue,
     arrived: Notify,
     made: mpsc::Sender<ReplicatedVerdictSignature>,
 }
@@ -203,7 +203,7 @@ impl Service {
         members: Arc<dyn Members>,
     ) -> (Self, Handle) {
         let (sender, made) = mpsc::channel(QUEUE);
-        let (pending, arrived) = (PendingTokens::default(), Notify::new());
+        let (pending, arrived) = (SignatureVerificationQueue::default(), Notify::new());
         let inner = Arc::new(Inner { view, ledger, blame, pending, arrived, made: sender });
         (Self { inner: Arc::clone(&inner), made, index, members }, Handle(inner))
     }

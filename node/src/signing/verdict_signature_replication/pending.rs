@@ -14,10 +14,10 @@ use super::ReplicatedVerdictSignature;
 const EACH: usize = 32 * 1024;
 
 type Key = (ExchangeId, Verdict, u16);
-pub(super) type ReceivedToken = (u16, ReplicatedVerdictSignature);
+pub(super) type UnverifiedSignature = (u16, ReplicatedVerdictSignature);
 
 #[derive(Default)]
-pub(super) struct PendingTokens(Mutex<Waiting>);
+pub(super) struct SignatureVerificationQueue(Mutex<Waiting>);
 
 #[derive(Default)]
 struct Waiting {
@@ -27,7 +27,7 @@ struct Waiting {
     last: Option<Key>,
 }
 
-impl PendingTokens {
+impl SignatureVerificationQueue {
     /// Has a copy wait; whether there was room.
     pub(super) fn insert(&self, from: u16, copy: ReplicatedVerdictSignature) -> bool {
         let waiting = &mut *self.0.lock();
@@ -55,19 +55,19 @@ impl PendingTokens {
     }
 
     /// All that wait for this exchange.
-    pub(super) fn of(&self, exchange: &ExchangeId) -> Vec<ReceivedToken> {
+    pub(super) fn of(&self, exchange: &ExchangeId) -> Vec<UnverifiedSignature> {
         let waiting = self.0.lock();
         let all =
             waiting.copies.range((*exchange, Verdict::Released, 0)..=(*exchange, Verdict::Expired, u16::MAX));
         all.map(|((_, _, from), copy)| (*from, *copy)).collect()
     }
 
-    pub(super) fn all(&self) -> Vec<ReceivedToken> {
+    pub(super) fn all(&self) -> Vec<UnverifiedSignature> {
         self.0.lock().copies.iter().map(|((_, _, from), copy)| (*from, *copy)).collect()
     }
 
     /// The next ones, by turns. They wait on until they are removed.
-    pub(super) fn next(&self, most: usize) -> Vec<ReceivedToken> {
+    pub(super) fn next(&self, most: usize) -> Vec<UnverifiedSignature> {
         let waiting = &mut *self.0.lock();
         let start = waiting.last.map_or(Bound::Unbounded, Bound::Excluded);
         let mut next: Vec<(Key, ReplicatedVerdictSignature)> = waiting
@@ -84,7 +84,7 @@ impl PendingTokens {
     }
 
     /// These have been checked.
-    pub(super) fn remove(&self, checked: &[ReceivedToken]) {
+    pub(super) fn remove(&self, checked: &[UnverifiedSignature]) {
         let waiting = &mut *self.0.lock();
         for (from, copy) in checked {
             if waiting.copies.remove(&(copy.exchange, copy.verdict, *from)).is_some()
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn all_copies_have_their_turn_and_their_places() {
-        let pending = PendingTokens::default();
+        let pending = SignatureVerificationQueue::default();
         for (number, from) in [(1, 0), (2, 0), (3, 0), (1, 2)] {
             assert!(pending.insert(from, copy(number, from as u8)));
         }
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn one_member_can_not_take_anothers_room() {
-        let pending = PendingTokens::default();
+        let pending = SignatureVerificationQueue::default();
         let numbered = |number: usize| {
             let mut id = [0; 32];
             id[..8].copy_from_slice(&number.to_be_bytes());

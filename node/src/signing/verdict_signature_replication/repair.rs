@@ -22,11 +22,11 @@ use tracing::{info, warn};
 
 use super::{Inner, metrics};
 use crate::host::{background_work, ticker};
-use crate::ledger::DecidedMails as _;
+use crate::ledger::MailOutcomeLookup as _;
 use crate::members::Members;
 use crate::messages::TOKENS;
 use crate::signing;
-use crate::signing::collect_shares::SignatureShareCollector;
+use crate::signing::collect_signature_shares::SignatureShareCollector;
 use crate::store::{self, without_caching};
 
 /// How often it is looked.

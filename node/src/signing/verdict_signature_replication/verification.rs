@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use super::pending::ReceivedToken;
+use super::pending::UnverifiedSignature;
 use super::{Inner, ReplicatedVerdictSignature};
 
 /// How many are checked together.
@@ -32,8 +32,8 @@ const RESTS: [(usize, u32); 4] = [(16 * 1024, 2), (8 * 1024, 10), (2 * 1024, 30)
 #[derive(Default)]
 pub(super) struct VerificationResult {
     pub(super) right: Vec<(ExchangeId, Verdict, Token)>,
-    pub(super) wrong: Vec<ReceivedToken>,
-    pub(super) all: Vec<ReceivedToken>,
+    pub(super) wrong: Vec<UnverifiedSignature>,
+    pub(super) all: Vec<UnverifiedSignature>,
 }
 
 /// Checks what waits, for as long as it is polled.
@@ -67,7 +67,7 @@ fn rest(took: Duration, waiting: usize) -> Duration {
 }
 
 /// Tells the cluster's tokens from the rest.
-pub(super) fn check(view: &View, copies: Vec<ReceivedToken>) -> VerificationResult {
+pub(super) fn check(view: &View, copies: Vec<UnverifiedSignature>) -> VerificationResult {
     let (key, mut checked) = (view.public_key(), VerificationResult::default());
     let mut parsed = Vec::new();
     for (from, copy) in &copies {

@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 
 use fairpost_proto::ids::ExchangeId;
 
-use crate::signing::ContestedPosition;
+use crate::signing::DisputedMailSortKey;
 
 /// How many places there are.
 const TOGETHER: usize = 16;
@@ -41,7 +41,7 @@ const LONGEST: Duration = Duration::from_secs(30);
 pub(super) struct RoundScheduler {
     tries: HashMap<ExchangeId, Tries>,
     /// The last that had its turn as they go round; none if they begin anew.
-    last: Option<ContestedPosition>,
+    last: Option<DisputedMailSortKey>,
 }
 
 /// What was tried for an exchange.
@@ -63,10 +63,10 @@ impl RoundScheduler {
         now: Instant,
         is_over: impl Fn(&ExchangeId) -> bool,
         contested: impl Fn(
-            Option<ContestedPosition>,
+            Option<DisputedMailSortKey>,
             usize,
             &dyn Fn(&ExchangeId) -> bool,
-        ) -> Vec<ContestedPosition>,
+        ) -> Vec<DisputedMailSortKey>,
         refused: Vec<ExchangeId>,
     ) -> Vec<ExchangeId> {
         // What has waited for its turn for so long may as well be new.
@@ -131,7 +131,7 @@ mod tests {
     /// Exchanges for which every attempt is in vain.
     struct Trial {
         turns: RoundScheduler,
-        contested: BTreeSet<ContestedPosition>,
+        contested: BTreeSet<DisputedMailSortKey>,
         lasts: Duration,
         /// Until when attempts last.
         under_way: Vec<(Instant, ExchangeId)>,
@@ -139,7 +139,7 @@ mod tests {
     }
 
     /// An exchange of this entry.
-    fn ordered(sequence: u64, number: usize) -> ContestedPosition {
+    fn ordered(sequence: u64, number: usize) -> DisputedMailSortKey {
         let mut id = [0; 32];
         id[..8].copy_from_slice(&sequence.to_be_bytes());
         id[8..16].copy_from_slice(&number.to_be_bytes());
@@ -182,7 +182,7 @@ mod tests {
         }
 
         /// How long it takes until it is this exchange's turn.
-        fn turn_of(&mut self, (_, _, exchange): ContestedPosition) -> Duration {
+        fn turn_of(&mut self, (_, _, exchange): DisputedMailSortKey) -> Duration {
             let since = self.now;
             while !self.look().contains(&exchange) {
                 assert!(self.now - since < Duration::from_secs(600), "it never gets its turn");

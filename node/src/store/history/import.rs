@@ -7,8 +7,8 @@ use fairpost_proto::evidence_log::{Entry, VerdictRecord};
 use fairpost_proto::ids::{Digest, ExchangeId};
 
 use super::{
-    ENTRIES, EpochCompleteness, EpochState, FRONTIER_EVERY, FRONTIERS, History, INDEX, KEPT, Location,
-    LoggedEntry, RECORDS, key, record_key,
+    ArchivedEpochMetadata, ArchivedLogEntry, ENTRIES, EpochImportStatus, FRONTIER_EVERY, FRONTIERS, INDEX,
+    KEPT, Location, PastEpochStore, RECORDS, key, record_key,
 };
 use crate::store::{Error, WriteOps};
 
@@ -17,7 +17,7 @@ const STEP: u64 = 64;
 
 /// Whether entries beyond the end of the stored log extend it.
 #[derive(Clone, Copy, Debug)]
-pub enum AppendMode<'a> {
+pub enum LogExtensionPolicy<'a> {
     /// They do. The log comes from the ledger of this member of the epoch.
     From(&'a str),
     /// Only their verdicts are kept: anybody can make up entries without end, but no tokens.
@@ -26,26 +26,26 @@ pub enum AppendMode<'a> {
 
 /// One write to one epoch.
 struct Import<'a> {
-    store: &'a History,
+    store: &'a PastEpochStore,
     epoch: u32,
     quorum: usize,
-    state: &'a mut EpochState,
+    state: &'a mut ArchivedEpochMetadata,
     ops: &'a mut WriteOps,
     /// What this write puts into the index.
     indexed: HashMap<ExchangeId, Vec<Location>>,
 }
 
-impl History {
+impl PastEpochStore {
     /// Merges consecutive entries of the log of this view's epoch. Returns whether they all belong to the stored log;
     /// of the others the verdicts are kept as records.
     pub fn put_entries(
         &self,
         view: &View,
-        append: AppendMode<'_>,
-        entries: Vec<LoggedEntry>,
+        append: LogExtensionPolicy<'_>,
+        entries: Vec<ArchivedLogEntry>,
     ) -> Result<bool, Error> {
         self.import(view, |import| {
-            if let (AppendMode::From(origin), None) = (append, &import.state.origin) {
+            if let (LogExtensionPolicy::From(origin), None) = (append, &import.state.origin) {
                 import.state.origin = Some(origin.to_owned());
             }
             let mut is_same_log = true;
@@ -53,7 +53,7 @@ impl History {
                 // A vote of another epoch would spoil the quorum certificate.
                 logged.entry.votes.retain(|ballot| ballot.vote.payload().epoch == view.epoch());
                 let is_next = logged.entry.sequence == import.state.sequence + 1;
-                let left = if is_next && matches!(append, AppendMode::From(_)) {
+                let left = if is_next && matches!(append, LogExtensionPolicy::From(_)) {
                     import.append(logged)?
                 } else {
                     import.merge(logged)?
@@ -101,7 +101,7 @@ impl History {
 
 impl Import<'_> {
     /// Appends the entry, or returns it if it does not continue the stored log.
-    fn append(&mut self, logged: LoggedEntry) -> Result<Option<LoggedEntry>, Error> {
+    fn append(&mut self, logged: ArchivedLogEntry) -> Result<Option<ArchivedLogEntry>, Error> {
         let mut frontier = self.store.0.last_frontier.lock();
         if (frontier.size(), frontier.root()) != (self.state.log_size, self.state.log_root()) {
             let stored = self.store.frontier(self.epoch, self.state.sequence)?;
@@ -133,7 +133,7 @@ impl Import<'_> {
     }
 
     /// Adds the votes and tokens that the stored entry lacks, or returns the entry if it is another one.
-    fn merge(&mut self, new: LoggedEntry) -> Result<Option<LoggedEntry>, Error> {
+    fn merge(&mut self, new: ArchivedLogEntry) -> Result<Option<ArchivedLogEntry>, Error> {
         let sequence = new.entry.sequence;
         if !(1..=self.store.state(self.epoch).sequence).contains(&sequence) {
             return Ok(Some(new));
@@ -166,7 +166,7 @@ impl Import<'_> {
         self.state.log_root = *entry.log_root.as_bytes();
     }
 
-    fn index_entry(&mut self, LoggedEntry { entry, kept }: &LoggedEntry) -> Result<(), Error> {
+    fn index_entry(&mut self, ArchivedLogEntry { entry, kept }: &ArchivedLogEntry) -> Result<(), Error> {
         let mut is_proved = true;
         for ((leaf, kept), place) in entry.leaves.iter().zip(kept).zip(0_u16..) {
             let votes = entry.votes.iter().filter(|ballot| ballot.has(place.into())).count();
@@ -183,7 +183,7 @@ impl Import<'_> {
         Ok(())
     }
 
-    fn put_as_records(&mut self, LoggedEntry { entry, kept }: LoggedEntry) -> Result<(), Error> {
+    fn put_as_records(&mut self, ArchivedLogEntry { entry, kept }: ArchivedLogEntry) -> Result<(), Error> {
         for (place, kept) in kept.into_iter().enumerate() {
             if let Some(record) = kept.into_record(self.epoch, &entry, place, self.quorum) {
                 self.put_record(&record)?;
@@ -258,7 +258,7 @@ impl Import<'_> {
             Some(entry) => self.ends_with(&entry),
             None => (self.state.origin, self.state.sequence, self.state.log_size) = (None, 0, 0),
         }
-        self.state.completeness = EpochCompleteness::Unfinished;
+        self.state.completeness = EpochImportStatus::Unfinished;
         self.state.proved_until = self.state.proved_until.min(stays);
         self.state.retention.rewind_log(stays, self.state.log_size);
         Ok(())

@@ -3,7 +3,7 @@
 use fairpost_proto::ids::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{EpochState, History, KEPT, RECORDS, StoredVerdictRecord, key};
+use super::{ArchivedEpochMetadata, KEPT, PastEpochStore, RECORDS, StoredVerdictRecord, key};
 use crate::store::{Error, Order, WriteOps};
 
 /// How many leaves or records are dropped in one write, about.
@@ -34,7 +34,7 @@ impl Cursor {
     }
 }
 
-impl History {
+impl PastEpochStore {
     /// Drops some of the statements of this epoch that are due at `now`. Returns of how many exchanges, or none if
     /// nothing more is due.
     pub fn drop_due(&self, epoch: u32, retention: Span, now: Timestamp) -> Result<Option<u64>, Error> {
@@ -50,7 +50,7 @@ impl History {
     fn drop_from_log(
         &self,
         epoch: u32,
-        EpochState { retention: cursor, sequence: last, .. }: &mut EpochState,
+        ArchivedEpochMetadata { retention: cursor, sequence: last, .. }: &mut ArchivedEpochMetadata,
         ops: &mut WriteOps,
         is_due: &dyn Fn(Timestamp) -> bool,
         now: Timestamp,

@@ -6,7 +6,7 @@ use super::*;
 use crate::testing::{World, after};
 
 /// A log with one leaf in each entry, for the exchanges with these numbers, with so many votes, and with tokens or not.
-fn log(world: &World, numbers: &[u8], voters: &[usize], has_tokens: bool) -> Vec<LoggedEntry> {
+fn log(world: &World, numbers: &[u8], voters: &[usize], has_tokens: bool) -> Vec<ArchivedLogEntry> {
     let mut frontier = MerkleFrontier::new();
     let logged = |(number, sequence): (&u8, u64)| {
         let (exchange, time) = (world.exchange(*number), after(sequence));
@@ -24,16 +24,16 @@ fn log(world: &World, numbers: &[u8], voters: &[usize], has_tokens: bool) -> Vec
         };
         let mut entry = Entry { sequence, time, log_size, log_root, leaves: vec![leaf], votes };
         entry.votes.sort_by_key(|ballot| *ballot.vote.signer());
-        LoggedEntry { entry, kept: vec![kept] }
+        ArchivedLogEntry { entry, kept: vec![kept] }
     };
     numbers.iter().zip(1..).map(logged).collect()
 }
 
-fn open(directory: &tempfile::TempDir) -> History {
-    History::open(directory.path(), &MemoryBudget::new(8 << 20)).unwrap()
+fn open(directory: &tempfile::TempDir) -> PastEpochStore {
+    PastEpochStore::open(directory.path(), &MemoryBudget::new(8 << 20)).unwrap()
 }
 
-fn counts(history: &History) -> (u64, u64, u64) {
+fn counts(history: &PastEpochStore) -> (u64, u64, u64) {
     let state = history.state(0);
     (state.verdicts, state.proofs, state.records)
 }
@@ -42,7 +42,8 @@ fn counts(history: &History) -> (u64, u64, u64) {
 fn merging_adds_tokens_and_votes() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);
-    let put = |entries| assert!(history.put_entries(&world.view, AppendMode::From("n1"), entries).unwrap());
+    let put =
+        |entries| assert!(history.put_entries(&world.view, LogExtensionPolicy::From("n1"), entries).unwrap());
     put(log(&world, &[1, 2], &[0, 1], false));
     assert_eq!(counts(&history), (0, 0, 0));
     put(log(&world, &[1, 2, 3], &[0], true));
@@ -63,7 +64,9 @@ fn merging_adds_tokens_and_votes() {
 fn an_import_continues_after_a_restart() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     for entry in log(&world, &[1, 2, 3], &[0, 1, 2], true) {
-        assert!(open(&directory).put_entries(&world.view, AppendMode::From("n1"), vec![entry]).unwrap());
+        assert!(
+            open(&directory).put_entries(&world.view, LogExtensionPolicy::From("n1"), vec![entry]).unwrap()
+        );
     }
     assert_eq!(open(&directory).state(0).proved_until, 3);
 }
@@ -74,7 +77,7 @@ fn a_diverging_log_loses_no_verdict() {
     let history = open(&directory);
     let put = |numbers: &[u8]| {
         history
-            .put_entries(&world.view, AppendMode::From("n1"), log(&world, numbers, &[0, 1, 2], true))
+            .put_entries(&world.view, LogExtensionPolicy::From("n1"), log(&world, numbers, &[0, 1, 2], true))
             .unwrap()
     };
     assert!(put(&[1, 2]));
@@ -96,7 +99,7 @@ fn a_frontier_is_known_after_every_entry() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     let (history, entries) = (open(&directory), log(&world, &[1; 300], &[], false));
     for part in entries.chunks(70) {
-        assert!(history.put_entries(&world.view, AppendMode::From("n1"), part.to_vec()).unwrap());
+        assert!(history.put_entries(&world.view, LogExtensionPolicy::From("n1"), part.to_vec()).unwrap());
     }
     for sequence in [1, 255, 256, 257, 300] {
         let root = history.frontier(0, sequence).unwrap().unwrap().root();
@@ -111,11 +114,11 @@ fn retention_removes_statements_from_the_files() {
     let history = open(&directory);
     for numbers in [&[1, 2][..], &[1, 3]] {
         history
-            .put_entries(&world.view, AppendMode::From("n1"), log(&world, numbers, &[0, 1, 2], true))
+            .put_entries(&world.view, LogExtensionPolicy::From("n1"), log(&world, numbers, &[0, 1, 2], true))
             .unwrap();
     }
     let is_in_a_file = || {
-        let files = std::fs::read_dir(History::path(directory.path())).unwrap().flatten();
+        let files = std::fs::read_dir(PastEpochStore::path(directory.path())).unwrap().flatten();
         let mut contents = files.filter_map(|file| std::fs::read(file.path()).ok());
         contents.any(|bytes| String::from_utf8_lossy(&bytes).contains("q7zk2vxw9jh4"))
     };

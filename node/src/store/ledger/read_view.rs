@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::Ledger;
 use super::records::{BLOCKS, MEMBERSHIP, META, POSITION, STATE, block, of_round, parse, state_at};
-use crate::ledger::{LedgerPosition, LedgerState, VerdictBlock};
-use crate::store::ledger_replacement::Generation;
+use crate::ledger::{AppliedEntryRecord, LedgerPosition, LedgerState};
+use crate::store::ledger_replacement::LedgerDatabaseInstance;
 use crate::store::{Error, Order};
 
 impl Ledger {
@@ -36,7 +36,7 @@ impl Drop for Reading {
 }
 
 pub struct LedgerReadView {
-    generation: Arc<Generation>,
+    generation: Arc<LedgerDatabaseInstance>,
     state: LedgerState,
     /// Up to where Raft's log was applied, in the consensus layer's own encoding.
     pub position: Option<Vec<u8>>,
@@ -83,7 +83,7 @@ impl LedgerReadView {
         let (first, end) = (held.sequence.to_be_bytes(), self.state.sequence.saturating_add(1).to_be_bytes());
         for stored in database.range(BLOCKS, &first, Some(&end), Order::Ascending)? {
             let bytes = stored?.1;
-            let block = parse(database, VerdictBlock::parse(&bytes))?;
+            let block = parse(database, AppliedEntryRecord::parse(&bytes))?;
             let there = if block.sequence == held.sequence { held.exchanges as usize } else { 0 };
             if block.sequence > held.sequence {
                 sink(Record::Block(&bytes))?;

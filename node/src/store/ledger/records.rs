@@ -5,7 +5,7 @@ use fairpost_proto::merkle::{MerkleFrontier, MerkleNodeSource};
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 use crate::ledger::{
-    AppliedEntry, DecidedMailRecord, DecidedMailStatus, LedgerState, Progress, VerdictBlock,
+    AppliedEntry, AppliedEntryRecord, DecidedMailRecord, LedgerState, Progress, RecordedMailOutcome,
 };
 use crate::store::{ColumnFamilySpec, Database, Error, WriteOps, compact_mail_record, revocations};
 
@@ -31,9 +31,9 @@ pub(super) const PROBE: &[u8] = b"probe";
 pub(in crate::store) const DROPPED: &[u8] = b"dropped";
 
 /// The evidence log's nodes in a database.
-pub(super) struct Tree<'d>(pub(super) &'d Database);
+pub(super) struct MerkleNodeStore<'d>(pub(super) &'d Database);
 
-impl MerkleNodeSource for Tree<'_> {
+impl MerkleNodeSource for MerkleNodeStore<'_> {
     fn node(&self, level: u8, index: u64) -> Option<Digest> {
         let bytes = self.0.get(NODES, node_key(level, index)).ok()??;
         Digest::from_slice(&bytes)
@@ -47,9 +47,10 @@ pub(in crate::store) fn state_at(database: &Database, to: u64) -> Result<LedgerS
     }
     let corrupt = |reason: String| Error::Corrupt { path: database.path().to_owned(), reason };
     let missing = || corrupt(format!("ledger block {to} is missing"));
-    let VerdictBlock { head, history, time, log_size, raised, .. } =
+    let AppliedEntryRecord { head, history, time, log_size, raised, .. } =
         block(database, to)?.ok_or_else(missing)?;
-    let log = MerkleFrontier::at(&Tree(database), log_size).map_err(|error| corrupt(error.to_string()))?;
+    let log = MerkleFrontier::at(&MerkleNodeStore(database), log_size)
+        .map_err(|error| corrupt(error.to_string()))?;
     Ok(LedgerState { sequence: to, head, history, time, log, raised })
 }
 
@@ -57,7 +58,7 @@ pub(in crate::store) fn state_at(database: &Database, to: u64) -> Result<LedgerS
 pub(in crate::store) fn standing(
     database: &Database,
     id: &ExchangeId,
-) -> Result<Option<DecidedMailStatus>, Error> {
+) -> Result<Option<RecordedMailOutcome>, Error> {
     let bytes = database.get(EXCHANGES, id.as_bytes())?;
     bytes.map(|bytes| parse(database, compact_mail_record::standing(*id, &bytes))).transpose()
 }
@@ -140,7 +141,7 @@ pub(super) fn put_applied(
     applied.exchanges.iter().try_for_each(|exchange| put_exchange(ops, database, exchange))
 }
 
-pub(in crate::store) fn put_block(ops: &mut WriteOps, block: &VerdictBlock) {
+pub(in crate::store) fn put_block(ops: &mut WriteOps, block: &AppliedEntryRecord) {
     ops.put(BLOCKS, block.sequence.to_be_bytes(), block.to_bytes());
     revocations::put(ops, &block.revocations, block.time);
 }
@@ -225,15 +226,18 @@ pub(super) fn token_key(exchange: &ExchangeId, verdict: Verdict) -> Vec<u8> {
 }
 
 /// What the entry with this sequence added.
-pub(in crate::store) fn block(database: &Database, sequence: u64) -> Result<Option<VerdictBlock>, Error> {
+pub(in crate::store) fn block(
+    database: &Database,
+    sequence: u64,
+) -> Result<Option<AppliedEntryRecord>, Error> {
     parse_block(database, database.get(BLOCKS, sequence.to_be_bytes())?)
 }
 
 pub(super) fn parse_block(
     database: &Database,
     bytes: Option<Vec<u8>>,
-) -> Result<Option<VerdictBlock>, Error> {
-    bytes.map(|bytes| parse(database, VerdictBlock::parse(&bytes))).transpose()
+) -> Result<Option<AppliedEntryRecord>, Error> {
+    bytes.map(|bytes| parse(database, AppliedEntryRecord::parse(&bytes))).transpose()
 }
 
 pub(in crate::store) fn parse<T>(

@@ -6,8 +6,8 @@ use fairpost_proto::ids::{Span, Timestamp};
 
 use super::Ledger;
 use super::records::{BLOCKS, DROPPED, META, of_round, parse, put_record};
-use crate::ledger::VerdictBlock;
-use crate::store::{Database, Durability, Error, Order, WriteMode, WriteOps};
+use crate::ledger::AppliedEntryRecord;
+use crate::store::{Database, Durability, Error, LowDiskWritePolicy, Order, WriteOps};
 
 /// What a step of dropping did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl Ledger {
     /// at so many exchanges, and a block more. Does nothing while a snapshot is read: it promises what was there when
     /// it began.
     pub async fn drop_due(&self, retention: Span, most: usize) -> Result<RetentionProgress, Error> {
-        if self.check_room(WriteMode::NothingNew).is_err() {
+        if self.check_room(LowDiskWritePolicy::NothingNew).is_err() {
             return Ok(RetentionProgress { dropped: 0, more: false });
         }
         let _changing = self.0.changing.lock().await;
@@ -52,7 +52,7 @@ impl Ledger {
         let (mut ops, mut seen) = (WriteOps::new(), 0);
         let from = kept_from(database)?;
         for stored in database.range(BLOCKS, &from.to_be_bytes(), None, Order::Ascending)? {
-            let block = parse(database, VerdictBlock::parse(&stored?.1))?;
+            let block = parse(database, AppliedEntryRecord::parse(&stored?.1))?;
             if block.leaves.iter().map(|leaf| leaf.time).fold(block.time, Timestamp::max).plus(retention)
                 > now
             {

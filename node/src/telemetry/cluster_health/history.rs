@@ -18,7 +18,7 @@ use crate::history_replication::holders;
 
 /// The hand-over of an epoch that has ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct EarlierEpoch {
+pub struct EpochHandoverStatus {
     pub epoch: u32,
     /// No deadline of its exchanges is later.
     pub until: String,
@@ -32,7 +32,7 @@ pub struct EarlierEpoch {
 
 /// Who holds what an epoch has decided.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct EpochHistory {
+pub struct PastEpochReplicaStatus {
     pub epoch: u32,
     /// The current members that hold all of it.
     pub holders: Vec<String>,
@@ -106,7 +106,7 @@ impl<'a> Answers<'a> {
             .any(|(_, status)| holding(status, epoch).is_some_and(|holding| holding.state() == state))
     }
 
-    fn history(&self, past: &View) -> EpochHistory {
+    fn history(&self, past: &View) -> PastEpochReplicaStatus {
         let (epoch, quorum) = (past.epoch(), self.view.quorum());
         let said =
             self.all.iter().filter_map(|(member, status)| Some((&member.name, holding(status, epoch)?)));
@@ -128,7 +128,7 @@ impl<'a> Answers<'a> {
         });
         let is_coming =
             [HoldingState::Fetching, HoldingState::HandingOver].map(|state| self.is_any(epoch, state));
-        EpochHistory {
+        PastEpochReplicaStatus {
             epoch,
             verdicts: holdings.iter().map(|holding| holding.verdicts).max().unwrap_or_default(),
             is_lost: holders.is_empty() && is_coming == [false; 2] && self.all.len() >= quorum.q(),
@@ -147,7 +147,7 @@ impl<'a> Answers<'a> {
     }
 
     /// None for an epoch that was lost, or of whose end nothing was recorded.
-    fn hand_over(&self, past: &View, before: &[StatusQuery], now: Timestamp) -> Option<EarlierEpoch> {
+    fn hand_over(&self, past: &View, before: &[StatusQuery], now: Timestamp) -> Option<EpochHandoverStatus> {
         let (epoch, quorum) = (past.epoch(), self.view.quorum());
         let is_last = epoch + 1 == self.view.epoch();
         let old = if is_last { Answers::new(past, before).all } else { Vec::new() };
@@ -180,7 +180,7 @@ impl<'a> Answers<'a> {
             .collect();
         until.sort_unstable();
         let taken_over = self.all.len() - self.not_taken_over().len();
-        Some(EarlierEpoch {
+        Some(EpochHandoverStatus {
             epoch,
             until: until.get(until.len() / 2)?.to_string(),
             quorum: (!old.is_empty()).then(|| Report::new(past, before, now).quorum),
@@ -191,7 +191,7 @@ impl<'a> Answers<'a> {
         })
     }
 
-    fn alarm(&self, history: &EpochHistory) -> Option<Finding> {
+    fn alarm(&self, history: &PastEpochReplicaStatus) -> Option<Finding> {
         let (epoch, held, needed) = (history.epoch, history.holders.len(), self.view.quorum().q());
         let late = if epoch + 1 == self.view.epoch() { self.not_taken_over() } else { Vec::new() };
         let text = if history.is_lost {

@@ -34,8 +34,8 @@ use serde::Serialize;
 
 pub use alarm_acknowledgement::{Acknowledgement, Alarm, MOST as MOST_ACKNOWLEDGED};
 pub use alarms::{Kind, authority, node_problem};
-pub use history::{EarlierEpoch, EpochHistory, FetchProgress};
-pub use reconfiguration::ChangeUnderWay;
+pub use history::{EpochHandoverStatus, FetchProgress, PastEpochReplicaStatus};
+pub use reconfiguration::PendingReconfiguration;
 pub(super) use response::clean;
 pub use response::{StatusQuery, StatusResponse, explain};
 
@@ -56,11 +56,11 @@ pub struct Report {
     pub epoch: u32,
     /// After which time the servers of the next epoch decide what is sealed; none as long as there is none.
     pub next_epoch_from: Option<String>,
-    pub change: Option<ChangeUnderWay>,
+    pub change: Option<PendingReconfiguration>,
     /// The hand-overs of the epochs before it, the latest first.
-    pub earlier_epochs: Vec<EarlierEpoch>,
+    pub earlier_epochs: Vec<EpochHandoverStatus>,
     /// Who holds each of the epochs before it, the latest first.
-    pub history: Vec<EpochHistory>,
+    pub history: Vec<PastEpochReplicaStatus>,
     pub state: ClusterHealth,
     pub quorum: QuorumStatus,
     pub leader: Option<String>,
@@ -215,7 +215,9 @@ impl Report {
 
         let (mut found, change) =
             (alarms::all(view, &nodes, &answers, now), reconfiguration::under_way(&answers, now));
-        found.extend(change.as_ref().and_then(ChangeUnderWay::alarm).map(|text| (Kind::Change, None, text)));
+        found.extend(
+            change.as_ref().and_then(PendingReconfiguration::alarm).map(|text| (Kind::Change, None, text)),
+        );
         let alarms: Vec<String> = found.iter().map(|(.., text)| text.clone()).collect();
         let acknowledged = alarm_acknowledgement::standing(view, &answers, now);
         let alarm_details = alarm_acknowledgement::alarms(found, &acknowledged);

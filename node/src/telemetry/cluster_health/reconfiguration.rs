@@ -11,7 +11,7 @@ use super::StatusResponse;
 const STALLS_AFTER: Span = Span::from_seconds(60);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct ChangeUnderWay {
+pub struct PendingReconfiguration {
     /// Its digest.
     pub change: String,
     /// The members that are prepared for it.
@@ -22,7 +22,10 @@ pub struct ChangeUnderWay {
 }
 
 /// The one that most members name.
-pub(super) fn under_way(answers: &[(&str, &StatusResponse)], now: Timestamp) -> Option<ChangeUnderWay> {
+pub(super) fn under_way(
+    answers: &[(&str, &StatusResponse)],
+    now: Timestamp,
+) -> Option<PendingReconfiguration> {
     let mut named = BTreeMap::<Digest, (Vec<String>, u64)>::new();
     for (name, answer) in answers {
         let Some(pending) = &answer.status.pending_change else { continue };
@@ -34,10 +37,15 @@ pub(super) fn under_way(answers: &[(&str, &StatusResponse)], now: Timestamp) -> 
     let (change, (members, last_step)) = named.into_iter().max_by_key(|(_, (members, _))| members.len())?;
     let last_step = Timestamp::from_millis(last_step)?;
     let is_stalled = last_step.plus(STALLS_AFTER) < now;
-    Some(ChangeUnderWay { change: change.to_string(), members, last_step: last_step.to_string(), is_stalled })
+    Some(PendingReconfiguration {
+        change: change.to_string(),
+        members,
+        last_step: last_step.to_string(),
+        is_stalled,
+    })
 }
 
-impl ChangeUnderWay {
+impl PendingReconfiguration {
     pub(super) fn alarm(&self) -> Option<String> {
         let Self { change, last_step, is_stalled, .. } = self;
         is_stalled.then(|| {

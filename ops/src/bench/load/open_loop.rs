@@ -10,7 +10,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use tonic::Code;
 
 use super::{
-    CompletedExchange, Error, PreparedExchange, ServerConnections, TestUsers, WorkQueue, explain, is_passing,
+    CompletedTestMail, Error, PreparedTestMail, ServerConnections, TestUsers, WorkQueue, explain, is_passing,
 };
 
 /// How often arrivals are sent, and how many at most: answers have to be read in between.
@@ -18,9 +18,9 @@ const TICK: Duration = Duration::from_millis(1);
 const BURST: usize = 64;
 
 enum Attempt<'a> {
-    Answered(CompletedExchange),
+    Answered(CompletedTestMail),
     /// The exchange is still unused.
-    Shed(usize, &'a PreparedExchange),
+    Shed(usize, &'a PreparedTestMail),
     Failed,
 }
 
@@ -32,7 +32,7 @@ impl ServerConnections {
         work: &WorkQueue<'_>,
         rate: u32,
         proof: bool,
-    ) -> Result<Vec<CompletedExchange>, Error> {
+    ) -> Result<Vec<CompletedTestMail>, Error> {
         let (began, mut tick) = (Instant::now(), interval(TICK));
         tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let (mut under_way, mut all) = (FuturesUnordered::new(), Vec::new());
@@ -68,7 +68,7 @@ impl ServerConnections {
         &self,
         people: &TestUsers,
         work: &WorkQueue<'_>,
-        (place, exchange): (usize, &'a PreparedExchange),
+        (place, exchange): (usize, &'a PreparedTestMail),
         (mut turn, arrived): (usize, Instant),
         proof: bool,
     ) -> Result<Attempt<'a>, Error> {
@@ -91,7 +91,7 @@ impl ServerConnections {
             Err(status) => return Err(self.fault(turn, Method::Redeem, exchange, explain(&status))),
         };
         work.answered.set(Instant::now());
-        let mut done = CompletedExchange::new(place, arrived, self.token(turn, exchange, answer)?);
+        let mut done = CompletedTestMail::new(place, arrived, self.token(turn, exchange, answer)?);
         if proof {
             self.prove(work, sender, exchange, &mut done, &mut turn).await?;
         }

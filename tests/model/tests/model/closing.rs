@@ -11,8 +11,8 @@
 //! Later rounds are one step here: [`super::machine`] checks what happens within them. What a server inherits, and what
 //! a round decides, is for the server's own rules to say ([`combine`], [`choose`], [`may_vote_on_inherited`]).
 
-use fairpost_node::ledger::voting_round::{RoundChangeContent, RoundDecision, choose};
-use fairpost_node::reconfiguration::state_transfer::merge_member_reports::{MemberMailReport, combine};
+use fairpost_node::ledger::voting_round::{MemberRoundReport, OutcomeForNewRound, choose};
+use fairpost_node::reconfiguration::state_transfer::merge_member_reports::{ReportedMailState, combine};
 use fairpost_node::signing::safety_rules::may_vote_on_inherited;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
@@ -147,7 +147,7 @@ fn false_words(certificates: impl Iterator<Item = Certificate>) -> Vec<Knowledge
 
 impl Machine {
     fn inherit(&self, closings: &[Knowledge]) -> Knowledge {
-        let summary = |closing: &Knowledge| MemberMailReport {
+        let summary = |closing: &Knowledge| ReportedMailState {
             certified: closing.certificate.map(|it| {
                 (if self.0 == Without::EpochOrder { 0 } else { it.epoch }, round(it.is_later_round))
             }),
@@ -205,7 +205,7 @@ impl Machine {
             let own = statement.certificate.filter(|it| it.epoch == epoch || self.0 == Without::Agreement);
             let inherited = statement.certificate.filter(|_| own.is_none() && self.0 != Without::Stating);
             let receipt = statement.has_receipt.then(time);
-            RoundChangeContent {
+            MemberRoundReport {
                 certified: own.map(leaf),
                 inherited: inherited.map(leaf),
                 receipt,
@@ -213,9 +213,9 @@ impl Machine {
             }
         };
         match choose(&statements.iter().map(known).collect::<Vec<_>>(), Timestamp::MAX, FAULTS) {
-            RoundDecision::Certified(leaf) => leaf.verdict,
-            RoundDecision::Released(_) => Verdict::Released,
-            RoundDecision::Unreleased(_) => Verdict::Expired,
+            OutcomeForNewRound::Certified(leaf) => leaf.verdict,
+            OutcomeForNewRound::Released(_) => Verdict::Released,
+            OutcomeForNewRound::Unreleased(_) => Verdict::Expired,
         }
     }
 

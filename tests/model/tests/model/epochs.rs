@@ -4,9 +4,9 @@
 //!
 //! Four servers, one of which lies: it signs and votes whatever serves. Anybody may ask any server to end its epoch so or so, at any time: two operators, or one
 //! whose command was cut off. Time passes in steps of ten seconds, and in each an exchange is created. Whether a server may sign is for the server's own rules to say
-//! ([`sign_next_config::is_in_time`]), and whose exchange it is ([`EpochOwnership`]).
+//! ([`sign_next_config::is_in_time`]), and whose exchange it is ([`EpochMailScope`]).
 
-use fairpost_node::ledger::{DecidingEpoch, EpochEnd, EpochOwnership};
+use fairpost_node::ledger::{EpochEndTime, EpochMailScope, EpochResponsibleForMail};
 use fairpost_node::reconfiguration::sign_next_config;
 use fairpost_proto::ids::{Span, Timestamp};
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
@@ -48,17 +48,18 @@ impl Server {
 
     /// Whether it votes for an exchange that was created then.
     fn votes_for(&self, created: u8, keeps_earliest: bool) -> bool {
-        let tenure = EpochOwnership::default();
+        let tenure = EpochMailScope::default();
         if let Some((signed, heard)) = self.signed.zip(self.heard)
             && keeps_earliest
             && signed.view == heard.view
         {
             tenure.keep_promised_end(time(signed.from));
         }
-        let ends =
-            |next: Option<Next>, is_agreed| next.map(|next| EpochEnd { with: time(next.from), is_agreed });
+        let ends = |next: Option<Next>, is_agreed| {
+            next.map(|next| EpochEndTime { with: time(next.from), is_agreed })
+        };
         ends(self.signed, false).into_iter().chain(ends(self.heard, true)).for_each(|end| tenure.end(end));
-        tenure.owner(time(created)) == DecidingEpoch::This
+        tenure.owner(time(created)) == EpochResponsibleForMail::This
     }
 }
 

@@ -6,7 +6,7 @@ use fairpost_api::v1::consensus_client::ConsensusClient;
 use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_api::v1::{GetVotesRequest, RaftMessage};
 use fairpost_node::config::Config;
-use fairpost_node::ledger::{DecidedMailRecord, LedgerState, VerdictBlock};
+use fairpost_node::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState};
 use fairpost_node::store::{self, Record};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
@@ -34,7 +34,7 @@ struct Told {
 }
 
 /// A block, and its exchanges.
-type Page = (VerdictBlock, Vec<DecidedMailRecord>);
+type Page = (AppliedEntryRecord, Vec<DecidedMailRecord>);
 
 impl Told {
     /// What an honest node has; it must not run.
@@ -60,7 +60,7 @@ impl Told {
         let mut pages: Vec<Page> = Vec::new();
         for (kind, record) in self.records.drain(..) {
             if kind == BLOCK {
-                pages.push((VerdictBlock::parse(&record).unwrap(), Vec::new()));
+                pages.push((AppliedEntryRecord::parse(&record).unwrap(), Vec::new()));
             } else {
                 pages.last_mut().unwrap().1.push(DecidedMailRecord::parse(&record).unwrap());
             }
@@ -219,7 +219,7 @@ async fn a_snapshot_that_does_not_hold_is_refused_and_the_node_goes_on() {
         ("a missing exchange", "but has no record", &|told| _ = told.records.remove(exchange)),
         ("a missing block", "expected", &|told| _ = told.records.remove(block)),
         ("another leaf", "its leaves give", &|told| {
-            let mut parsed = VerdictBlock::parse(&told.records[block].1).unwrap();
+            let mut parsed = AppliedEntryRecord::parse(&told.records[block].1).unwrap();
             let leaf = parsed.leaves.first_mut().unwrap();
             leaf.nro = fairpost_proto::ids::Digest::of(b"another");
             told.records[block].1 = parsed.to_bytes();
@@ -252,7 +252,7 @@ async fn a_snapshot_that_does_not_hold_is_refused_and_the_node_goes_on() {
     let refused = send(&cluster, 0, whole.pack(), None).await;
     assert!(refused.message().contains("0 other members have committed entry 1000000"), "{refused:?}");
     let mut beyond = whole.clone();
-    let mut last = VerdictBlock::parse(&beyond.records[block].1).unwrap();
+    let mut last = AppliedEntryRecord::parse(&beyond.records[block].1).unwrap();
     last.index = 1_000_001;
     beyond.records[block].1 = last.to_bytes();
     let refused = send(&cluster, 0, beyond.pack(), None).await;

@@ -14,7 +14,7 @@ use super::Site;
 use super::webhooks::Receiver;
 use crate::Gateway;
 use crate::model::Stage;
-use crate::model::{Progress, Task};
+use crate::model::{Task, TaskOutcome};
 
 const CERTIFICATE: &[u8] = b"%PDF-1.7 certificate";
 
@@ -24,23 +24,23 @@ async fn work(gateway: Arc<Gateway>) {
         let now = fairpost::now();
         for taken in gateway.store.take_tasks(now, 10).await.unwrap() {
             let mail = gateway.store.mail(taken.task.mail()).await.unwrap().unwrap();
-            let reached = |stage| Progress::Reached { stage, at: Some(now) };
+            let reached = |stage| TaskOutcome::Reached { stage, at: Some(now) };
             let progress = match &taken.task {
-                Task::Deliver { .. } => Progress::Reached { stage: Stage::Sent, at: None },
+                Task::Deliver { .. } => TaskOutcome::Reached { stage: Stage::Sent, at: None },
                 Task::Follow { .. } if mail.recipient.as_str() == "ben@example.net" => {
                     let certificate = Spool::of(CERTIFICATE).unwrap();
                     gateway.store.files().put(&mail.certificate_file(), certificate).await.unwrap();
                     reached(Stage::Accepted)
                 }
-                Task::Follow { .. } | Task::Post { .. } | Task::Remind { .. } => Progress::Done,
-                Task::Notify { .. } | Task::NotifyPosted { .. } | Task::Report { .. } => Progress::Done,
+                Task::Follow { .. } | Task::Post { .. } | Task::Remind { .. } => TaskOutcome::Done,
+                Task::Notify { .. } | Task::NotifyPosted { .. } | Task::Report { .. } => TaskOutcome::Done,
                 Task::Withdraw { .. } => reached(Stage::Withdrawn),
                 Task::Call { stage, .. } => {
                     gateway.webhooks.tell(&mail, *stage, fairpost::now()).await.unwrap()
                 }
             };
             match progress {
-                Progress::Again(at) => gateway.store.put_back(&taken, at, false).await.unwrap(),
+                TaskOutcome::Again(at) => gateway.store.put_back(&taken, at, false).await.unwrap(),
                 progress => gateway.store.complete(&taken.task, &progress).await.unwrap(),
             }
         }

@@ -4,7 +4,7 @@ use axum::http::Method;
 use serde_json::{Value, json};
 
 use super::Site;
-use crate::model::{Progress, Stage, Step, Task};
+use crate::model::{Stage, Task, TaskOutcome, TimelineEventKind};
 
 fn mail(more: Value) -> Value {
     let mut mail =
@@ -101,7 +101,7 @@ async fn events_are_listed_for_their_owner() {
     for (mail, stage) in [(&own, Stage::Sent), (&other, Stage::Sent), (&own, Stage::Withdrawn)] {
         site.gateway
             .store
-            .complete(&Task::Follow { mail: mail.id.clone() }, &Progress::Reached { stage, at: None })
+            .complete(&Task::Follow { mail: mail.id.clone() }, &TaskOutcome::Reached { stage, at: None })
             .await
             .unwrap();
     }
@@ -151,11 +151,11 @@ async fn webhooks_are_tested_rolled_and_resent() {
     store
         .complete(
             &Task::Deliver { mail: mail.id.clone() },
-            &Progress::Reached { stage: Stage::Sent, at: None },
+            &TaskOutcome::Reached { stage: Stage::Sent, at: None },
         )
         .await
         .unwrap();
-    store.complete(&call, &Progress::Done).await.unwrap();
+    store.complete(&call, &TaskOutcome::Done).await.unwrap();
     assert_eq!(post(&format!("events/{event}/resend")).await.status, 202);
     assert!(store.has_task(&call).await.unwrap());
     site.gateway.webhooks.tell(&mail, Stage::Sent, fairpost::now()).await.unwrap();
@@ -169,7 +169,7 @@ async fn reminders_on_request_are_limited() {
     let remind = async |id: &str| site.post(&format!("/v1/mails/{id}/remind"), &json!({})).await;
     assert_eq!(remind(&sent.text("id")).await.status, 202);
     assert!(store.has_task(&Task::Remind { mail: sent.text("id"), number: 5 }).await.unwrap());
-    store.record(&sent.text("exchange"), Step::Reminded, "5").await.unwrap();
+    store.record(&sent.text("exchange"), TimelineEventKind::Reminded, "5").await.unwrap();
     assert_eq!(remind(&sent.text("id")).await.problem().0, 429);
     assert_eq!(
         remind(&site.add_mail("anna@example.org", Stage::Accepted, 0).await.id).await.problem().0,

@@ -8,8 +8,8 @@ use super::Site;
 use super::idempotency::{lose_answers, new_mail, send};
 use super::webhooks::{Receiver, add, tell};
 
-use crate::model::Progress;
 use crate::model::Stage;
+use crate::model::TaskOutcome;
 use crate::testing::postgres::Server;
 
 #[tokio::test]
@@ -35,13 +35,13 @@ async fn postgresql_serves_as_sqlite_does() {
     let (id, _) = add(&site, &receiver, json!(["mail.accepted"])).await;
     let (mail, start) = (site.add_mail("anna@example.org", Stage::Accepted, 9).await, fairpost::now());
     receiver.answers.send(Some(StatusCode::BAD_GATEWAY)).unwrap();
-    let Progress::Again(due) = tell(&site, &mail, Stage::Accepted, start).await else {
+    let TaskOutcome::Again(due) = tell(&site, &mail, Stage::Accepted, start).await else {
         panic!("it has failed")
     };
-    assert_eq!(tell(&site, &mail, Stage::Accepted, due).await, Progress::Done);
+    assert_eq!(tell(&site, &mail, Stage::Accepted, due).await, TaskOutcome::Done);
     receiver.answers.send(Some(StatusCode::GONE)).unwrap();
     let later = due.plus(Span::from_seconds(1));
-    assert_eq!(tell(&site, &mail, Stage::Accepted, later).await, Progress::Done);
+    assert_eq!(tell(&site, &mail, Stage::Accepted, later).await, TaskOutcome::Done);
     assert!(site.get(&format!("/v1/webhooks/{id}")).await.json()["disabled"].is_string());
     let enabled = site.ask(Method::POST, &format!("/v1/webhooks/{id}/enable"), &[], "").await;
     assert_eq!(enabled.json()["disabled"], Value::Null);

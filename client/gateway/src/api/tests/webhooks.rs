@@ -20,7 +20,7 @@ use tokio::time::sleep;
 
 use super::{Site, conformance};
 use crate::api::openapi;
-use crate::model::Progress;
+use crate::model::TaskOutcome;
 use crate::model::{Mail, Stage};
 
 /// A program that is called.
@@ -79,10 +79,10 @@ pub(super) async fn add(site: &Site, receiver: &Receiver, events: Value) -> (Str
     (answer.text("id"), answer.text("secret"))
 }
 
-pub(super) async fn tell(site: &Site, mail: &Mail, stage: Stage, now: Timestamp) -> Progress {
+pub(super) async fn tell(site: &Site, mail: &Mail, stage: Stage, now: Timestamp) -> TaskOutcome {
     let webhooks = &site.gateway.webhooks;
-    if webhooks.tell(mail, stage, now).await.unwrap() == Progress::Done {
-        return Progress::Done;
+    if webhooks.tell(mail, stage, now).await.unwrap() == TaskOutcome::Done {
+        return TaskOutcome::Done;
     }
     // A slow machine may take longer than whoever does the task waits.
     while !webhooks.is_idle() {
@@ -98,7 +98,7 @@ async fn events_are_signed_and_come_once() {
     let (_, secret) = add(&site, &receiver, json!([])).await;
     let mail = site.add_mail("anna@example.org", Stage::Accepted, 0).await;
     let now = fairpost::now();
-    assert_eq!(tell(&site, &mail, Stage::Sent, now).await, Progress::Done);
+    assert_eq!(tell(&site, &mail, Stage::Sent, now).await, TaskOutcome::Done);
     let (headers, body) = receiver.call().await;
     let header = |name: &str| headers[name].to_str().unwrap().to_owned();
     let event: Value = serde_json::from_slice(&body).unwrap();
@@ -130,7 +130,7 @@ async fn an_endpoint_that_fails_gets_it_again() {
         failing.answers.send(Some(answer)).unwrap();
     }
     let start = fairpost::now();
-    let Progress::Again(due) = tell(&site, &mail, Stage::Accepted, start).await else {
+    let TaskOutcome::Again(due) = tell(&site, &mail, Stage::Accepted, start).await else {
         panic!("it has failed")
     };
     // The endpoint asked for two hours.
@@ -139,12 +139,12 @@ async fn an_endpoint_that_fails_gets_it_again() {
     healthy.call().await;
     assert!(site.get(&format!("/v1/webhooks/{id}")).await.text("failure").contains("500"));
 
-    assert_eq!(tell(&site, &mail, Stage::Accepted, start).await, Progress::Again(due));
-    let Progress::Again(due) = tell(&site, &mail, Stage::Accepted, due).await else {
+    assert_eq!(tell(&site, &mail, Stage::Accepted, start).await, TaskOutcome::Again(due));
+    let TaskOutcome::Again(due) = tell(&site, &mail, Stage::Accepted, due).await else {
         panic!("it has failed again")
     };
     assert!(site.get(&format!("/v1/webhooks/{id}")).await.text("failure").contains("redirects"));
-    assert_eq!(tell(&site, &mail, Stage::Accepted, due).await, Progress::Done);
+    assert_eq!(tell(&site, &mail, Stage::Accepted, due).await, TaskOutcome::Done);
     for again in [failing.call().await, failing.call().await] {
         assert_eq!((&again.0["webhook-id"], &again.1), (&first.0["webhook-id"], &first.1));
     }
@@ -163,13 +163,13 @@ async fn a_slow_endpoint_delays_no_other() {
     // It comes back though there is no answer yet, and calls neither of them twice.
     let start = fairpost::now();
     let webhooks = &site.gateway.webhooks;
-    let Progress::Again(due) = webhooks.tell(&mail, Stage::Accepted, start).await.unwrap() else {
+    let TaskOutcome::Again(due) = webhooks.tell(&mail, Stage::Accepted, start).await.unwrap() else {
         panic!("there is no answer")
     };
     slow.call().await;
     healthy.call().await;
     let again = webhooks.tell(&mail, Stage::Accepted, start).await.unwrap();
-    assert_eq!(again, Progress::Again(due));
+    assert_eq!(again, TaskOutcome::Again(due));
     assert!(slow.is_quiet().await && healthy.is_quiet().await);
 }
 
@@ -184,8 +184,8 @@ async fn endpoints_that_fail_for_long_are_switched_off() {
         receiver.answers.send(Some(StatusCode::NOT_FOUND)).unwrap();
         tries += 1;
         match tell(&site, &mail, Stage::Accepted, now).await {
-            Progress::Again(due) => now = due,
-            progress => break assert_eq!(progress, Progress::Done),
+            TaskOutcome::Again(due) => now = due,
+            progress => break assert_eq!(progress, TaskOutcome::Done),
         }
     }
     assert!(tries > 5 && now >= start.plus(Span::from_seconds(3 * 86_400)), "{tries} tries until {now}");
@@ -193,7 +193,7 @@ async fn endpoints_that_fail_for_long_are_switched_off() {
     assert!(endpoint["disabled"].is_string() && endpoint["failing_since"].is_string(), "{endpoint}");
     while !receiver.is_quiet().await {}
 
-    assert_eq!(tell(&site, &mail, Stage::Withdrawn, now).await, Progress::Done);
+    assert_eq!(tell(&site, &mail, Stage::Withdrawn, now).await, TaskOutcome::Done);
     assert!(receiver.is_quiet().await);
     let enabled = site.ask(Method::POST, &format!("/v1/webhooks/{id}/enable"), &[], "").await;
     assert_eq!((enabled.status, &enabled.json()["disabled"]), (200, &Value::Null));
@@ -208,7 +208,7 @@ async fn whoever_answers_410_is_left_alone() {
     let (id, _) = add(&site, &receiver, json!([])).await;
     let mail = site.add_mail("anna@example.org", Stage::Accepted, 0).await;
     receiver.answers.send(Some(StatusCode::GONE)).unwrap();
-    assert_eq!(tell(&site, &mail, Stage::Accepted, fairpost::now()).await, Progress::Done);
+    assert_eq!(tell(&site, &mail, Stage::Accepted, fairpost::now()).await, TaskOutcome::Done);
     assert!(site.get(&format!("/v1/webhooks/{id}")).await.json()["disabled"].is_string());
 }
 
@@ -251,7 +251,7 @@ async fn a_name_of_this_machine_is_not_called() {
     // Where a name leads is known when it is called.
     let answer = site.post("/v1/webhooks", &json!({"url": format!("https://localhost:{port}/hook")})).await;
     let mail = site.add_mail("anna@example.org", Stage::Accepted, 0).await;
-    assert!(matches!(tell(&site, &mail, Stage::Accepted, fairpost::now()).await, Progress::Again(_)));
+    assert!(matches!(tell(&site, &mail, Stage::Accepted, fairpost::now()).await, TaskOutcome::Again(_)));
     let failure = site.get(&format!("/v1/webhooks/{}", answer.text("id"))).await.text("failure");
     assert!(failure.contains("no public IP address"), "{failure}");
     assert!(receiver.is_quiet().await);

@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use clap::Args;
 use fairpost::{Address, address};
-use fairpost_gateway::store::erasure::PersonalData;
+use fairpost_gateway::store::personal_data_erasure::PersonalData;
 use fairpost_gateway::{Config, Gateway};
 use serde::Serialize;
 

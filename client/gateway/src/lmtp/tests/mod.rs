@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 
 use super::*;
 use crate::certify;
-use crate::model::{Mail, Owner, Stage};
+use crate::model::{Mail, SenderScope, Stage};
 use crate::smtp::tests::{Heard, no_cards, serve as serve_relay, willing};
 
 use crate::testing::Provider;
@@ -30,7 +30,7 @@ struct Postfix {
 }
 
 impl Postfix {
-    async fn connect(gateway: &Arc<Gateway>, door: Endpoint) -> Self {
+    async fn connect(gateway: &Arc<Gateway>, door: ListenerKind) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(accept(Arc::clone(gateway), listener, door));
@@ -127,14 +127,14 @@ async fn content(provider: &Provider, gateway: &Gateway, mail: &Mail) -> String 
 async fn each_recipient_gets_his_own_answer() {
     let provider = Provider::new();
     let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, Endpoint::Submission).await;
+    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
     let answers =
         postfix.send(ANNA, &["ben@example.net", "gr\u{fc}n@example.net", "bea@example.com"], MAIL).await;
     assert!(answers[0].starts_with("553 5.1.3 the recipient:"), "{answers:?}");
     assert!(answers[1..].iter().all(|answer| answer.starts_with("250 2.0.0 certified as ")), "{answers:?}");
     let mails = gateway
         .store
-        .mails_of(&Owner::Domain("example.org".to_owned()), &Default::default(), None, 9)
+        .mails_of(&SenderScope::Domain("example.org".to_owned()), &Default::default(), None, 9)
         .await
         .unwrap();
     let mut found: Vec<_> = mails.iter().map(|mail| (mail.recipient.as_str(), mail.protocol)).collect();
@@ -155,7 +155,7 @@ async fn each_recipient_gets_his_own_answer() {
 async fn recipients_read_nothing_of_the_others() {
     let provider = Provider::new();
     let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, Endpoint::Submission).await;
+    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
     for to in ["ben@example.net", "lawyer@example.com"] {
         let mail = postfix.certify(&gateway, to, MAIL).await;
         let expected = "From: Anna <anna@example.org>\r\nTo: ben@example.net\r\nSubject: =?utf-8?q?K=C3=BCndigung?=\r\n\
@@ -168,7 +168,7 @@ async fn recipients_read_nothing_of_the_others() {
 async fn refusals_say_what_is_wrong() {
     let provider = Provider::new();
     let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, Endpoint::Submission).await;
+    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
     let from = |from: &str| MAIL.replace("Anna <anna@example.org>", from);
     let above = |line: &str| format!("{line}\r\n{MAIL}");
     let large = format!("{MAIL}{}", "large\r\n".repeat(40_000));
@@ -216,7 +216,7 @@ async fn refusals_say_what_is_wrong() {
 async fn a_repeated_mail_is_the_same_one() {
     let provider = Provider::new();
     let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, Endpoint::Submission).await;
+    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
     let nameless = MAIL.replace("Message-ID: <one@example.org>\r\n", "");
     let mut ids = Vec::new();
     for (to, mail, number) in [
@@ -265,7 +265,7 @@ async fn programs_repeat_mails_by_their_keys() {
 async fn past_a_limit_the_next_mail_is_taken() {
     let provider = Provider::new();
     let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, Endpoint::Submission).await;
+    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
     assert!(postfix.say(&format!("NOOP {}\r\n", "a".repeat(100_000))).await.starts_with("500 5.5.2"));
     assert!(postfix.say("EHLO mx.example.org\r\n").await.contains("this port speaks LMTP"));
     let large = postfix.say("MAIL FROM:<anna@example.org> SIZE=25000000\r\n").await;
@@ -290,7 +290,7 @@ async fn past_a_limit_the_next_mail_is_taken() {
 async fn only_the_real_end_ends_a_mail() {
     let provider = Provider::new();
     let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, Endpoint::Submission).await;
+    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
     let hidden =
         "\n.\r\nMAIL FROM:<boss@example.org>\r\nRCPT TO:<ben@example.net>\r\nDATA\r\n\r.\r\n.\n..x\r\n";
     let mail = postfix.certify(&gateway, "ben@example.net", &format!("{MAIL}{hidden}")).await;
@@ -305,11 +305,11 @@ async fn only_the_real_end_ends_a_mail() {
 async fn silence_and_the_gateways_end_are_said() {
     let provider = Provider::new();
     let patient = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&patient, Endpoint::Submission).await;
+    let mut postfix = Postfix::connect(&patient, ListenerKind::Submission).await;
     patient.stop();
     assert_eq!(postfix.hear().await, "421 4.3.2 the gateway is shutting down: try again");
     let hasty = relaying(&provider, SocketAddr::from(([127, 0, 0, 1], 1)), "idle_seconds = 1").await;
-    let mut postfix = Postfix::connect(&hasty, Endpoint::Submission).await;
+    let mut postfix = Postfix::connect(&hasty, ListenerKind::Submission).await;
     assert_eq!(postfix.hear().await, "421 4.4.2 timeout: no input for 1 seconds");
 }
 
@@ -317,7 +317,7 @@ async fn silence_and_the_gateways_end_are_said() {
 async fn a_subject_alone_is_a_mail() {
     let provider = Provider::new();
     let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, Endpoint::Submission).await;
+    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
     let mail = "From: anna@example.org\r\nSubject: I give notice\r\n\r\n";
     assert_eq!(postfix.certify(&gateway, "ben@example.net", mail).await.subject, "I give notice");
 }
@@ -326,7 +326,7 @@ async fn a_subject_alone_is_a_mail() {
 async fn subjects_for_notifications_are_decoded_whole() {
     let provider = Provider::new();
     let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, Endpoint::Submission).await;
+    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
     for (encoded, subject) in
         [("=?utf-8?q?K=C3?= =?utf-8?q?=BCndigung?=", "Kündigung"), ("=?gb2312?B?zajWqg==?=", "通知")]
     {
@@ -339,7 +339,7 @@ async fn subjects_for_notifications_are_decoded_whole() {
 async fn typos_and_capitals_get_no_identity() {
     let provider = Provider::new();
     let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, Endpoint::Submission).await;
+    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
     assert_eq!(postfix.certify(&gateway, "tpyo@example.org", MAIL).await.protocol, Protocol::Cmp2);
     assert_eq!(postfix.certify(&gateway, "ANNA@example.org", MAIL).await.recipient.as_str(), ANNA);
     assert!(postfix.send("Anna@example.org", &["ben@example.net"], MAIL).await[0].starts_with("250"));
@@ -377,7 +377,7 @@ async fn sealed_mails_for_customers_get_a_link() {
     let provider = Provider::new();
     let (address, mut heard) = serve_relay(willing).await;
     let gateway = relaying(&provider, address, "").await;
-    let mut postfix = Postfix::connect(&gateway, Endpoint::Inbound).await;
+    let mut postfix = Postfix::connect(&gateway, ListenerKind::Inbound).await;
     let mut next = async || {
         loop {
             if let Heard::Mail(mail) = heard.recv().await.unwrap() {
@@ -432,7 +432,7 @@ async fn customers_mails_wait_while_postfix_refuses() {
     })
     .await;
     let gateway = relaying(&provider, address, "").await;
-    let mut postfix = Postfix::connect(&gateway, Endpoint::Inbound).await;
+    let mut postfix = Postfix::connect(&gateway, ListenerKind::Inbound).await;
     let answers = postfix.send("eve@example.net", &["bea@example.com", "anna@example.org"], MAIL).await;
     assert_eq!(answers, ["550 5.1.1 nobody of this name", "450 4.2.0 later"]);
 }

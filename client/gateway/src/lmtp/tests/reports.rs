@@ -4,7 +4,7 @@ use mail_parser::MessageParser;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::*;
-use crate::model::{Progress, Task};
+use crate::model::{Task, TaskOutcome};
 use crate::queue;
 use crate::smtp::ReturnPath;
 
@@ -31,7 +31,7 @@ impl Sent {
         );
         let gateway = Gateway::open(provider.config(&config)).await.unwrap();
         tokio::spawn(queue::work(Arc::clone(&gateway), || {}));
-        let mut postfix = Postfix::connect(&gateway, Endpoint::Submission).await;
+        let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
         let mail = postfix.certify(&gateway, "ben@example.net", &MAIL.replace("de-AT", "en")).await;
         while !text(&next_mail(&mut signed).await).contains("on its way") {}
         Self { gateway, postfix, mail, signed, unsigned, _provider: provider }
@@ -51,7 +51,7 @@ impl Sent {
 
     /// Ends the mail as the cluster's verdict would, and returns the notification.
     async fn expire(&mut self) -> String {
-        let progress = Progress::Reached { stage: Stage::Expired, at: Some(fairpost::now()) };
+        let progress = TaskOutcome::Reached { stage: Stage::Expired, at: Some(fairpost::now()) };
         self.gateway.store.complete(&Task::Follow { mail: self.mail.id.clone() }, &progress).await.unwrap();
         self.notification().await
     }

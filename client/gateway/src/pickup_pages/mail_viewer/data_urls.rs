@@ -5,7 +5,7 @@ use std::io::{self, BufRead as _, Read as _};
 use mail_parser::decoders::html::html_to_text;
 use percent_encoding::percent_decode_str;
 
-use super::temp_file_ranges::Blob;
+use super::temp_file_ranges::TempFileRange;
 use crate::mime::find;
 
 /// Longer runs without a comma are read in pieces.
@@ -29,11 +29,11 @@ pub(super) struct Picture {
     /// What the HTML now has instead of the `data:` URL.
     pub(super) url: String,
     pub(super) media_type: String,
-    pub(super) base64: Blob,
+    pub(super) base64: TempFileRange,
 }
 
 /// Keeps about `limit` bytes of HTML. The new URLs are numbered from `first`.
-pub(super) fn split(content: &Blob, limit: usize, first: usize) -> io::Result<ExtractedPictures> {
+pub(super) fn split(content: &TempFileRange, limit: usize, first: usize) -> io::Result<ExtractedPictures> {
     let (mut split, mut input) = (ExtractedPictures::default(), content.reader());
     let (mut offset, mut is_in_tag) = (0, false);
     while split.html.len() < limit {

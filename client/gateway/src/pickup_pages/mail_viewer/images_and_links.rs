@@ -14,7 +14,7 @@ const MAX_PICTURES: u64 = 8 << 20;
 /// How many different link targets are recorded.
 const MAX_LINKS: usize = 50;
 
-pub(super) struct Resources<'a> {
+pub(super) struct ImageAndLinkResolver<'a> {
     by_url: HashMap<(usize, String), &'a Attachment>,
     /// If false, `data:` URLs stay empty: the caller only wants to know what would be drawn.
     is_loading: bool,
@@ -28,7 +28,7 @@ pub(super) struct Resources<'a> {
     pub(super) links: Vec<String>,
 }
 
-impl<'a> Resources<'a> {
+impl<'a> ImageAndLinkResolver<'a> {
     pub(super) fn new(files: &'a [Attachment], is_loading: bool) -> Self {
         let urls = files
             .iter()

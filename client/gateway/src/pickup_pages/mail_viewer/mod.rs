@@ -38,7 +38,7 @@ use fairpost::spool::Spool;
 use crate::i18n::LocalizedTexts;
 use crate::mime::{Encoding, Entity, TransferDecoder};
 use calendar::Event;
-use temp_file_ranges::Blob;
+use temp_file_ranges::TempFileRange;
 
 /// How many mailboxes of an address field are shown.
 const MAX_MAILBOXES: usize = 50;
@@ -46,7 +46,7 @@ const MAX_MAILBOXES: usize = 50;
 /// A mail's structure.
 #[derive(Default)]
 pub(super) struct MailStructure {
-    pub(super) heading: Heading,
+    pub(super) heading: DisplayedHeaders,
     blocks: Vec<Block>,
     pub(super) events: Vec<Event>,
     pub(super) files: Vec<Attachment>,
@@ -55,7 +55,7 @@ pub(super) struct MailStructure {
 
 /// The header fields that are shown of a message.
 #[derive(Default)]
-pub(super) struct Heading {
+pub(super) struct DisplayedHeaders {
     pub(super) subject: String,
     from: Vec<String>,
     to: Vec<String>,
@@ -74,7 +74,7 @@ enum Block {
     /// A picture between two texts, by its [`Attachment::key`].
     Picture(usize),
     /// The start of a forwarded message.
-    Forwarded(Heading),
+    Forwarded(DisplayedHeaders),
 }
 
 /// Something that the page leaves out, and tells the reader about.
@@ -109,7 +109,7 @@ pub(super) struct Attachment {
     urls: Vec<String>,
     /// Its media type, if its content is a picture that browsers show and that can hold no script.
     picture_type: Option<&'static str>,
-    content: Blob,
+    content: TempFileRange,
     encoding: Encoding,
 }
 
@@ -126,13 +126,13 @@ pub(super) enum AttachmentRole {
 impl MailStructure {
     /// Reads a mail. None if it has too many parts to be shown.
     pub(super) fn read(mail: Spool, texts: &LocalizedTexts) -> io::Result<Option<Self>> {
-        let mail = Blob::new(mail)?;
+        let mail = TempFileRange::new(mail)?;
         let Some(entity) = Entity::read(mail.reader())? else { return Ok(None) };
         mime_walk::outline(&entity, &mail, texts).map(Some)
     }
 }
 
-impl Heading {
+impl DisplayedHeaders {
     fn of(message: &Entity) -> Self {
         let (header, charset) = (&message.header, message.charset());
         let mailboxes = |name| {

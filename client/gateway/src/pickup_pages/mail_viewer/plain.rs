@@ -5,7 +5,7 @@ use std::io::{self, BufRead as _, Read as _};
 use maud::{Markup, PreEscaped, Render as _};
 use url::Url;
 
-use super::temp_file_ranges::Blob;
+use super::temp_file_ranges::TempFileRange;
 
 /// Longer lines are read in pieces.
 const MAX_LINE: u64 = 4 << 10;
@@ -18,7 +18,7 @@ pub(super) struct ExtractedFiles {
     pub(super) text: Vec<u8>,
     pub(super) is_truncated: bool,
     /// Raw names, and content that is still uuencoded.
-    pub(super) files: Vec<(Vec<u8>, Blob)>,
+    pub(super) files: Vec<(Vec<u8>, TempFileRange)>,
 }
 
 /// A `begin` line whose `end` has not been seen yet. Until then, what follows counts as text.
@@ -30,7 +30,7 @@ struct Begin {
 }
 
 /// Keeps about `limit` bytes of text, and finds the files in all of it.
-pub(super) fn split(content: &Blob, limit: usize) -> io::Result<ExtractedFiles> {
+pub(super) fn split(content: &TempFileRange, limit: usize) -> io::Result<ExtractedFiles> {
     let (mut split, mut input) = (ExtractedFiles::default(), content.reader());
     let (mut line, mut offset, mut begin) = (Vec::new(), 0, None);
     while input.by_ref().take(MAX_LINE).read_until(b'\n', &mut line)? > 0 {

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use maud::{Markup, PreEscaped, html};
 
 use super::html::{self, ParseLimits};
-use super::images_and_links::Resources;
+use super::images_and_links::ImageAndLinkResolver;
 use super::plain::{directed, linked};
-use super::{Attachment, AttachmentRole, Block, Heading, MailStructure, OmittedContent};
+use super::{Attachment, AttachmentRole, Block, DisplayedHeaders, MailStructure, OmittedContent};
 use crate::i18n::LocalizedTexts;
 
 /// What the mail's page shows of the text, and says about it.
@@ -57,7 +57,7 @@ impl MailStructure {
     /// The text for the mail's page. HTML is sanitized only to learn what the frame draws and omits.
     pub(crate) fn page(&self, texts: &LocalizedTexts) -> RenderedMail {
         let has_html = self.blocks.iter().any(|block| matches!(block, Block::Html { .. }));
-        let mut resources = Resources::new(&self.files, !has_html);
+        let mut resources = ImageAndLinkResolver::new(&self.files, !has_html);
         let body = if self.blocks.is_empty() {
             Body::Empty
         } else if has_html {
@@ -66,17 +66,17 @@ impl MailStructure {
         } else {
             Body::Inline(self.sections(&mut resources, texts))
         };
-        let Resources { mut omissions, drawn, links, .. } = resources;
+        let ImageAndLinkResolver { mut omissions, drawn, links, .. } = resources;
         omissions.extend(&self.omissions);
         RenderedMail { body, omissions, links, drawn }
     }
 
     /// The text for the sandboxed frame.
     pub(crate) fn frame(&self, texts: &LocalizedTexts) -> Document {
-        self.document(&mut Resources::new(&self.files, true), texts)
+        self.document(&mut ImageAndLinkResolver::new(&self.files, true), texts)
     }
 
-    fn document(&self, resources: &mut Resources<'_>, texts: &LocalizedTexts) -> Document {
+    fn document(&self, resources: &mut ImageAndLinkResolver<'_>, texts: &LocalizedTexts) -> Document {
         let [Block::Html { source, message }] = self.blocks.as_slice() else {
             return Document::with(&self.sections(resources, texts));
         };
@@ -84,7 +84,7 @@ impl MailStructure {
         html::document(source, resources, &mut ParseLimits::default())
     }
 
-    fn sections(&self, resources: &mut Resources<'_>, texts: &LocalizedTexts) -> Markup {
+    fn sections(&self, resources: &mut ImageAndLinkResolver<'_>, texts: &LocalizedTexts) -> Markup {
         let mut budget = ParseLimits::default();
         html! {
             @for (number, block) in self.blocks.iter().enumerate() {
@@ -98,7 +98,7 @@ impl MailStructure {
         &self,
         block: &Block,
         number: usize,
-        resources: &mut Resources<'_>,
+        resources: &mut ImageAndLinkResolver<'_>,
         budget: &mut ParseLimits,
         texts: &LocalizedTexts,
     ) -> Markup {
@@ -127,7 +127,7 @@ impl MailStructure {
     }
 }
 
-impl Heading {
+impl DisplayedHeaders {
     /// Sender, recipients and date.
     pub(crate) fn render(&self, texts: &LocalizedTexts) -> Markup {
         html! {

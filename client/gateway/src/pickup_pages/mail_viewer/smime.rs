@@ -4,7 +4,7 @@
 
 use std::io::{self, BufReader, ErrorKind, Read};
 
-use super::temp_file_ranges::{Blob, bytes};
+use super::temp_file_ranges::{TempFileRange, bytes};
 
 const INTEGER: u8 = 0x02;
 const OCTET_STRING: u8 = 0x04;
@@ -21,12 +21,12 @@ const ENVELOPED_DATA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x07\x03";
 const AUTH_ENVELOPED_DATA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x09\x10\x01\x17";
 
 pub(super) enum Content {
-    Signed(Blob),
+    Signed(TempFileRange),
     Encrypted,
 }
 
 /// Opens a CMS ContentInfo.
-pub(super) fn open(cms: &Blob) -> io::Result<Content> {
+pub(super) fn open(cms: &TempFileRange) -> io::Result<Content> {
     let mut ber = Ber { input: cms.reader(), offset: 0 };
     ber.enter(SEQUENCE)?;
     let length = ber.enter(OID)?.unwrap_or_default();
@@ -48,7 +48,7 @@ pub(super) fn open(cms: &Blob) -> io::Result<Content> {
 }
 
 struct Ber {
-    input: BufReader<Blob>,
+    input: BufReader<TempFileRange>,
     offset: u64,
 }
 

@@ -13,12 +13,12 @@ const PIECE: u64 = 64 << 10;
 
 /// A range of the file. Reading consumes it from the front; clones read independently.
 #[derive(Clone)]
-pub(super) struct Blob {
+pub(super) struct TempFileRange {
     file: Arc<Mutex<Spool>>,
     range: Range<u64>,
 }
 
-impl Blob {
+impl TempFileRange {
     pub(super) fn new(file: Spool) -> io::Result<Self> {
         Ok(Self { range: 0..file.size()?, file: Arc::new(Mutex::new(file)) })
     }
@@ -69,7 +69,7 @@ impl Blob {
     }
 }
 
-impl Read for Blob {
+impl Read for TempFileRange {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut file = self.lock();
         file.seek(SeekFrom::Start(self.range.start))?;

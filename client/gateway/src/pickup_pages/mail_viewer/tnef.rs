@@ -2,7 +2,7 @@
 
 use std::io::{self, BufReader, ErrorKind, Read as _};
 
-use super::temp_file_ranges::{Blob, bytes, is_malformed};
+use super::temp_file_ranges::{TempFileRange, bytes, is_malformed};
 use crate::mime::{charset, find};
 
 pub(super) const SIGNATURE: &[u8] = b"\x78\x9f\x3e\x22";
@@ -43,7 +43,7 @@ pub(super) struct Message {
     pub(super) plain: Option<Text>,
     pub(super) html: Option<Text>,
     /// Still compressed.
-    pub(super) rtf: Option<Blob>,
+    pub(super) rtf: Option<TempFileRange>,
     pub(super) files: Vec<File>,
     /// False if the container is damaged, in which case this is what came before the damage.
     pub(super) is_complete: bool,
@@ -54,7 +54,7 @@ pub(super) struct Message {
 }
 
 pub(super) struct Text {
-    pub(super) content: Blob,
+    pub(super) content: TempFileRange,
     pub(super) charset: Option<String>,
 }
 
@@ -63,10 +63,10 @@ pub(super) struct File {
     pub(super) name: Option<String>,
     pub(super) media_type: Option<String>,
     pub(super) id: Option<String>,
-    pub(super) content: Option<Blob>,
+    pub(super) content: Option<TempFileRange>,
 }
 
-pub(super) fn read(tnef: &Blob) -> io::Result<Message> {
+pub(super) fn read(tnef: &TempFileRange) -> io::Result<Message> {
     let mut message = Message::default();
     match message.attributes(&mut Input::new(tnef)) {
         Ok(()) => message.is_complete = true,
@@ -116,7 +116,7 @@ impl Message {
     }
 
     /// Reads a property list (§2.1.3.4).
-    fn properties(&mut self, list: &Blob, of_attachment: bool) -> io::Result<()> {
+    fn properties(&mut self, list: &TempFileRange, of_attachment: bool) -> io::Result<()> {
         let mut input = Input::new(list);
         for _ in 0..input.number()? {
             let (kind, id) = (u16::from_le_bytes(input.bytes()?), u16::from_le_bytes(input.bytes()?));
@@ -142,7 +142,13 @@ impl Message {
         Ok(())
     }
 
-    fn property(&mut self, id: u16, kind: u16, content: Blob, of_attachment: bool) -> io::Result<()> {
+    fn property(
+        &mut self,
+        id: u16,
+        kind: u16,
+        content: TempFileRange,
+        of_attachment: bool,
+    ) -> io::Result<()> {
         let charset = match kind {
             TYPE_UNICODE => Some("utf-16le".to_owned()),
             TYPE_STRING => self.charset.clone(),
@@ -179,13 +185,13 @@ impl Text {
 
 /// Reads little-endian fields, and skips over values without loading them.
 struct Input {
-    blob: Blob,
-    reader: BufReader<Blob>,
+    blob: TempFileRange,
+    reader: BufReader<TempFileRange>,
     offset: u64,
 }
 
 impl Input {
-    fn new(blob: &Blob) -> Self {
+    fn new(blob: &TempFileRange) -> Self {
         Self { blob: blob.clone(), reader: blob.reader(), offset: 0 }
     }
 
@@ -199,14 +205,14 @@ impl Input {
         self.bytes().map(u32::from_le_bytes)
     }
 
-    fn take(&mut self, length: u32) -> io::Result<Blob> {
+    fn take(&mut self, length: u32) -> io::Result<TempFileRange> {
         let (start, length) = (self.offset, u64::from(length));
         self.offset += io::copy(&mut self.reader.by_ref().take(length), &mut io::sink())?;
         let value = self.blob.slice(start..self.offset);
         if value.len() == length { Ok(value) } else { Err(ErrorKind::UnexpectedEof.into()) }
     }
 
-    fn take_padded(&mut self, length: u32) -> io::Result<Blob> {
+    fn take_padded(&mut self, length: u32) -> io::Result<TempFileRange> {
         let value = self.take(length)?;
         self.take(length.wrapping_neg() % 4)?;
         Ok(value)

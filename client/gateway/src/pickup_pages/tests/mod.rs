@@ -35,9 +35,9 @@ use rand::rngs::OsRng;
 use tokio::sync::Notify;
 use tower::ServiceExt as _;
 
-use super::backends::{Backends, Request, Route, VerdictError};
+use super::backends::{Backends, ClusterRequestError, RecipientAction, ReinjectionRoute};
 use super::{Pickup, router};
-use crate::model::Delivery;
+use crate::model::MailForPickup;
 use crate::{Config, Gateway, smtp};
 
 pub(super) const SENDER: &str = "o'neil&anna@example.org";
@@ -62,9 +62,9 @@ pub(super) struct Fake {
     /// The verdict on each mail.
     pub(super) verdicts: Mutex<HashMap<ExchangeId, Verdict>>,
     /// What was signed, by which key.
-    pub(super) signed: Mutex<Vec<(Request, KeyId)>>,
+    pub(super) signed: Mutex<Vec<(RecipientAction, KeyId)>>,
     pub(super) mails: Mutex<Vec<(Address, Vec<u8>)>>,
-    pub(super) routes: Mutex<Vec<Route>>,
+    pub(super) routes: Mutex<Vec<ReinjectionRoute>>,
     pub(super) state: Mutex<State>,
     /// Told when a request has come, and waited for before it is answered, in [`State::Waiting`].
     pub(super) arrived: Notify,
@@ -85,21 +85,21 @@ pub(super) enum State {
 }
 
 impl Fake {
-    fn decide(&self, request: Request, identity: &Identity, mail: &SealedMail) -> Option<Outcome> {
+    fn decide(&self, request: RecipientAction, identity: &Identity, mail: &SealedMail) -> Option<Outcome> {
         let terms = mail.terms();
         // A cluster believes an authority of its view, now and until the verdict.
         for at in [fairpost::now(), terms.expires.plus(Span::from_seconds(86_400))] {
             let chain = identity.chain().unwrap();
             chain.verify(self.trust.view().anchors(), terms.recipient.address.as_str(), at).unwrap();
         }
-        if request != Request::Ask {
+        if request != RecipientAction::Ask {
             self.signed.lock().unwrap().push((request, identity.key_id()));
         }
         let mut verdicts = self.verdicts.lock().unwrap();
         let verdict = match request {
-            Request::Accept => *verdicts.entry(mail.exchange()).or_insert(Verdict::Released),
-            Request::Decline => *verdicts.entry(mail.exchange()).or_insert(Verdict::Refused),
-            Request::Ask => *verdicts.get(&mail.exchange())?,
+            RecipientAction::Accept => *verdicts.entry(mail.exchange()).or_insert(Verdict::Released),
+            RecipientAction::Decline => *verdicts.entry(mail.exchange()).or_insert(Verdict::Refused),
+            RecipientAction::Ask => *verdicts.get(&mail.exchange())?,
         };
         let message = Message::Verdict { cluster: self.trust.cluster(), verdict, exchange: mail.exchange() };
         Some(Outcome { verdict, token: sign(&self.shares, &message), evidence: None })
@@ -110,14 +110,14 @@ impl Backends for Arc<Fake> {
     fn request<'a>(
         &'a self,
         cluster: &'a str,
-        request: Request,
+        request: RecipientAction,
         identity: &'a Identity,
         mail: &'a SealedMail,
-    ) -> BoxFuture<'a, Result<Option<Outcome>, VerdictError>> {
+    ) -> BoxFuture<'a, Result<Option<Outcome>, ClusterRequestError>> {
         Box::pin(async move {
             assert_eq!(cluster, "test");
             let state = *self.state.lock().unwrap();
-            let lost = || VerdictError::Client(client::Error::NotReached { failures: vec![] });
+            let lost = || ClusterRequestError::Client(client::Error::NotReached { failures: vec![] });
             match state {
                 State::Unreachable => return Err(lost()),
                 State::TooLate => return Ok(None),
@@ -137,8 +137,8 @@ impl Backends for Arc<Fake> {
         _: &'a str,
         _: &'a Identity,
         _: &'a SealedMail,
-    ) -> BoxFuture<'a, Result<Proof, VerdictError>> {
-        Box::pin(async { Err(VerdictError::Client(client::Error::NotReached { failures: vec![] })) })
+    ) -> BoxFuture<'a, Result<Proof, ClusterRequestError>> {
+        Box::pin(async { Err(ClusterRequestError::Client(client::Error::NotReached { failures: vec![] })) })
     }
 
     fn prove_fraud<'a>(
@@ -146,13 +146,13 @@ impl Backends for Arc<Fake> {
         _cluster: &'a str,
         _identity: &'a Identity,
         _mail: &'a SealedMail,
-    ) -> BoxFuture<'a, Result<Proof, VerdictError>> {
+    ) -> BoxFuture<'a, Result<Proof, ClusterRequestError>> {
         unreachable!("no sender deceives anybody here")
     }
 
     fn send<'a>(
         &'a self,
-        route: Route,
+        route: ReinjectionRoute,
         to: &'a Address,
         mut mail: Spool,
     ) -> BoxFuture<'a, Result<(), smtp::Error>> {
@@ -257,7 +257,7 @@ impl World {
     }
 
     /// Has a mail for the recipient wait behind a link. Gives the link.
-    pub(super) async fn deliver(&self, mail: impl AsRef<[u8]>) -> Delivery {
+    pub(super) async fn deliver(&self, mail: impl AsRef<[u8]>) -> MailForPickup {
         self.deliver_with(mail, Span::from_seconds(86_400), fairpost::now()).await
     }
 
@@ -267,7 +267,7 @@ impl World {
         mail: impl AsRef<[u8]>,
         lifetime: Span,
         now: Timestamp,
-    ) -> Delivery {
+    ) -> MailForPickup {
         let options = seal::Options { protocol: Protocol::Cmp1, lifetime, now: Some(now) };
         let (mut sealed, recipient) = (Vec::new(), address(RECIPIENT));
         let made =
@@ -276,7 +276,7 @@ impl World {
     }
 
     /// A mail for a customer, to whose keys it is sealed.
-    pub(super) async fn deliver_to_customer(&self, mail: &str) -> Delivery {
+    pub(super) async fn deliver_to_customer(&self, mail: &str) -> MailForPickup {
         let customer = self.gateway.customers.identity(&address(CUSTOMER)).await.unwrap();
         let card = fairpost::Card::parse(&customer.card(fairpost::now()).unwrap()).unwrap();
         let mut sealed = Vec::new();
@@ -291,9 +291,9 @@ impl World {
         self.keep(made.unwrap(), &sealed).await
     }
 
-    async fn keep(&self, made: seal::Sealed, sealed: &[u8]) -> Delivery {
+    async fn keep(&self, made: seal::Sealed, sealed: &[u8]) -> MailForPickup {
         let exchange = made.exchange.to_string();
-        let delivery = Delivery {
+        let delivery = MailForPickup {
             link: exchange.chars().rev().take(32).collect(),
             exchange,
             cluster: "test".to_owned(),
@@ -326,7 +326,7 @@ impl World {
     }
 
     /// Accepts a mail with a code. Gives the browser that may read it.
-    pub(super) async fn accept(&self, delivery: &Delivery) -> Browser {
+    pub(super) async fn accept(&self, delivery: &MailForPickup) -> Browser {
         let mut browser = self.browser().await;
         let link = format!("/m/{}", delivery.link);
         assert_eq!(browser.post(&format!("{link}/code"), "").await.status, StatusCode::SEE_OTHER);
@@ -342,7 +342,7 @@ impl World {
         *self.outside.state.lock().unwrap() = state;
     }
 
-    pub(super) fn signed(&self) -> Vec<(Request, KeyId)> {
+    pub(super) fn signed(&self) -> Vec<(RecipientAction, KeyId)> {
         self.outside.signed.lock().unwrap().clone()
     }
 }

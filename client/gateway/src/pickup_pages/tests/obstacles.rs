@@ -4,19 +4,19 @@ use axum::http::StatusCode;
 use fairpost::Verdict;
 
 use super::{CUSTOMER, MAIL, RECIPIENT, World, address};
-use crate::model::{Delivery, Mail, Progress, Stage, Task};
-use crate::pickup_pages::backends::Route;
+use crate::model::{Mail, MailForPickup, Stage, Task, TaskOutcome};
+use crate::pickup_pages::backends::ReinjectionRoute;
 use crate::smtp::ReturnPath;
 use crate::testing::send;
 
 /// A mail that a customer sends to another address of the provider.
-async fn from_customer(world: &World, to: &str) -> (Mail, Delivery) {
+async fn from_customer(world: &World, to: &str) -> (Mail, MailForPickup) {
     let mail = send(&world.gateway, "anna@example.org", to, "Lease").await;
     let delivery = world.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap();
     (mail, delivery)
 }
 
-fn last_route(world: &World) -> Route {
+fn last_route(world: &World) -> ReinjectionRoute {
     world.outside.routes.lock().unwrap().last().unwrap().clone()
 }
 
@@ -26,7 +26,9 @@ async fn the_page_says_when_a_code_bounced() {
     let (link, mut browser) = (format!("/m/{}", world.deliver(MAIL).await.link), world.browser().await);
     let words = format!("could not be delivered to {RECIPIENT}");
     browser.post(&format!("{link}/code"), "").await;
-    let Route::Signed(ReturnPath::Code(id)) = last_route(&world) else { panic!("it has no return path") };
+    let ReinjectionRoute::Signed(ReturnPath::Code(id)) = last_route(&world) else {
+        panic!("it has no return path")
+    };
     assert!(!browser.get(&link).await.text().contains(&words));
 
     assert!(world.gateway.store.mark_code_bounced(&id).await.unwrap());
@@ -39,8 +41,8 @@ async fn the_page_says_when_a_code_bounced() {
 async fn only_customers_opened_mails_are_signed() {
     let world = World::new().await;
     for (delivery, route) in [
-        (world.deliver_to_customer(MAIL).await, Route::Unsigned(ReturnPath::Ignored)),
-        (from_customer(&world, CUSTOMER).await.1, Route::Signed(ReturnPath::Ignored)),
+        (world.deliver_to_customer(MAIL).await, ReinjectionRoute::Unsigned(ReturnPath::Ignored)),
+        (from_customer(&world, CUSTOMER).await.1, ReinjectionRoute::Signed(ReturnPath::Ignored)),
     ] {
         let page = world.accept(&delivery).await.post(&format!("/m/{}/deliver", delivery.link), "").await;
         assert_eq!((page.status, last_route(&world)), (StatusCode::OK, route));
@@ -60,7 +62,7 @@ async fn cookies_of_the_parent_domain_do_no_harm() {
 async fn an_undeliverable_mail_is_not_blamed_on_anna() {
     let world = World::new().await;
     let ((mail, delivery), store) = (from_customer(&world, CUSTOMER).await, &world.gateway.store);
-    let end = Progress::Reached { stage: Stage::Undeliverable, at: Some(fairpost::now()) };
+    let end = TaskOutcome::Reached { stage: Stage::Undeliverable, at: Some(fairpost::now()) };
     store.complete(&Task::Withdraw { mail: mail.id }, &end).await.unwrap();
     store.keep_verdict(&delivery.link, Verdict::Withdrawn.code(), b"token").await.unwrap();
     let page = world.browser().await.get(&format!("/m/{}", delivery.link)).await;

@@ -11,8 +11,8 @@ mod notification;
 
 use fairpost::{Span, content_proof};
 
-use crate::files::Content;
-use crate::model::{DeliveryReport, Factor, Mail, Progress, Stage, Step, Task};
+use crate::files::SpooledBuffer;
+use crate::model::{DeliveryReport, Mail, SecondFactor, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::{Gateway, evidence, smtp};
 use notification::Notification;
 
@@ -22,14 +22,19 @@ const ROOM_FOR_TEXT: u64 = 160_000;
 const POSTING_POLL: Span = Span::from_seconds(600);
 
 /// Tells the sender that the mail has reached this stage.
-pub(super) async fn stage(gateway: &Gateway, mail: Mail, stage: Stage) -> anyhow::Result<Progress> {
+pub(super) async fn stage(gateway: &Gateway, mail: Mail, stage: Stage) -> anyhow::Result<TaskOutcome> {
     if stage.is_end() {
         // Also for a sender who wants no mail: this task is the retry of a seal that failed.
         evidence::store_certificates(gateway, &mail).await?;
     }
     // A mail that could never be sent has its end as its first notification.
     let is_first = !stage.is_end()
-        || !gateway.store.timeline(&mail.exchange).await?.iter().any(|entry| entry.step == Step::Invited);
+        || !gateway
+            .store
+            .timeline(&mail.exchange)
+            .await?
+            .iter()
+            .any(|entry| entry.step == TimelineEventKind::Invited);
     if !mail.options.is_silent {
         let write = async |is_small| match stage.is_end() {
             true => end(gateway, &mail, stage, is_first, is_small).await,
@@ -48,7 +53,7 @@ pub(super) async fn stage(gateway: &Gateway, mail: Mail, stage: Stage) -> anyhow
     if is_first && !gateway.config.keeps_content(&mail.sender) {
         gateway.store.files().remove(&mail.opening_file()).await?;
     }
-    Ok(Progress::Done)
+    Ok(TaskOutcome::Done)
 }
 
 /// A refusal of the address (RFC 3463 §3.2) would meet a smaller mail too, and must not cost the opening.
@@ -63,7 +68,7 @@ async fn sent<'n>(gateway: &'n Gateway, mail: &'n Mail, is_small: bool) -> anyho
     if !mail.stage.is_end() {
         notification.say("notify-sent-until");
     }
-    if let Some(Factor::Passphrase { passphrase, is_generated: true }) = &mail.options.factor {
+    if let Some(SecondFactor::Passphrase { passphrase, is_generated: true }) = &mail.options.factor {
         notification.show_code("notify-passphrase", passphrase);
     }
     if mail.options.is_name_dropped {
@@ -108,19 +113,19 @@ async fn sent<'n>(gateway: &'n Gateway, mail: &'n Mail, is_small: bool) -> anyho
 }
 
 /// Sends the certificate of posting that missed the first notification.
-pub(super) async fn posted(gateway: &Gateway, mail: Mail) -> anyhow::Result<Progress> {
+pub(super) async fn posted(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
     let is_pending = gateway.store.has_task(&Task::Post { mail: mail.id.clone() }).await?;
     let Some(certificate) = evidence::posting_certificate(gateway, &mail, false).await? else {
         return Ok(if is_pending {
-            Progress::Again(fairpost::now().plus(POSTING_POLL))
+            TaskOutcome::Again(fairpost::now().plus(POSTING_POLL))
         } else {
-            Progress::Done
+            TaskOutcome::Done
         });
     };
     let mut notification = Notification::new(gateway, &mail, "posted", "outcome-posted");
     notification.attach_certificate("notify-posting", "posting.pdf", certificate.pdf.into());
     notification.send(&gateway.relay).await??;
-    Ok(Progress::Done)
+    Ok(TaskOutcome::Done)
 }
 
 async fn end<'n>(
@@ -160,7 +165,7 @@ async fn end<'n>(
         Some(opening) if is_first => opening.size()?,
         _ => 0,
     };
-    let fits = |pdf: &Content| {
+    let fits = |pdf: &SpooledBuffer| {
         pdf.size().is_ok_and(|size| (size + opening_size) / 57 * 78 + ROOM_FOR_TEXT <= max_bytes)
     };
     if let Some(whole) = evidence::certificate(gateway, mail).await?.filter(|pdf| !is_small && fits(pdf)) {
@@ -208,11 +213,11 @@ fn explain_expiry(notification: &mut Notification<'_>, report: &DeliveryReport) 
 }
 
 /// Passes the report with this id on to the sender.
-pub(super) async fn report(gateway: &Gateway, mail: Mail, id: &str) -> anyhow::Result<Progress> {
+pub(super) async fn report(gateway: &Gateway, mail: Mail, id: &str) -> anyhow::Result<TaskOutcome> {
     let Some((report, original)) =
         gateway.store.report(&mail.id, id).await?.filter(|_| !mail.options.is_silent)
     else {
-        return Ok(Progress::Done);
+        return Ok(TaskOutcome::Done);
     };
     let (outcome, text, address, reason) = match &report {
         DeliveryReport::Delayed(reason) => ("outcome-delayed", "report-delayed", "", Some(reason)),
@@ -233,5 +238,5 @@ pub(super) async fn report(gateway: &Gateway, mail: Mail, id: &str) -> anyhow::R
     let is_unsigned = original.is_some() && gateway.config.has_unsigned_relay();
     original.into_iter().for_each(|original| notification.attach_mail(original));
     notification.send(if is_unsigned { &gateway.inbound_relay } else { &gateway.relay }).await??;
-    Ok(Progress::Done)
+    Ok(TaskOutcome::Done)
 }

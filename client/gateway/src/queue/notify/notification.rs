@@ -7,9 +7,9 @@ use tokio::task::spawn_blocking;
 
 use crate::Gateway;
 use crate::brand::Brand;
-use crate::files::Content;
+use crate::files::SpooledBuffer;
 use crate::i18n::LocalizedTexts;
-use crate::message::{Attachment, Block, Message};
+use crate::message::{Attachment, Message, TextBlock};
 use crate::model::{Mail, display_line};
 use crate::smtp::{self, Relay};
 
@@ -55,13 +55,13 @@ impl<'n> Notification<'n> {
     }
 
     pub(super) fn say(&mut self, id: &str) {
-        self.message.blocks.push(Block::Paragraph(self.text(id, None)));
+        self.message.blocks.push(TextBlock::Paragraph(self.text(id, None)));
     }
 
     /// A paragraph with one more variable, whose value an outsider wrote.
     pub(super) fn say_with(&mut self, id: &str, variable: &str, value: &str) {
         let value = display_line(value, MAX_QUOTE_CHARS);
-        self.message.blocks.push(Block::Paragraph(self.text(id, Some((variable, &value)))));
+        self.message.blocks.push(TextBlock::Paragraph(self.text(id, Some((variable, &value)))));
     }
 
     /// Quotes a mail server.
@@ -70,7 +70,7 @@ impl<'n> Notification<'n> {
     }
 
     pub(super) fn show_code(&mut self, id: &str, code: &str) {
-        self.message.blocks.push(Block::Code { label: self.text(id, None), code: code.to_owned() });
+        self.message.blocks.push(TextBlock::Code { label: self.text(id, None), code: code.to_owned() });
     }
 
     /// Notes that the opening is attached, and says so if the gateway is about to delete its own.
@@ -81,11 +81,11 @@ impl<'n> Notification<'n> {
         }
     }
 
-    pub(super) fn attach(&mut self, name: &'static str, media_type: &'static str, content: Content) {
+    pub(super) fn attach(&mut self, name: &'static str, media_type: &'static str, content: SpooledBuffer) {
         self.message.attachments.push(Attachment::File { name, media_type, content });
     }
 
-    pub(super) fn attach_certificate(&mut self, explanation: &str, name: &'static str, pdf: Content) {
+    pub(super) fn attach_certificate(&mut self, explanation: &str, name: &'static str, pdf: SpooledBuffer) {
         self.say(explanation);
         self.attach(name, "application/pdf", pdf);
         self.has_certificate = true;
@@ -100,9 +100,9 @@ impl<'n> Notification<'n> {
         let Self { gateway, mail, brand, texts, mut message, has_certificate, .. } = self;
         if let Some(url) = gateway.config.verification_page().filter(|_| has_certificate) {
             let (label, introduction) = (texts.get("notify-verify-button"), texts.get("notify-verify"));
-            message.blocks.push(Block::Link { label, introduction, url });
+            message.blocks.push(TextBlock::Link { label, introduction, url });
         }
-        message.blocks.push(Block::Note(texts.get("notify-footer")));
+        message.blocks.push(TextBlock::Note(texts.get("notify-footer")));
         let written = spawn_blocking(move || message.write(&brand, &texts)).await??;
         Ok(relay.send(None, &mail.sender, written).await)
     }

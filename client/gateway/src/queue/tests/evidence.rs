@@ -12,7 +12,7 @@ use mail_parser::{MessageParser, MimeHeaders as _};
 
 use super::verdicts::Post;
 use super::verdicts::support::Behaviour::{Dead, Honest};
-use crate::model::{Mail, Owner, Progress, Stage, Step, Task};
+use crate::model::{Mail, SenderScope, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::queue::{attempt, cleanup, perform, take};
 use crate::store::listing::MailFilter;
 use crate::testing::{stored_file, submit, write_seal};
@@ -135,7 +135,7 @@ async fn without_quorum_the_posting_follows_later() {
     let task = |stage| Task::Notify { mail: mail.id.clone(), stage };
     let sent =
         perform(&post.gateway, &Task::Deliver { mail: mail.id.clone() }, Some(mail.clone())).await.unwrap();
-    assert_eq!(sent, Progress::Reached { stage: Stage::Sent, at: None });
+    assert_eq!(sent, TaskOutcome::Reached { stage: Stage::Sent, at: None });
     perform(&post.gateway, &task(Stage::Sent), Some(mail.clone())).await.unwrap();
     let first = post.mails_for("anna@").remove(0);
     assert!(
@@ -145,7 +145,7 @@ async fn without_quorum_the_posting_follows_later() {
     );
     let follow_up = Task::NotifyPosted { mail: mail.id.clone() };
     assert!(post.gateway.store.has_task(&follow_up).await.unwrap());
-    assert!(matches!(perform(&post.gateway, &follow_up, Some(mail)).await.unwrap(), Progress::Again(_)));
+    assert!(matches!(perform(&post.gateway, &follow_up, Some(mail)).await.unwrap(), TaskOutcome::Again(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -216,7 +216,7 @@ async fn reminders_go_once_and_not_after_verdicts() {
     assert!(post.mails_for("ben@").is_empty() && post.current(&mail).await.stage == Stage::Withdrawn);
     let steps: Vec<_> =
         second.store.timeline(&mail.exchange).await.unwrap().iter().map(|entry| entry.step).collect();
-    assert_eq!(steps, [Step::Invited, Step::Reminded]);
+    assert_eq!(steps, [TimelineEventKind::Invited, TimelineEventKind::Reminded]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -239,7 +239,7 @@ async fn evidence_outlasts_content_and_is_exported() {
     post.run(Task::Withdraw { mail: mail.id.clone() }).await;
     let (gateway, out) = (&post.gateway, tempfile::tempdir().unwrap());
     let export = async |gateway: &Gateway, name: &str| {
-        let (owner, directory) = (Owner::Domain("example.org".to_owned()), out.path().join(name));
+        let (owner, directory) = (SenderScope::Domain("example.org".to_owned()), out.path().join(name));
         let filter = MailFilter {
             recipient: Some(mail.recipient.clone()),
             stage: Some(Stage::Withdrawn),

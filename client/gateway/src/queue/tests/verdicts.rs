@@ -20,7 +20,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinSet;
 
 use crate::model::{Mail, Stage};
-use crate::model::{Progress, Task};
+use crate::model::{Task, TaskOutcome};
 use crate::queue::{notify, poll_verdict::poll, withdraw::withdraw};
 use crate::{Config, Gateway};
 use support::Behaviour::{Dead, Honest};
@@ -96,7 +96,7 @@ impl Post {
     }
 
     /// Writes what came of a task, as the gateway does, and gives the stage.
-    async fn complete(&mut self, progress: Progress) -> Stage {
+    async fn complete(&mut self, progress: TaskOutcome) -> Stage {
         let task = Task::Follow { mail: self.mail.id.clone() };
         self.gateway.store.complete(&task, &progress).await.unwrap();
         self.mail = self.gateway.store.mail(&self.mail.id).await.unwrap().unwrap();
@@ -121,7 +121,7 @@ impl Post {
     /// Has the sender told of the stage, and gives the certificate that comes with it.
     async fn notified(&mut self, stage: Stage) -> Option<Vec<u8>> {
         let told = notify::stage(&self.gateway, self.mail.clone(), stage).await.unwrap();
-        assert_eq!(told, Progress::Done);
+        assert_eq!(told, TaskOutcome::Done);
         let Received { from, to, mail } = self.inbox.recv().await.unwrap();
         assert_eq!((from.as_str(), to.as_str()), ("<>", "<anna@example.org>"));
         let mail = MessageParser::new().parse(&mail).unwrap();
@@ -194,7 +194,7 @@ async fn each_end_is_proved_and_told() {
         let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
         assert!(post.notified(Stage::Sent).await.is_none());
         let undecided = poll(&post.gateway, post.mail.clone()).await.unwrap();
-        assert!(matches!(undecided, Progress::Again(at) if at > fairpost::now()), "{undecided:?}");
+        assert!(matches!(undecided, TaskOutcome::Again(at) if at > fairpost::now()), "{undecided:?}");
 
         let client = Client::new(post.world.trust.clone(), Options::default()).unwrap();
         let mail = SealedMail::read(post.sealed.as_slice()).unwrap();
@@ -225,7 +225,7 @@ async fn each_end_is_proved_and_told() {
         assert_eq!(blames_delivery, stage == Stage::Undeliverable);
         // Whoever asks again changes nothing.
         let again = poll(&post.gateway, post.mail.clone()).await.unwrap();
-        assert_eq!(again, Progress::Done);
+        assert_eq!(again, TaskOutcome::Done);
     }
 }
 
@@ -236,7 +236,7 @@ async fn a_mail_expires_when_its_time_is_over() {
     let ended = loop {
         asked += 1;
         match poll(&post.gateway, post.mail.clone()).await.unwrap() {
-            Progress::Again(at) => {
+            TaskOutcome::Again(at) => {
                 let pause = at.millis().saturating_sub(fairpost::now().millis());
                 tokio::time::sleep(Duration::from_millis(pause)).await;
             }

@@ -5,7 +5,7 @@ use fairpost::Address;
 use crate::Gateway;
 use crate::api::keys;
 use crate::model::DeliveryReport;
-use crate::store::erasure::PersonalData;
+use crate::store::personal_data_erasure::PersonalData;
 use crate::testing::{Provider, files_with, postgres, send, stored_file};
 
 const ANNA: &str = "anna@example.org";

@@ -3,7 +3,7 @@
 use fairpost::Span;
 
 use crate::Gateway;
-use crate::model::{Owner, Progress, Stage, Step, Task};
+use crate::model::{SenderScope, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::store::listing::MailFilter;
 use crate::testing::{Provider, postgres, submit};
 
@@ -17,10 +17,10 @@ async fn evidence_is_kept_alike_in_both_databases() {
         let text = "From: anna@example.org\r\nFairpost-Reference: r1\r\nSubject: Notice\r\n\r\nJune.\r\n";
         let (mail, store) =
             (submit(&gateway, "anna@example.org", "ben@example.net", text).await.unwrap(), &gateway.store);
-        let (owner, now) = (Owner::Address(mail.sender.clone()), fairpost::now);
+        let (owner, now) = (SenderScope::Address(mail.sender.clone()), fairpost::now);
         let reach = async |stage| {
             store
-                .complete(&Task::Deliver { mail: mail.id.clone() }, &Progress::Reached { stage, at: None })
+                .complete(&Task::Deliver { mail: mail.id.clone() }, &TaskOutcome::Reached { stage, at: None })
                 .await
         };
         let is_notified = async || {
@@ -36,9 +36,9 @@ async fn evidence_is_kept_alike_in_both_databases() {
         assert_eq!(store.posting(&mail.exchange).await.unwrap().unwrap(), b"first");
 
         // Entries of the same millisecond are one, so this goes on until the oldest has been dropped.
-        store.record(&mail.exchange, Step::CodeSent, "oldest").await.unwrap();
+        store.record(&mail.exchange, TimelineEventKind::CodeSent, "oldest").await.unwrap();
         while store.timeline(&mail.exchange).await.unwrap().iter().any(|entry| entry.detail == "oldest") {
-            store.record(&mail.exchange, Step::CodeSent, "").await.unwrap();
+            store.record(&mail.exchange, TimelineEventKind::CodeSent, "").await.unwrap();
         }
         assert_eq!(store.timeline(&mail.exchange).await.unwrap().len(), 1 + 20);
 
@@ -68,7 +68,7 @@ async fn evidence_is_kept_alike_in_both_databases() {
         );
         store.count_sms(&mail.sender).await.unwrap();
         store.erase(&mail.sender).await.unwrap();
-        let usage = store.usage(Some(&Owner::Domain("example.org".to_owned())), None).await.unwrap();
+        let usage = store.usage(Some(&SenderScope::Domain("example.org".to_owned())), None).await.unwrap();
         assert_eq!((usage[0].sender.as_deref(), usage[0].mails, usage[0].sms), (None, 1, 1));
     }
 }

@@ -6,7 +6,7 @@ use fairpost::spool::Spool;
 use fairpost::{Address, Protocol, Span, Timestamp};
 use futures::future::{join_all, try_join_all};
 
-use crate::model::{Delivery, DeliveryReport, Mail, Progress, Stage, Task};
+use crate::model::{DeliveryReport, Mail, MailForPickup, Stage, Task, TaskOutcome};
 use crate::store::Store;
 use crate::store::tasks::{LEASE, LeasedTask};
 use crate::testing::{postgres, vault};
@@ -68,8 +68,8 @@ fn mail(id: &str) -> Mail {
     }
 }
 
-fn delivery(mail: &Mail, link: &str) -> Delivery {
-    Delivery {
+fn delivery(mail: &Mail, link: &str) -> MailForPickup {
+    MailForPickup {
         link: link.to_owned(),
         exchange: mail.exchange.clone(),
         cluster: mail.cluster.clone(),
@@ -89,9 +89,9 @@ fn deliver(id: &str) -> Task {
     Task::Deliver { mail: id.to_owned() }
 }
 
-fn reached(stage: Stage) -> Progress {
+fn reached(stage: Stage) -> TaskOutcome {
     let at = Timestamp::from_seconds(1_772_450_000).filter(|_| stage.is_end());
-    Progress::Reached { stage, at }
+    TaskOutcome::Reached { stage, at }
 }
 
 /// A mail that is handed in again, also at the same time and at another gateway, is stored once.
@@ -237,7 +237,7 @@ async fn what_is_stored_comes_back(gateways: &Gateways) {
 
     let mut delivery = delivery(&sent, "0123456789abcdef");
     assert!(gateways.one.add_delivery(&delivery).await.unwrap());
-    let repeated = Delivery { link: "other".to_owned(), ..delivery.clone() };
+    let repeated = MailForPickup { link: "other".to_owned(), ..delivery.clone() };
     assert!(!gateways.two.add_delivery(&repeated).await.unwrap());
     assert_eq!(gateways.two.delivery(&delivery.link).await.unwrap().as_ref(), Some(&delivery));
 
@@ -277,7 +277,7 @@ async fn old_mails_are_removed_with_files(gateways: &Gateways) {
     let later = deadline.plus(Span::from_millis(1));
     assert_eq!(gateways.two.remove_old(later).await.unwrap(), 1, "its sender has not been told yet");
     let notify = Task::Notify { mail: "over".to_owned(), stage: Stage::Accepted };
-    gateways.one.complete(&notify, &Progress::Done).await.unwrap();
+    gateways.one.complete(&notify, &TaskOutcome::Done).await.unwrap();
     assert_eq!(gateways.two.remove_old(later).await.unwrap(), 1);
     assert!(gateways.one.delivery("link of another provider").await.unwrap().is_none());
     for (mail, link, stored, is_kept) in kept {

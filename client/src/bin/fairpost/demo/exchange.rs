@@ -5,21 +5,21 @@ use fairpost_proto::proof::Proof;
 use serde_json::Value;
 
 use super::mail;
-use super::narrated_commands::{Excerpt, LAST_LINE, Scene, first};
+use super::narrated_commands::{DemoRun, LAST_LINE, OutputLineLimits, first};
 
 /// One mail. Its files are `NAME.eml`, `NAME.sealed`, `NAME.opened` and `NAME.proof`.
-pub(super) struct Exchange<'s> {
-    pub(super) scene: &'s Scene,
+pub(super) struct DemoMail<'s> {
+    pub(super) scene: &'s DemoRun,
     pub(super) name: &'s str,
 }
 
-impl<'s> Exchange<'s> {
+impl<'s> DemoMail<'s> {
     /// Anna writes a mail and seals it. `options` are further arguments of `fairpost seal`.
     pub(super) async fn seal(
-        scene: &'s Scene,
+        scene: &'s DemoRun,
         name: &'s str,
         options: &str,
-        excerpt: Excerpt,
+        excerpt: OutputLineLimits,
     ) -> anyhow::Result<Self> {
         scene.write(&format!("{name}.eml"), &mail::write(fairpost::now(), name)?)?;
         let command = format!("fairpost seal --identity anna.id --to ben.card {options}");
@@ -36,7 +36,7 @@ impl<'s> Exchange<'s> {
     pub(super) async fn inspect(&self) -> anyhow::Result<()> {
         let Self { scene, name } = self;
         let line = format!("fairpost show --identity ben.id {name}.sealed");
-        scene.run(0, Excerpt { first: 1, last: 1 }, &line).await?;
+        scene.run(0, OutputLineLimits { first: 1, last: 1 }, &line).await?;
         let shown = scene.json(&[0], &line).await?;
         expect(&shown, "/from", "anna@example.org")?;
         expect(&shown, "/sender_vouched_for", true)?;
@@ -71,14 +71,14 @@ impl<'s> Exchange<'s> {
     }
 
     /// Anna requests her proof; the command must exit with `code`.
-    pub(super) async fn request_proof(&self, code: i32, excerpt: Excerpt) -> anyhow::Result<()> {
+    pub(super) async fn request_proof(&self, code: i32, excerpt: OutputLineLimits) -> anyhow::Result<()> {
         let Self { scene, name } = self;
         let line = format!("fairpost proof --identity anna.id {name}.sealed > {name}.proof");
         scene.run(code, excerpt, &line).await
     }
 
     /// Verifies Anna's proof offline, which must show `verdict`.
-    pub(super) async fn verify(&self, verdict: &str, excerpt: Excerpt) -> anyhow::Result<()> {
+    pub(super) async fn verify(&self, verdict: &str, excerpt: OutputLineLimits) -> anyhow::Result<()> {
         let Self { scene, name } = self;
         let line = format!("fairpost verify {name}.proof --mail {name}.sealed");
         scene.run(0, excerpt, &line).await?;

@@ -3,16 +3,16 @@
 use fairpost::local_cluster::{self, Servers};
 use serde_json::Value;
 
-use super::exchange::Exchange;
+use super::exchange::DemoMail;
 use super::main_scenario::{STATUS, WORKING, poll, start_server};
-use super::narrated_commands::{EVERYTHING, Scene, TRUST_FILE};
+use super::narrated_commands::{DemoRun, EVERYTHING, TRUST_FILE};
 
 /// Arguments of `fairpostctl init` that let a mail expire within seconds.
 pub(super) const SHORT_DEADLINES: &str = "--grace-ms 3000 --shortest-lifetime-s 1 --skew-ms 10000";
 
 /// Continues after the server `killed` has crashed. `notice` was delivered; `port` is free for a new server.
 pub(super) async fn tell(
-    notice: &Exchange<'_>,
+    notice: &DemoMail<'_>,
     mut nodes: Servers,
     killed: &str,
     port: u16,
@@ -27,7 +27,7 @@ pub(super) async fn tell(
     Box::pin(gateway(scene)).await
 }
 
-async fn audit(scene: &Scene) -> anyhow::Result<()> {
+async fn audit(scene: &DemoRun) -> anyhow::Result<()> {
     scene.chapter(
         "What else can be verified offline",
         "Each server keeps the transcript of the DKG, which shows who generated the cluster's key.",
@@ -41,38 +41,38 @@ async fn audit(scene: &Scene) -> anyhow::Result<()> {
     scene.run(5, EVERYTHING, "fairpost verify notice.proof").await
 }
 
-async fn cmp1(scene: &Scene) -> anyhow::Result<()> {
+async fn cmp1(scene: &DemoRun) -> anyhow::Result<()> {
     scene.chapter(
         "The other protocol, CMP1",
         "So far the mails have used CMP2, the default. With CMP1, the cluster's signature alone decrypts the mail, so \
          after Ben has accepted it, anybody who has both can read it.",
     )?;
-    let invoice = Exchange::seal(scene, "invoice", "--protocol cmp1", EVERYTHING).await?;
+    let invoice = DemoMail::seal(scene, "invoice", "--protocol cmp1", EVERYTHING).await?;
     invoice.inspect().await?;
     invoice.accept().await?;
     invoice.request_proof(0, EVERYTHING).await?;
     invoice.verify("released", EVERYTHING).await
 }
 
-async fn refuse(scene: &Scene) -> anyhow::Result<()> {
+async fn refuse(scene: &DemoRun) -> anyhow::Result<()> {
     scene.chapter(
         "Ben refuses a mail",
         "Anna can prove the refusal, and Ben can no longer accept the mail.",
     )?;
-    let letter = Exchange::seal(scene, "letter", "", EVERYTHING).await?;
+    let letter = DemoMail::seal(scene, "letter", "", EVERYTHING).await?;
     scene.run(0, EVERYTHING, "fairpost refuse --identity ben.id letter.sealed").await?;
     letter.fail_to_accept().await?;
     letter.request_proof(0, EVERYTHING).await?;
     letter.verify("refused", EVERYTHING).await
 }
 
-async fn expire(scene: &Scene) -> anyhow::Result<()> {
+async fn expire(scene: &DemoRun) -> anyhow::Result<()> {
     scene.chapter(
         "Ben ignores a mail, and it expires",
         "Each mail has a deadline, here two seconds. After that and a grace period for clock skew, Anna gets a proof \
          that no receipt was recorded in time.",
     )?;
-    let question = Exchange::seal(scene, "question", "--expires 2s", EVERYTHING).await?;
+    let question = DemoMail::seal(scene, "question", "--expires 2s", EVERYTHING).await?;
     let status = "fairpost status --identity anna.id question.sealed";
     let expired = |report: &Value| (report.get("verdict")? == "expired").then_some(());
     poll(scene, &[0], status, "the verdict \"expired\"", expired).await?;
@@ -82,7 +82,7 @@ async fn expire(scene: &Scene) -> anyhow::Result<()> {
     question.verify("expired", EVERYTHING).await
 }
 
-async fn replace(notice: &Exchange<'_>, nodes: &mut Servers, killed: &str, port: u16) -> anyhow::Result<()> {
+async fn replace(notice: &DemoMail<'_>, nodes: &mut Servers, killed: &str, port: u16) -> anyhow::Result<()> {
     let scene = notice.scene;
     scene.chapter(
         "The crashed server is replaced",
@@ -119,7 +119,7 @@ async fn replace(notice: &Exchange<'_>, nodes: &mut Servers, killed: &str, port:
 }
 
 /// The gateway's demo starts its own cluster.
-async fn gateway(scene: &Scene) -> anyhow::Result<()> {
+async fn gateway(scene: &DemoRun) -> anyhow::Result<()> {
     scene.chapter(
         "Certified mail from any mail client",
         "With a provider's mail gateway, nobody types these commands: Anna sends an ordinary mail, Ben clicks a link, \

@@ -9,16 +9,16 @@ use mail_parser::MessageParser;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use super::exchange::Exchange;
+use super::exchange::DemoMail;
 use super::extra_scenarios;
-use super::narrated_commands::{EVERYTHING, LAST_LINE, NOTHING, Scene, TRUST_FILE, first};
+use super::narrated_commands::{DemoRun, EVERYTHING, LAST_LINE, NOTHING, TRUST_FILE, first};
 
 /// The exit codes of `fairpostctl status` for a working cluster: fine, or degraded (by a nearly full disk, say).
 pub(super) const WORKING: &[i32] = &[0, 2];
 pub(super) const STATUS: &str = "fairpostctl status --dir cluster";
 
 /// Runs the demo. Fails at the first unexpected result.
-pub(super) async fn tell(scene: &Scene) -> anyhow::Result<()> {
+pub(super) async fn tell(scene: &DemoRun) -> anyhow::Result<()> {
     scene.say(
         "Fairpost is a trusted third party for certified e-mail: Ben can read Anna's mail if and only if Anna can \
          prove that he accepted it. This demo runs real commands against a cluster on this machine.",
@@ -41,7 +41,7 @@ pub(super) async fn tell(scene: &Scene) -> anyhow::Result<()> {
     )
 }
 
-async fn create_cluster(scene: &Scene, port: u16) -> anyhow::Result<Servers> {
+async fn create_cluster(scene: &DemoRun, port: u16) -> anyhow::Result<Servers> {
     scene.chapter(
         "Four servers create a key that none of them knows",
         "Distributed key generation (DKG) gives each server one share of the cluster's signing key. A signature needs \
@@ -60,13 +60,13 @@ async fn create_cluster(scene: &Scene, port: u16) -> anyhow::Result<Servers> {
     Ok(nodes)
 }
 
-pub(super) fn start_server(scene: &Scene, nodes: &mut Servers, name: &str) -> anyhow::Result<()> {
+pub(super) fn start_server(scene: &DemoRun, nodes: &mut Servers, name: &str) -> anyhow::Result<()> {
     let cluster = scene.path("cluster");
     let id = nodes.start(&cluster, name, &cluster)?;
     scene.echo(&format!("fairpostd run --config cluster/{name}/fairpostd.toml &    # pid {id}"))
 }
 
-async fn deliver(scene: &Scene) -> anyhow::Result<Exchange<'_>> {
+async fn deliver(scene: &DemoRun) -> anyhow::Result<DemoMail<'_>> {
     scene.chapter(
         "Anna seals a mail for Ben",
         "Decrypting it requires Ben's key and a signature that does not exist yet: the cluster's, on \"Ben has \
@@ -75,7 +75,7 @@ async fn deliver(scene: &Scene) -> anyhow::Result<Exchange<'_>> {
     scene.run(0, NOTHING, "fairpost identity new anna@example.org --out anna.id --ca cluster/ca").await?;
     scene.run(0, NOTHING, "fairpost identity new ben@example.net --out ben.id --ca cluster/ca").await?;
     scene.run(0, NOTHING, "fairpost identity card ben.id > ben.card").await?;
-    let notice = Exchange::seal(scene, "notice", "", first(1)).await?;
+    let notice = DemoMail::seal(scene, "notice", "", first(1)).await?;
 
     scene.chapter(
         "Ben can't read it yet, and Anna has no proof yet",
@@ -96,7 +96,7 @@ async fn deliver(scene: &Scene) -> anyhow::Result<Exchange<'_>> {
     Ok(notice)
 }
 
-async fn prove(notice: &Exchange<'_>) -> anyhow::Result<()> {
+async fn prove(notice: &DemoMail<'_>) -> anyhow::Result<()> {
     let scene = notice.scene;
     scene.chapter(
         "Anna proves the delivery",
@@ -109,12 +109,12 @@ async fn prove(notice: &Exchange<'_>) -> anyhow::Result<()> {
     notice.forge().await
 }
 
-async fn withdraw(scene: &Scene) -> anyhow::Result<()> {
+async fn withdraw(scene: &DemoRun) -> anyhow::Result<()> {
     scene.chapter(
         "Anna withdraws a mail",
         "She can do so until Ben accepts it. Each mail gets exactly one verdict, so he is too late.",
     )?;
-    let offer = Exchange::seal(scene, "offer", "", NOTHING).await?;
+    let offer = DemoMail::seal(scene, "offer", "", NOTHING).await?;
     scene.run(0, first(1), "fairpost withdraw --identity anna.id offer.sealed").await?;
     offer.fail_to_accept().await?;
     if scene.all {
@@ -125,7 +125,7 @@ async fn withdraw(scene: &Scene) -> anyhow::Result<()> {
 }
 
 /// Returns the name of the server that was killed.
-async fn kill_leader(scene: &Scene, nodes: &mut Servers) -> anyhow::Result<String> {
+async fn kill_leader(scene: &DemoRun, nodes: &mut Servers) -> anyhow::Result<String> {
     let has_leader = |status: &Value| Some(status.get("leader")?.as_str()?.to_owned());
     let leader = poll(scene, WORKING, STATUS, "a leader", has_leader).await?;
     scene.chapter(
@@ -138,7 +138,7 @@ async fn kill_leader(scene: &Scene, nodes: &mut Servers) -> anyhow::Result<Strin
         scene.run_any(WORKING, EVERYTHING, STATUS).await?;
     }
     scene.echo(&format!("kill -9 {}", nodes.kill(&leader)?))?;
-    let reminder = Exchange::seal(scene, "reminder", "", NOTHING).await?;
+    let reminder = DemoMail::seal(scene, "reminder", "", NOTHING).await?;
     reminder.accept().await?;
     reminder.request_proof(0, first(1)).await?;
     reminder.verify("released", NOTHING).await?;
@@ -148,7 +148,7 @@ async fn kill_leader(scene: &Scene, nodes: &mut Servers) -> anyhow::Result<Strin
 
 /// Runs a command silently until `find` finds what is `expected` in its JSON output.
 pub(super) async fn poll<T>(
-    scene: &Scene,
+    scene: &DemoRun,
     codes: &[i32],
     line: &str,
     expected: &str,

@@ -24,7 +24,7 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use fairpost::interrupt;
 
-use self::narrated_commands::Scene;
+use self::narrated_commands::DemoRun;
 use crate::exit::Exit;
 use crate::files::{block_on, named};
 
@@ -51,7 +51,7 @@ impl Demo {
                 (directory.path().to_owned(), Some(directory))
             }
         };
-        let scene = Scene::new(&directory, self.all);
+        let scene = DemoRun::new(&directory, self.all);
         let finished = block_on(async {
             tokio::select! {
                 // A signal may also have killed the running command, which is not a failure of the story.

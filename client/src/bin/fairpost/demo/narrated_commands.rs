@@ -21,20 +21,20 @@ const COLUMNS: usize = 120;
 /// How many lines of a command's output the short demo shows. Counting lines keeps its length independent of their
 /// wording.
 #[derive(Clone, Copy)]
-pub(super) struct Excerpt {
+pub(super) struct OutputLineLimits {
     pub(super) first: usize,
     pub(super) last: usize,
 }
 
-pub(super) const NOTHING: Excerpt = first(0);
-pub(super) const EVERYTHING: Excerpt = first(usize::MAX);
-pub(super) const LAST_LINE: Excerpt = Excerpt { first: 0, last: 1 };
+pub(super) const NOTHING: OutputLineLimits = first(0);
+pub(super) const EVERYTHING: OutputLineLimits = first(usize::MAX);
+pub(super) const LAST_LINE: OutputLineLimits = OutputLineLimits { first: 0, last: 1 };
 
-pub(super) const fn first(lines: usize) -> Excerpt {
-    Excerpt { first: lines, last: 0 }
+pub(super) const fn first(lines: usize) -> OutputLineLimits {
+    OutputLineLimits { first: lines, last: 0 }
 }
 
-impl Excerpt {
+impl OutputLineLimits {
     fn of(self, output: &str) -> Vec<String> {
         let lines: Vec<&str> = output.lines().filter(|line| !line.is_empty()).collect();
         let selected = |index: usize| index < self.first || lines.len() - index <= self.last;
@@ -46,14 +46,14 @@ impl Excerpt {
 const OUTPUT_INDENT: &str = "    ";
 
 /// One run of the demo.
-pub(super) struct Scene {
+pub(super) struct DemoRun {
     directory: PathBuf,
     /// `--all`: every chapter, and the complete output of each command.
     pub(super) all: bool,
     chapters: Cell<usize>,
 }
 
-impl Scene {
+impl DemoRun {
     pub(super) fn new(directory: &Path, all: bool) -> Self {
         Self { directory: directory.to_owned(), all, chapters: Cell::new(0) }
     }
@@ -77,12 +77,17 @@ impl Scene {
 
     /// Prints and runs a command line, which must exit with `code`. The line is a Fairpost program, its arguments, and
     /// optionally `> FILE`.
-    pub(super) async fn run(&self, code: i32, excerpt: Excerpt, line: &str) -> anyhow::Result<()> {
+    pub(super) async fn run(&self, code: i32, excerpt: OutputLineLimits, line: &str) -> anyhow::Result<()> {
         self.run_any(&[code], excerpt, line).await
     }
 
-    /// Like [`run`](Scene::run), with a choice of exit codes.
-    pub(super) async fn run_any(&self, codes: &[i32], excerpt: Excerpt, line: &str) -> anyhow::Result<()> {
+    /// Like [`run`](DemoRun::run), with a choice of exit codes.
+    pub(super) async fn run_any(
+        &self,
+        codes: &[i32],
+        excerpt: OutputLineLimits,
+        line: &str,
+    ) -> anyhow::Result<()> {
         self.echo(line)?;
         let output = self.output(line).await?;
         let expected = output.status.code().is_some_and(|code| codes.contains(&code));
@@ -191,7 +196,7 @@ mod tests {
 
     #[test]
     fn an_excerpt_shows_each_selected_line_once() {
-        let excerpt = Excerpt { first: 2, last: 1 };
+        let excerpt = OutputLineLimits { first: 2, last: 1 };
         assert_eq!(excerpt.of("a\n\nb\nc\nd\n\n"), ["a", "b", "d"]);
         assert_eq!(excerpt.of("a\nb\n"), ["a", "b"]);
         assert_eq!(excerpt.of(&"ä".repeat(200)), ["ä".repeat(115) + "…"]);

@@ -9,7 +9,7 @@ use fairpost::{PostingProof, Trust, content_proof};
 use fairpost_proto::exchange_terms::ExchangeTerms;
 use serde::Serialize;
 
-use crate::exit::Rejected;
+use crate::exit::InvalidExtraEvidenceError;
 use crate::show::{names, table};
 
 /// Further keys of the JSON form; each is null if there was nothing to verify.
@@ -124,14 +124,16 @@ impl ExtraChecks {
     }
 
     /// Fails if anything here is not valid, although the proof is.
-    pub(super) fn check(&self) -> Result<(), Rejected> {
+    pub(super) fn check(&self) -> Result<(), InvalidExtraEvidenceError> {
         let seal = self.seal.as_ref().filter(|seal| seal.is_rejected).map(|seal| match &seal.problem {
             Some(problem) => format!("the PDF's digital seal is {}: {problem}", seal.status),
             None => "the PDF has no seal (digital signature), which --seal-ca requires".to_owned(),
         });
         let posting = self.posting.as_ref().and_then(|posting| posting.problem.clone());
         let problem = posting.or_else(|| self.commitment.as_ref()?.problem.clone()).or(seal);
-        problem.map_or(Ok(()), |problem| Err(Rejected(format!("the proof itself is valid, but {problem}"))))
+        problem.map_or(Ok(()), |problem| {
+            Err(InvalidExtraEvidenceError(format!("the proof itself is valid, but {problem}")))
+        })
     }
 
     /// Paragraphs to follow the table of the proof.

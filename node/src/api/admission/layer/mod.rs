@@ -8,7 +8,7 @@
 //! request timeout are closed. The source with the most slots also gives one up: a request of it is rejected, or, if
 //! the response has started, its connection is closed.
 
-mod arrival_limiter;
+mod in_flight_limiter;
 #[cfg(test)]
 mod tests;
 
@@ -24,13 +24,13 @@ use tonic::codegen::{Bytes, Service, http};
 use tonic::{Status, codegen::BoxFuture};
 use tower::Layer;
 
-pub use self::arrival_limiter::ArrivalLimiter;
-pub(crate) use self::arrival_limiter::InFlightRequestPermit;
-use self::arrival_limiter::MemoryAllowance;
+pub use self::in_flight_limiter::InFlightRequestLimiter;
+pub(crate) use self::in_flight_limiter::InFlightRequestPermit;
+use self::in_flight_limiter::MemoryAllowance;
 use super::Client;
 use super::retry_backoff::RETRY;
 use crate::api::error;
-use crate::api::http_body_inspection::{BodyPart, seen};
+use crate::api::http_body_inspection::{BodyFramePoll, seen};
 
 /// The services for members and operators alone.
 const APART: [&str; 6] = [
@@ -46,21 +46,21 @@ fn is_apart(path: &str) -> bool {
     service.is_some_and(|service| APART.contains(&service))
 }
 
-impl<S> Layer<S> for ArrivalLimiter {
-    type Service = ArrivalLimitService<S>;
+impl<S> Layer<S> for InFlightRequestLimiter {
+    type Service = InFlightLimitService<S>;
 
-    fn layer(&self, service: S) -> ArrivalLimitService<S> {
-        ArrivalLimitService { service, arrivals: self.clone() }
+    fn layer(&self, service: S) -> InFlightLimitService<S> {
+        InFlightLimitService { service, arrivals: self.clone() }
     }
 }
 
 #[derive(Clone)]
-pub struct ArrivalLimitService<S> {
+pub struct InFlightLimitService<S> {
     service: S,
-    arrivals: ArrivalLimiter,
+    arrivals: InFlightRequestLimiter,
 }
 
-impl<S> Service<http::Request<Body>> for ArrivalLimitService<S>
+impl<S> Service<http::Request<Body>> for InFlightLimitService<S>
 where
     S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>
         + Clone
@@ -112,7 +112,7 @@ where
         Box::pin(async move {
             let response = if let Some(MemoryAllowance { reading, .. }) = &allowance {
                 let mut turn = Arc::clone(reading).acquire_owned().await.ok();
-                let read = move |part: BodyPart, is_last: bool| {
+                let read = move |part: BodyFramePoll, is_last: bool| {
                     if is_last || matches!(part, Poll::Ready(None | Some(Err(_)))) {
                         turn.take();
                     }

@@ -16,7 +16,7 @@ use tonic_types::StatusExt as _;
 
 use super::super::tests::{at_once, hurry};
 use super::super::{BEGINNING, ClientQuotaKey, REFUSALS_PER_SOURCE};
-use super::arrival_limiter::{ENDLESS_PLACES, KNOWN, MemoryInUse, NOTED, READ, UNTAKEN};
+use super::in_flight_limiter::{ENDLESS_PLACES, KNOWN, MemoryInUse, NOTED, READ, UNTAKEN};
 use super::*;
 use crate::api::auth::Authenticator;
 use crate::config::Limits;
@@ -26,7 +26,7 @@ type Asked = BoxFuture<'static, http::Response<Body>>;
 
 /// Behind the gate is somebody who notes which requests get there, and answers at once, or never.
 struct Tried {
-    arrivals: ArrivalLimiter,
+    arrivals: InFlightRequestLimiter,
     /// What whoever asks shows in TLS: nothing if it is a stranger.
     peer: Option<Arc<PeerCertificate>>,
     answers: bool,
@@ -41,7 +41,7 @@ struct Tried {
 impl Tried {
     fn new(answers: bool, limits: &Limits) -> Self {
         let gate = Authenticator::new(&World::new().view);
-        let arrivals = ArrivalLimiter::new(at_once(limits), gate, limits);
+        let arrivals = InFlightRequestLimiter::new(at_once(limits), gate, limits);
         let (path, begun) = ("/fairpost.v1.Exchange/Redeem", Arc::default());
         Self { arrivals, peer: None, answers, path, body: Body::empty, watched: None, begun }
     }

@@ -8,8 +8,8 @@ use tokio::io::ReadBuf;
 
 use super::LoadShedder;
 use super::frames::{
-    ACK, DATA, END_HEADERS, END_STREAM, EncodedStatus, Frame, HEADERS, Head, RST_STREAM, ReceivedFrames,
-    SETTINGS, SentFrames, WINDOW_UPDATE, put_frame,
+    ACK, DATA, END_HEADERS, END_STREAM, EncodedStatus, Frame, FrameHeader, HEADERS, RST_STREAM,
+    ReceivedFrames, SETTINGS, SentFrames, WINDOW_UPDATE, put_frame,
 };
 use crate::tls::ConnectInfo;
 
@@ -23,7 +23,7 @@ const MAX_UNENDED: usize = 512;
 /// `SETTINGS_HEADER_TABLE_SIZE` = 0.
 const NO_HEADER_TABLE: [u8; 6] = [0, 1, 0, 0, 0, 0];
 
-pub(super) enum Step {
+pub(super) enum FilterAction {
     Continue,
     /// The shedder has let a call through.
     Pause,
@@ -99,8 +99,8 @@ impl FrameFilter {
     }
 
     /// Handles the next frame. `may_read` says whether more bytes may have arrived.
-    pub(super) fn step(&mut self, may_read: bool) -> Step {
-        let Some(frame) = self.received.frames.pop_front() else { return Step::NeedsInput };
+    pub(super) fn step(&mut self, may_read: bool) -> FilterAction {
+        let Some(frame) = self.received.frames.pop_front() else { return FilterAction::NeedsInput };
         let head = frame.head;
         if head.kind == HEADERS && head.stream > self.last_passed_stream.max(self.last_rejected_stream) {
             return self.begin_call(frame, may_read);
@@ -108,11 +108,11 @@ impl FrameFilter {
         if !self.absorb(head) {
             self.passed.push_back(frame.bytes);
         }
-        Step::Continue
+        FilterAction::Continue
     }
 
     /// Returns whether this frame is the filter's business, and has to be hidden from the library.
-    fn absorb(&mut self, head: Head) -> bool {
+    fn absorb(&mut self, head: FrameHeader) -> bool {
         if head.kind == SETTINGS && head.has(ACK) && self.own_settings == OwnSettings::Sent {
             self.own_settings = OwnSettings::Acknowledged;
             return true;
@@ -131,7 +131,7 @@ impl FrameFilter {
             && (self.last_passed_stream + 1..=self.last_rejected_stream).contains(&head.stream)
     }
 
-    fn begin_call(&mut self, headers: Frame, may_read: bool) -> Step {
+    fn begin_call(&mut self, headers: Frame, may_read: bool) -> FilterAction {
         let stream = headers.head.stream;
         // A dynamic table size update (RFC 7541, section 6.3), which the library has to see.
         let is_size_update = |byte: &u8| byte >> 5 == 1;
@@ -151,14 +151,14 @@ impl FrameFilter {
                         data.grpc_message().and_then(|message| self.shedder.reject(&self.client, message));
                     if let Some(status) = status {
                         self.reject(stream, &status);
-                        return Step::Continue;
+                        return FilterAction::Continue;
                     }
                     self.pass_call(headers);
-                    return Step::Pause;
+                    return FilterAction::Pause;
                 }
                 None if may_read && self.may_read_ahead() => {
                     self.received.frames.push_front(headers);
-                    return Step::NeedsInput;
+                    return FilterAction::NeedsInput;
                 }
                 None => {}
             }
@@ -172,10 +172,10 @@ impl FrameFilter {
         }
         self.last_passed_stream = stream;
         self.passed.push_back(headers.bytes);
-        Step::Continue
+        FilterAction::Continue
     }
 
-    fn may_reject(&self, headers: Head) -> bool {
+    fn may_reject(&self, headers: FrameHeader) -> bool {
         self.is_table_disabled
             && headers.has(END_HEADERS)
             && !headers.has(END_STREAM)

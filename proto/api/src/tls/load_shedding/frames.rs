@@ -25,14 +25,14 @@ const MAX_PAYLOAD: usize = 16 * 1024;
 
 /// A frame's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Head {
+pub(super) struct FrameHeader {
     pub(super) length: usize,
     pub(super) kind: u8,
     pub(super) flags: u8,
     pub(super) stream: u32,
 }
 
-impl Head {
+impl FrameHeader {
     /// Marks bytes that are no frame. This frame type is unassigned, so the filter passes it on.
     const UNPARSED: Self = Self { length: 0, kind: u8::MAX, flags: 0, stream: 0 };
 
@@ -55,7 +55,7 @@ pub(super) fn put_frame(output: &mut BytesMut, kind: u8, flags: u8, stream: u32,
 }
 
 pub(super) struct Frame {
-    pub(super) head: Head,
+    pub(super) head: FrameHeader,
     /// Including the header.
     pub(super) bytes: Bytes,
 }
@@ -98,8 +98,8 @@ impl ReceivedFrames {
 
     pub(super) fn parse(&mut self) {
         while !self.buffer.is_empty() {
-            let (head, length) = match Head::parse(&self.buffer) {
-                _ if self.unparsed > 0 => (Head::UNPARSED, self.unparsed.min(self.buffer.len())),
+            let (head, length) = match FrameHeader::parse(&self.buffer) {
+                _ if self.unparsed > 0 => (FrameHeader::UNPARSED, self.unparsed.min(self.buffer.len())),
                 // The library closes the connection when it reads this header.
                 Some(head) if head.length > MAX_PAYLOAD => {
                     self.unparsed = usize::MAX;
@@ -135,7 +135,7 @@ impl SentFrames {
             bytes.advance(skipped);
             let missing = (HEAD_LENGTH - self.partial_head.len()).min(bytes.len());
             self.partial_head.put((&mut bytes).take(missing));
-            let Some(head) = Head::parse(&self.partial_head) else { return };
+            let Some(head) = FrameHeader::parse(&self.partial_head) else { return };
             self.partial_head.clear();
             self.payload_left = head.length;
             if matches!(head.kind, HEADERS | CONTINUATION) {

@@ -33,7 +33,7 @@ use prost::bytes::{Buf as _, BufMut as _, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::task::JoinHandle;
 
-use self::filter::{FrameFilter, Step};
+use self::filter::{FilterAction, FrameFilter};
 pub use self::frames::EncodedStatus;
 use super::incoming::ConnectInfo;
 
@@ -88,11 +88,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for SheddingStream<S> {
                 *pause = None;
             }
             match (filter.step(exhausted.is_none()), exhausted) {
-                (Step::Continue, _) => {}
+                (FilterAction::Continue, _) => {}
                 // Otherwise a whole batch of calls would be let through for one free place in the queue.
-                (Step::Pause, _) => *pause = Some(tokio::spawn(async {})),
-                (Step::NeedsInput, Some(outcome)) => return Poll::map(outcome, Ok),
-                (Step::NeedsInput, None) => {
+                (FilterAction::Pause, _) => *pause = Some(tokio::spawn(async {})),
+                (FilterAction::NeedsInput, Some(outcome)) => return Poll::map(outcome, Ok),
+                (FilterAction::NeedsInput, None) => {
                     let mut space = filter.received.space(READ_SIZE).limit(READ_SIZE);
                     exhausted = match pin!(stream.read_buf(&mut space)).poll(context)? {
                         Poll::Ready(0) => Some(Poll::Ready(())),

@@ -1,8 +1,8 @@
 //! The rules, which are the server's own: each question that can come up is put to them once, and the answers are kept.
 
-use fairpost_node::ledger::voting_round::{self, RoundChangeContent, RoundDecision};
+use fairpost_node::ledger::voting_round::{self, MemberRoundReport, OutcomeForNewRound};
 use fairpost_node::signing::safety_rules::{
-    AcknowledgementCount, GroundsForNewRound, ObservedMailState, PriorSignatures, VotingRoundStatus,
+    MailFirstSeenTimes, PriorSignatures, QuorumCertAckCount, ReasonsToRetryVoting, VotingRoundStatus,
     may_acknowledge, may_share, may_state, may_vote,
 };
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict as Decided};
@@ -200,7 +200,7 @@ impl Rules {
                         let (held, promised) = (hash(round, held), promise(promised));
                         let signed = PriorSignatures { voted: held, acknowledged: held, promised };
                         for receipt in [None, Some(time())] {
-                            let seen = ObservedMailState { entry: Some(time()), receipt };
+                            let seen = MailFirstSeenTimes { entry: Some(time()), receipt };
                             vote.push(may_vote(&signed, &seen, &leaf, second).is_ok());
                         }
                         acknowledge.push(may_acknowledge(&signed, &leaf).is_ok());
@@ -208,13 +208,13 @@ impl Rules {
                     let signed =
                         PriorSignatures { promised: promise(promised), ..PriorSignatures::default() };
                     for found in 0..=HONEST + LIAR {
-                        let acknowledged = AcknowledgementCount { needed: HONEST, found };
+                        let acknowledged = QuorumCertAckCount { needed: HONEST, found };
                         let asked = (leaf.exchange, leaf.round);
                         share.push(may_share(&signed, asked, Some(&leaf), acknowledged).is_ok());
                     }
                 }
                 for token in [false, true] {
-                    let outlook = GroundsForNewRound { answered: true, ..GroundsForNewRound::default() };
+                    let outlook = ReasonsToRetryVoting { answered: true, ..ReasonsToRetryVoting::default() };
                     let last = number(round - 1);
                     let contested = VotingRoundStatus { last, waited: second, token, outlook };
                     let late = changes.contains(&Change::LateStatements);
@@ -231,29 +231,29 @@ impl Rules {
         let known = |code: usize| {
             let statement = Statement(code as u8);
             let certified = statement.certificate();
-            statement.is_there().then(|| RoundChangeContent {
+            statement.is_there().then(|| MemberRoundReport {
                 certified: certified.map(|(round, verdict)| leaf(round.into(), verdict.into())),
                 inherited: None,
                 receipt: statement.receipt().then(time),
                 clock: time(),
             })
         };
-        let known: Vec<Option<RoundChangeContent>> = (0..END).map(known).collect();
+        let known: Vec<Option<MemberRoundReport>> = (0..END).map(known).collect();
         let f = Quorum::new(HONEST + LIAR, LIAR).unwrap().f();
         for first in 0..END {
             for second in first..END {
                 for third in second..END {
                     let set = [first, second, third].map(|code| known[code]);
-                    let set: Vec<RoundChangeContent> = set.into_iter().flatten().collect();
+                    let set: Vec<MemberRoundReport> = set.into_iter().flatten().collect();
                     if set.len() < self.quorum() {
                         continue;
                     }
                     self.opened[place(&[(first, END), (second, END), (third, END)])] =
                         match voting_round::choose(&set, deadline(), f) {
-                            RoundDecision::Certified(leaf) => [verdict(&leaf)].into_iter().collect(),
-                            RoundDecision::Released(_) => [RELEASED].into_iter().collect(),
+                            OutcomeForNewRound::Certified(leaf) => [verdict(&leaf)].into_iter().collect(),
+                            OutcomeForNewRound::Released(_) => [RELEASED].into_iter().collect(),
                             // Whether there is a withdrawal is up to those who cheat.
-                            RoundDecision::Unreleased(_) => {
+                            OutcomeForNewRound::Unreleased(_) => {
                                 self.verdicts.iter().filter(|verdict| *verdict != RELEASED).collect()
                             }
                         };

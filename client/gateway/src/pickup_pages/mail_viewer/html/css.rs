@@ -6,7 +6,7 @@ use cssparser::{Delimiter, ParseError, Parser, ToCss as _, Token, serialize_iden
 use super::allowlist::{ElementPolicy, element_name, is_allowed_function, support};
 use super::dark_background::Backgrounds;
 use crate::pickup_pages::mail_viewer::OmittedContent;
-use crate::pickup_pages::mail_viewer::images_and_links::Resources;
+use crate::pickup_pages::mail_viewer::images_and_links::ImageAndLinkResolver;
 
 /// Replaces a background picture that is not shown. `text.css` then gives the element and all within it a background
 /// that contrasts with their own text.
@@ -18,7 +18,7 @@ const NO_BACKDROP: &str = "--fairpost-backdrop:initial;";
 type Parsed<T> = Result<T, ParseError<()>>;
 
 pub(super) struct Css<'a, 'b> {
-    pub(super) resources: &'a mut Resources<'b>,
+    pub(super) resources: &'a mut ImageAndLinkResolver<'b>,
     /// The number of the part to which selectors are confined, if the document has several.
     pub(super) part: Option<usize>,
     pub(super) backgrounds: Backgrounds,

@@ -50,13 +50,13 @@ pub(super) struct Dom {
 }
 
 pub(super) struct Node {
-    pub(super) data: Data,
+    pub(super) data: NodeData,
     pub(super) children: Vec<usize>,
     parent: Option<usize>,
     depth: usize,
 }
 
-pub(super) enum Data {
+pub(super) enum NodeData {
     Document,
     Text(StrTendril),
     Element(Element),
@@ -83,7 +83,7 @@ impl Element {
 impl Dom {
     /// None if the document exceeds a limit.
     pub(super) fn parse(mut html: &str, budget: &mut ParseLimits) -> Option<Self> {
-        let document = Node { data: Data::Document, children: Vec::new(), parent: None, depth: 0 };
+        let document = Node { data: NodeData::Document, children: Vec::new(), parent: None, depth: 0 };
         let sink = Sink {
             dom: RefCell::new(Self { nodes: vec![document], mode: QuirksMode::NoQuirks }),
             budget: Cell::new(*budget),
@@ -133,7 +133,7 @@ impl Dom {
     /// The elements with this tag at or below a node.
     pub(super) fn find<'a>(&'a self, id: usize, tag: &'a str) -> impl Iterator<Item = (usize, &'a Element)> {
         self.descendants(id).filter_map(move |(id, node)| match &node.data {
-            Data::Element(element) if element.tag() == tag => Some((id, element)),
+            NodeData::Element(element) if element.tag() == tag => Some((id, element)),
             _ => None,
         })
     }
@@ -156,7 +156,7 @@ impl Dom {
 
 impl Node {
     pub(super) fn text(&self) -> Option<&str> {
-        if let Data::Text(text) = &self.data { Some(text) } else { None }
+        if let NodeData::Text(text) = &self.data { Some(text) } else { None }
     }
 }
 
@@ -192,7 +192,7 @@ impl Sink {
         !self.is_exceeded.get()
     }
 
-    fn create(&self, data: Data, attribute_bytes: usize) -> usize {
+    fn create(&self, data: NodeData, attribute_bytes: usize) -> usize {
         if !self.spend(1, attribute_bytes, 0) {
             return DISCARDED;
         }
@@ -220,14 +220,14 @@ impl Sink {
         let (index, depth) = (index.unwrap_or(children.len()), depth + 1);
         let previous = index.checked_sub(1).and_then(|index| children.get(index)).copied();
         let id = match (child, previous.and_then(|previous| dom.nodes.get_mut(previous))) {
-            (NodeOrText::AppendText(text), Some(Node { data: Data::Text(previous), .. })) => {
+            (NodeOrText::AppendText(text), Some(Node { data: NodeData::Text(previous), .. })) => {
                 previous.push_tendril(&text);
                 self.separators.set(0);
                 return Some(());
             }
             (NodeOrText::AppendText(text), _) => {
                 drop(dom);
-                let id = self.create(Data::Text(text), 0);
+                let id = self.create(NodeData::Text(text), 0);
                 dom = self.dom.borrow_mut();
                 id
             }
@@ -265,7 +265,7 @@ impl TreeSink for Sink {
         let bytes = attributes.iter().map(|attribute| size_of::<Attribute>() + attribute.value.len()).sum();
         attributes.truncate(MAX_ATTRIBUTES);
         let name = Rc::new(name);
-        Handle { id: self.create(Data::Element(Element { name: name.clone(), attributes }), bytes), name }
+        Handle { id: self.create(NodeData::Element(Element { name: name.clone(), attributes }), bytes), name }
     }
 
     fn create_comment(&self, _text: StrTendril) -> Handle {
@@ -311,7 +311,7 @@ impl TreeSink for Sink {
     }
 
     fn add_attrs_if_missing(&self, target: &Handle, attributes: Vec<Attribute>) {
-        if let Some(Node { data: Data::Element(element), .. }) =
+        if let Some(Node { data: NodeData::Element(element), .. }) =
             self.dom.borrow_mut().nodes.get_mut(target.id)
         {
             for attribute in attributes {

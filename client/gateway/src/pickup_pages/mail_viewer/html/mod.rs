@@ -18,14 +18,18 @@ use mail_parser::decoders::html::html_to_text;
 use maud::{Markup, PreEscaped, html};
 
 use super::OmittedContent;
-use super::images_and_links::Resources;
+use super::images_and_links::ImageAndLinkResolver;
 use super::render::Document;
 use crate::mime::find;
 pub(super) use dom::ParseLimits;
-use dom::{Data, Dom};
+use dom::{Dom, NodeData};
 
 /// HTML that is the whole text of the mail.
-pub(super) fn document(source: &str, resources: &mut Resources<'_>, budget: &mut ParseLimits) -> Document {
+pub(super) fn document(
+    source: &str,
+    resources: &mut ImageAndLinkResolver<'_>,
+    budget: &mut ParseLimits,
+) -> Document {
     let Some(dom) = Dom::parse(source, budget) else {
         return Document::with(&html! { div data-part { (unformatted(source, resources)) } });
     };
@@ -42,7 +46,7 @@ pub(super) fn document(source: &str, resources: &mut Resources<'_>, budget: &mut
 pub(super) fn fragment(
     source: &str,
     part: usize,
-    resources: &mut Resources<'_>,
+    resources: &mut ImageAndLinkResolver<'_>,
     budget: &mut ParseLimits,
 ) -> Markup {
     let Some(dom) = Dom::parse(source, budget) else { return unformatted(source, resources) };
@@ -60,7 +64,7 @@ pub(super) fn is_blank(source: &str) -> bool {
         .any(|sign| find(source.as_bytes(), sign.as_bytes()).is_some());
     !may_draw
         && dom.descendants(body).all(|(_, node)| match &node.data {
-            Data::Element(element) => {
+            NodeData::Element(element) => {
                 matches!(element.tag(), "body" | "br" | "div" | "font" | "o:p" | "p" | "span")
             }
             _ => node.text().is_none_or(|text| text.trim().is_empty()),
@@ -68,7 +72,7 @@ pub(super) fn is_blank(source: &str) -> bool {
 }
 
 /// The fallback for HTML that exceeds a limit.
-fn unformatted(source: &str, resources: &mut Resources<'_>) -> Markup {
+fn unformatted(source: &str, resources: &mut ImageAndLinkResolver<'_>) -> Markup {
     resources.omit(OmittedContent::Styles);
     // Or the text of adjacent cells and blocks would run together.
     let spaced = source.replace("</", " </");

@@ -3,7 +3,7 @@
 use super::*;
 
 fn sanitize(html: &str) -> (String, Vec<OmittedContent>) {
-    let mut resources = Resources::new(&[], true);
+    let mut resources = ImageAndLinkResolver::new(&[], true);
     let Document { root, styles, body, .. } = document(html, &mut resources, &mut ParseLimits::default());
     ([root, styles, body].map(Markup::into_string).concat(), resources.omissions.into_iter().collect())
 }

@@ -9,9 +9,9 @@ use url::Url;
 use super::allowlist::element_name;
 use super::css::{BACKDROP, Css};
 use super::dark_background::Backgrounds;
-use super::dom::{Data, Dom, Element};
+use super::dom::{Dom, Element, NodeData};
 use crate::pickup_pages::mail_viewer::OmittedContent;
-use crate::pickup_pages::mail_viewer::images_and_links::Resources;
+use crate::pickup_pages::mail_viewer::images_and_links::ImageAndLinkResolver;
 
 const VOID_ELEMENTS: [&str; 5] = ["br", "col", "hr", "img", "wbr"];
 /// Elements that a mail client does not show either.
@@ -30,7 +30,7 @@ const SCHEMES: [&str; 4] = ["http", "https", "mailto", "tel"];
 const MAX_NUMBER: usize = 32;
 
 /// Returns the start tag of the root element, the style sheets and the body. `part` is as in [`Css`].
-pub(super) fn write(dom: &Dom, part: Option<usize>, resources: &mut Resources<'_>) -> [String; 3] {
+pub(super) fn write(dom: &Dom, part: Option<usize>, resources: &mut ImageAndLinkResolver<'_>) -> [String; 3] {
     let base = dom.find(0, "base").find_map(|(_, base)| Url::parse(base.attribute("href")?).ok());
     let mut writer = Writer {
         dom,
@@ -128,8 +128,8 @@ impl<'a> Writer<'a, '_> {
             match step {
                 Step::EndTag(tag) => self.out.extend(["</", &tag, ">"]),
                 Step::Node(id) => match dom.node(id).map(|node| &node.data) {
-                    Some(Data::Text(text)) => (**text).render_to(&mut self.out),
-                    Some(Data::Element(element)) => {
+                    Some(NodeData::Text(text)) => (**text).render_to(&mut self.out),
+                    Some(NodeData::Element(element)) => {
                         if let Some(tag) = self.element(id, element) {
                             steps.push(Step::EndTag(tag));
                             steps.extend(children(id));

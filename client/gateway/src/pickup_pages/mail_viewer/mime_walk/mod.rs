@@ -4,10 +4,10 @@ mod nested_messages;
 
 use std::io::{self, Read as _};
 
-use super::temp_file_ranges::Blob;
+use super::temp_file_ranges::TempFileRange;
 use super::{
-    Attachment, AttachmentRole, Block, Heading, MailStructure, OmittedContent, attachment_names, calendar,
-    data_urls, html, plain, tnef,
+    Attachment, AttachmentRole, Block, DisplayedHeaders, MailStructure, OmittedContent, attachment_names,
+    calendar, data_urls, html, plain, tnef,
 };
 use crate::i18n::LocalizedTexts;
 use crate::mime::{Encoding, Entity, TransferDecoder, charset, flowed};
@@ -20,9 +20,13 @@ const MAX_FILES: usize = 2000;
 const MAX_URL: usize = 1024;
 const MAX_EVENTS: usize = 20;
 
-pub(super) fn outline(mail: &Entity, content: &Blob, texts: &LocalizedTexts) -> io::Result<MailStructure> {
+pub(super) fn outline(
+    mail: &Entity,
+    content: &TempFileRange,
+    texts: &LocalizedTexts,
+) -> io::Result<MailStructure> {
     let mut walk = Walk {
-        outline: MailStructure { heading: Heading::of(mail), ..MailStructure::default() },
+        outline: MailStructure { heading: DisplayedHeaders::of(mail), ..MailStructure::default() },
         texts,
         charset: mail.charset(),
         text_room: MAX_TEXT,
@@ -81,18 +85,18 @@ struct Part {
     media_type: String,
     role: AttachmentRole,
     urls: Vec<String>,
-    content: Blob,
+    content: TempFileRange,
     encoding: Encoding,
 }
 
 impl Part {
-    fn attached(name: Option<String>, content: Blob, encoding: Encoding) -> Self {
+    fn attached(name: Option<String>, content: TempFileRange, encoding: Encoding) -> Self {
         let guess = name.as_ref().and_then(|name| mime_guess::from_path(name).first_raw());
         let media_type = guess.unwrap_or(attachment_names::UNKNOWN_TYPE).to_owned();
         Self { name, media_type, role: AttachmentRole::Attached, urls: Vec::new(), content, encoding }
     }
 
-    fn decoded(&self) -> io::Result<Blob> {
+    fn decoded(&self) -> io::Result<TempFileRange> {
         match self.encoding {
             Encoding::Plain => Ok(self.content.clone()),
             encoding => self.content.store(self.content.decoded(encoding)),
@@ -113,7 +117,7 @@ impl Part {
 
 impl Walk<'_> {
     /// `source` is what the entity's positions refer to.
-    fn entity(&mut self, entity: &Entity, source: &Blob, context: Context) -> io::Result<()> {
+    fn entity(&mut self, entity: &Entity, source: &TempFileRange, context: Context) -> io::Result<()> {
         if entity.parts.is_empty() {
             return self.leaf(entity, source, context);
         }
@@ -144,7 +148,12 @@ impl Walk<'_> {
     }
 
     /// Shows the best alternative that has any text: HTML before plain text, and a later one before an earlier one.
-    fn alternatives(&mut self, parts: &[Entity], source: &Blob, mut context: Context) -> io::Result<()> {
+    fn alternatives(
+        &mut self,
+        parts: &[Entity],
+        source: &TempFileRange,
+        mut context: Context,
+    ) -> io::Result<()> {
         let mut ranked: Vec<_> = parts.iter().enumerate().collect();
         ranked.sort_by_cached_key(|(_, part)| has_type(part, "text/html"));
         let mut files = Vec::new();
@@ -161,7 +170,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn leaf(&mut self, entity: &Entity, source: &Blob, context: Context) -> io::Result<()> {
+    fn leaf(&mut self, entity: &Entity, source: &TempFileRange, context: Context) -> io::Result<()> {
         let (header, content_type) = (&entity.header, entity.header.content_type());
         let disposition = header.disposition().value;
         let default_type = if context.is_digest { "message/rfc822" } else { "text/plain" };
@@ -262,7 +271,7 @@ impl Walk<'_> {
     /// `flow` is set for `format=flowed`, to whether `delsp=yes`.
     fn plain(
         &mut self,
-        content: &Blob,
+        content: &TempFileRange,
         charset: Option<&str>,
         flow: Option<bool>,
         context: Context,
@@ -286,7 +295,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn html(&mut self, content: &Blob, charset: Option<&str>, context: Context) -> io::Result<()> {
+    fn html(&mut self, content: &TempFileRange, charset: Option<&str>, context: Context) -> io::Result<()> {
         let split = data_urls::split(content, MAX_HTML.min(self.text_room), self.keys)?;
         self.spend(split.html.len(), split.is_truncated);
         let source = charset::decode_html(&split.html, charset).replace('\0', "");

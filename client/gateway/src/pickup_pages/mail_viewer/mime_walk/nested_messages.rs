@@ -8,7 +8,7 @@ use super::{Context, MAX_HTML, Part, Walk};
 use crate::mime::{Encoding, Entity};
 use crate::pickup_pages::mail_viewer::temp_file_ranges::is_malformed;
 use crate::pickup_pages::mail_viewer::{
-    AttachmentRole, Block, Heading, OmittedContent, attachment_names, rtf, smime, tnef,
+    AttachmentRole, Block, DisplayedHeaders, OmittedContent, attachment_names, rtf, smime, tnef,
 };
 
 /// Limits on wrappers: how deep they nest, how many there are, and their total size.
@@ -30,7 +30,7 @@ impl Walk<'_> {
             Part { content: part.content.slice(0..MAX_HEADER), ..part.clone() }.decoded()?
         };
         let message = Entity::read(content.reader())?;
-        let heading = message.as_ref().map(Heading::of).unwrap_or_default();
+        let heading = message.as_ref().map(DisplayedHeaders::of).unwrap_or_default();
         let name = part
             .name
             .take()
@@ -85,7 +85,9 @@ impl Walk<'_> {
         if context.depth > 0 && !part.has_extension(".dat") && part.name.is_some() {
             // An attached Outlook message, whose text must not read as part of the text around it.
             let subject = part.name.clone().unwrap_or_default();
-            self.outline.blocks.push(Block::Forwarded(Heading { subject, ..Heading::default() }));
+            self.outline
+                .blocks
+                .push(Block::Forwarded(DisplayedHeaders { subject, ..DisplayedHeaders::default() }));
         }
         let before = self.outline.blocks.len();
         self.tnef_body(&message, inner)?;

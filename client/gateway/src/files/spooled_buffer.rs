@@ -1,0 +1,201 @@
+//! A buffer for a mail's bytes: in memory while it is small, otherwise on disk.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{self, BufReader, Cursor, Read, Seek, SeekFrom, Write};
+
+use age::stream::StreamReader;
+use fairpost::spool::Spool;
+
+/// So many bytes are kept in memory. Most mails are shorter, and a file for each step would take longer than the step.
+const MOST: usize = 128 << 10;
+
+/// A mail, or what becomes of it. To be written, and read as often as one likes.
+#[derive(Debug)]
+pub struct SpooledBuffer(Place);
+
+#[derive(Debug)]
+enum Place {
+    Memory(Cursor<Vec<u8>>),
+    Spool(Spool),
+    /// As it is stored: to be read only.
+    File(File),
+    Decrypted(Box<Decrypted>),
+}
+
+/// A long encrypted file, of which only the parts that are read get decrypted.
+struct Decrypted {
+    reader: StreamReader<BufReader<SpooledBuffer>>,
+    size: u64,
+}
+
+impl fmt::Debug for Decrypted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Decrypted").field("size", &self.size).finish_non_exhaustive()
+    }
+}
+
+impl SpooledBuffer {
+    /// Nothing yet.
+    pub const fn new() -> Self {
+        Self(Place::Memory(Cursor::new(Vec::new())))
+    }
+
+    /// All of `input`, ready to be read from its start.
+    ///
+    /// # Errors
+    ///
+    /// When `input` can't be read, or the bytes find no room.
+    pub fn of(mut input: impl Read) -> io::Result<Self> {
+        let mut content = Self::new();
+        io::copy(&mut input, &mut content)?;
+        content.rewind()?;
+        Ok(content)
+    }
+
+    /// What is in a file, ready to be read from its start.
+    pub(super) fn stored(mut file: File) -> io::Result<Self> {
+        let size = file.metadata()?.len();
+        if size > MOST as u64 {
+            return Ok(Self(Place::File(file)));
+        }
+        let mut bytes = Vec::with_capacity(size as usize + 1);
+        file.read_to_end(&mut bytes)?;
+        Ok(bytes.into())
+    }
+
+    /// What this reader decrypts, ready to be read from its start.
+    pub(super) fn decrypted(
+        mut reader: StreamReader<BufReader<Self>>,
+        encrypted_size: u64,
+    ) -> io::Result<Self> {
+        if encrypted_size <= MOST as u64 {
+            return Self::of(reader);
+        }
+        let size = reader.seek(SeekFrom::End(0))?;
+        reader.rewind()?;
+        Ok(Self(Place::Decrypted(Box::new(Decrypted { reader, size }))))
+    }
+
+    /// A copy of all of it, ready to be read from its start.
+    ///
+    /// # Errors
+    ///
+    /// When it can't be read, or the copy finds no room.
+    pub fn copy(&mut self) -> io::Result<Self> {
+        self.rewind()?;
+        Self::of(self)
+    }
+
+    /// How many bytes there are.
+    ///
+    /// # Errors
+    ///
+    /// When the system can't tell.
+    pub fn size(&self) -> io::Result<u64> {
+        match &self.0 {
+            Place::Memory(bytes) => Ok(bytes.get_ref().len() as u64),
+            Place::Spool(spool) => spool.size(),
+            Place::File(file) => Ok(file.metadata()?.len()),
+            Place::Decrypted(file) => Ok(file.size),
+        }
+    }
+
+    /// The same on disk, ready to be read from its start.
+    pub(super) fn into_spool(mut self) -> io::Result<Spool> {
+        self.rewind()?;
+        match self.0 {
+            Place::Spool(spool) => Ok(spool),
+            Place::Memory(bytes) => Spool::of(bytes),
+            Place::File(file) => Spool::of(file),
+            Place::Decrypted(file) => Spool::of(file.reader),
+        }
+    }
+}
+
+impl Default for SpooledBuffer {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl From<Spool> for SpooledBuffer {
+    fn from(spool: Spool) -> Self {
+        Self(Place::Spool(spool))
+    }
+}
+
+impl From<Vec<u8>> for SpooledBuffer {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self(Place::Memory(Cursor::new(bytes)))
+    }
+}
+
+impl Read for SpooledBuffer {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match &mut self.0 {
+            Place::Memory(bytes) => bytes.read(buffer),
+            Place::Spool(spool) => spool.read(buffer),
+            Place::File(file) => file.read(buffer),
+            Place::Decrypted(file) => file.reader.read(buffer),
+        }
+    }
+}
+
+impl Write for SpooledBuffer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if let Place::Memory(memory) = &mut self.0
+            && memory.position().saturating_add(bytes.len() as u64) > MOST as u64
+        {
+            let mut spool = Spool::new()?;
+            spool.write_all(memory.get_ref())?;
+            spool.seek(SeekFrom::Start(memory.position()))?;
+            self.0 = Place::Spool(spool);
+        }
+        match &mut self.0 {
+            Place::Memory(memory) => memory.write(bytes),
+            Place::Spool(spool) => spool.write(bytes),
+            Place::File(file) => file.write(bytes),
+            Place::Decrypted(_) => Err(io::ErrorKind::Unsupported.into()),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Seek for SpooledBuffer {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        match &mut self.0 {
+            Place::Memory(bytes) => bytes.seek(to),
+            Place::Spool(spool) => spool.seek(to),
+            Place::File(file) => file.seek(to),
+            Place::Decrypted(file) => file.reader.seek(to),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_contents_go_to_disk_unchanged() {
+        let bytes: Vec<u8> = (0..200_000_u32).flat_map(u32::to_le_bytes).collect();
+        for length in [0, 1, MOST, MOST + 1, bytes.len()] {
+            let mut content = SpooledBuffer::new();
+            for piece in bytes[..length].chunks(70_001) {
+                content.write_all(piece).unwrap();
+            }
+            assert_eq!(matches!(content.0, Place::Memory(_)), length <= MOST);
+            for _ in 0..2 {
+                let mut read = Vec::new();
+                content.rewind().unwrap();
+                content.read_to_end(&mut read).unwrap();
+                assert!(read == bytes[..length]);
+            }
+            assert_eq!(content.size().unwrap(), length as u64);
+        }
+    }
+}

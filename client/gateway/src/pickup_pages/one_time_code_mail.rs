@@ -1,0 +1,39 @@
+//! The mail that carries a one-time code.
+
+use fairpost::spool::Spool;
+
+use super::request_context::MailPageContext;
+use crate::message::{Message, TextBlock};
+use crate::model::random_id;
+
+/// Writes it, in the language of the page that asked for it.
+pub(super) fn write(visit: &MailPageContext, code: &str) -> anyhow::Result<Spool> {
+    let (reader, domain) = (&visit.reader, &visit.pickup.gateway.config.domain);
+    let url = format!("{}/m/{}", visit.pickup.settings.url.trim_end_matches('/'), visit.delivery.link);
+    let message = Message {
+        trace: Vec::new(),
+        from: (
+            format!("{} - {}", visit.say("service-name"), reader.brand.provider.name),
+            format!("no-reply@{domain}"),
+        ),
+        to: visit.delivery.recipient.clone(),
+        subject: visit.say("code-mail-subject"),
+        date: visit.now,
+        id: format!("{}@{domain}", random_id()),
+        // Out-of-office programs don't answer it (RFC 3834).
+        fields: vec![("Auto-Submitted", "auto-generated".to_owned())],
+        title: visit.say("code-mail-subject"),
+        blocks: vec![
+            TextBlock::Code { label: visit.say("code-mail-code"), code: code.to_owned() },
+            TextBlock::Link {
+                label: visit.say("code-second"),
+                introduction: visit.say("code-mail-where"),
+                url,
+            },
+            TextBlock::Paragraph(visit.say("code-mail-validity")),
+            TextBlock::Note(visit.say("code-mail-warning")),
+        ],
+        attachments: Vec::new(),
+    };
+    Ok(Spool::of(message.write(&reader.brand, &reader.texts)?)?)
+}

@@ -1,0 +1,159 @@
+//! Sealed mails as their recipients see them: behind a link.
+
+use fairpost::Span;
+use sqlx::any::AnyRow;
+use sqlx::{AnyConnection, Row as _};
+
+use super::database::Query;
+use super::{Store, address, millis, protocol, tasks, time};
+use crate::model::MailForPickup;
+use crate::vault;
+
+/// So long the recipient, who waits for the opened mail, comes before the sender and his certificate, which takes much
+/// computing.
+const READING: Span = Span::from_seconds(1);
+
+impl Store {
+    /// Stores a delivery. If there is one of its exchange already, that one stays, and `false` is given.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be written.
+    pub async fn add_delivery(&self, delivery: &MailForPickup) -> sqlx::Result<bool> {
+        let delivery = delivery.clone();
+        self.database.change(|connection| Box::pin(async move { insert(connection, &delivery).await })).await
+    }
+
+    /// The delivery behind this link.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read.
+    pub async fn delivery(&self, link: &str) -> sqlx::Result<Option<MailForPickup>> {
+        self.delivery_where("SELECT * FROM deliveries WHERE link = $1", link).await
+    }
+
+    /// The delivery of this exchange.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read.
+    pub async fn delivery_by_exchange(&self, exchange: &str) -> sqlx::Result<Option<MailForPickup>> {
+        self.delivery_where("SELECT * FROM deliveries WHERE exchange = $1", exchange).await
+    }
+
+    async fn delivery_where(&self, query: &'static str, value: &str) -> sqlx::Result<Option<MailForPickup>> {
+        let Some(mut delivery) = self.fetch_deliveries(sqlx::query(query).bind(value)).await?.pop() else {
+            return Ok(None);
+        };
+        if let Some(token) = delivery.token.as_mut().filter(|token| vault::is_encrypted(token)) {
+            *token = self.decrypt(token)?;
+        }
+        Ok(Some(delivery))
+    }
+
+    /// Deliveries with their tokens as they are stored.
+    pub(super) async fn fetch_deliveries(&self, query: Query<'_>) -> sqlx::Result<Vec<MailForPickup>> {
+        self.database.fetch_all(query).await?.iter().map(from_row).collect()
+    }
+
+    /// Keeps the identity with which the recipient accepts in place of `replaced`, unless another request was first.
+    /// Returns the one that stands.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be written.
+    pub async fn keep_identity(
+        &self,
+        link: &str,
+        replaced: Option<&[u8]>,
+        identity: &[u8],
+    ) -> sqlx::Result<Option<Vec<u8>>> {
+        let query = "UPDATE deliveries SET identity = CASE WHEN identity IS NULL OR identity = $3 THEN $2 ELSE \
+                     identity END \
+                     WHERE link = $1 RETURNING identity";
+        let query = sqlx::query(query).bind(link.to_owned()).bind(identity.to_owned());
+        let query = query.bind(replaced.unwrap_or_default().to_owned());
+        let change = self.database.change(|connection| {
+            Box::pin(async move {
+                let row = query.fetch_optional(connection).await?;
+                row.map(|row| row.try_get("identity")).transpose()
+            })
+        });
+        change.await
+    }
+
+    /// Keeps the verdict and its token, and has the mail followed, if its sender is a customer.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be written.
+    pub async fn keep_verdict(&self, link: &str, verdict: u8, token: &[u8]) -> sqlx::Result<()> {
+        let query = "UPDATE deliveries SET verdict = $2, token = $3 WHERE link = $1 RETURNING exchange";
+        let query =
+            sqlx::query(query).bind(link.to_owned()).bind(i64::from(verdict)).bind(self.encrypt(token)?);
+        let now = fairpost::now();
+        let change = self.database.change(move |connection| {
+            Box::pin(async move {
+                if let Some(row) = query.fetch_optional(&mut *connection).await? {
+                    tasks::follow(connection, row.try_get("exchange")?, now.plus(READING)).await?;
+                }
+                Ok(())
+            })
+        });
+        change.await
+    }
+
+    /// Has the mail of this exchange followed at once, if its sender is a customer, and it is not at its end.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be written.
+    pub async fn hurry_exchange(&self, exchange: &str) -> sqlx::Result<()> {
+        let exchange = exchange.to_owned();
+        let now = fairpost::now();
+        let change = self.database.change(move |connection| {
+            Box::pin(async move { tasks::follow(connection, &exchange, now).await })
+        });
+        change.await?;
+        self.announce_task();
+        Ok(())
+    }
+}
+
+/// Stores a delivery, unless there is one of its exchange.
+pub(super) async fn insert(connection: &mut AnyConnection, delivery: &MailForPickup) -> sqlx::Result<bool> {
+    let added = sqlx::query(
+        "INSERT INTO deliveries (link, exchange, cluster, sender, recipient, language, protocol, created, expires, \
+         identity, encrypted) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, 1) ON CONFLICT DO NOTHING",
+    )
+    .bind(&delivery.link)
+    .bind(&delivery.exchange)
+    .bind(&delivery.cluster)
+    .bind(delivery.sender.as_str())
+    .bind(delivery.recipient.as_str())
+    .bind(&delivery.language)
+    .bind(i64::from(delivery.protocol.code()))
+    .bind(millis(delivery.created))
+    .bind(millis(delivery.expires))
+    .bind(delivery.identity.clone());
+    Ok(added.execute(connection).await?.rows_affected() > 0)
+}
+
+fn from_row(row: &AnyRow) -> sqlx::Result<MailForPickup> {
+    let verdict: Option<i64> = row.try_get("verdict")?;
+    Ok(MailForPickup {
+        link: row.try_get("link")?,
+        exchange: row.try_get("exchange")?,
+        cluster: row.try_get("cluster")?,
+        sender: address(row, "sender")?,
+        recipient: address(row, "recipient")?,
+        language: row.try_get("language")?,
+        protocol: protocol(row, "protocol")?,
+        created: time(row.try_get("created")?),
+        expires: time(row.try_get("expires")?),
+        identity: row.try_get("identity")?,
+        verdict: verdict.and_then(|code| u8::try_from(code).ok()),
+        token: row.try_get("token")?,
+    })
+}

@@ -1,0 +1,236 @@
+//! Counts the answers that can't be verified, and decides when enough servers agree on one. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fairpost_proto::quorum::Quorum;
+use tonic::Code;
+
+use super::error::{Error, Failure, FailureKind, Rejection};
+use super::rejection_reason::Reason;
+
+/// What a server said.
+#[derive(Clone, Debug)]
+pub(super) enum UnsignedResponse {
+    Undecided,
+    Rejected(Rejection),
+    Failed(FailureKind, String),
+}
+
+/// What can be trusted although it does not prove itself.
+#[derive(Debug)]
+pub(super) enum AgreedResponse {
+    Undecided,
+    /// So far the servers agree. Their messages may differ, and any one server may be Byzantine.
+    Rejected(Code, Reason),
+}
+
+/// The last word of each server.
+pub(super) struct ResponseTally {
+    /// One more than may be compromised: so many can't all be lying when they reject something.
+    enough: usize,
+    /// So many that those who hold a verdict, if there is one, can't all be among the others ([`Quorum::denials`]).
+    denials: usize,
+    said: BTreeMap<usize, UnsignedResponse>,
+    /// The servers that may have got what was sent.
+    sent: BTreeSet<usize>,
+}
+
+impl ResponseTally {
+    pub(super) const fn new(quorum: Quorum) -> Self {
+        Self {
+            enough: quorum.f() + 1,
+            denials: quorum.denials(),
+            said: BTreeMap::new(),
+            sent: BTreeSet::new(),
+        }
+    }
+
+    /// Takes down what the server at `place` said; says what can be trusted now.
+    pub(super) fn hear(&mut self, place: usize, said: UnsignedResponse) -> Option<AgreedResponse> {
+        let heard = said.clone();
+        self.said.insert(place, said);
+        let count = self.said.values().filter(|other| agree(other, &heard)).count();
+        match heard {
+            UnsignedResponse::Undecided if count >= self.denials => Some(AgreedResponse::Undecided),
+            UnsignedResponse::Rejected(Rejection { code, reason, .. }) if count >= self.needed(&reason) => {
+                Some(AgreedResponse::Rejected(code, reason))
+            }
+            _ => None,
+        }
+    }
+
+    /// The server at `place` may have got what was sent, whatever it says from now on.
+    pub(super) fn sent(&mut self, place: usize) {
+        self.sent.insert(place);
+    }
+
+    /// Time ran out while the server at `place` was asked. What it said before stands; if that is nothing, this does.
+    pub(super) fn cut_off(&mut self, place: usize, said: UnsignedResponse) {
+        self.said.entry(place).or_insert(said);
+    }
+
+    /// How many must reject for this reason. Who holds the verdict gives it, whatever came too late or holds no more:
+    /// an honest server that does not hold it yet may say so as well.
+    const fn needed(&self, reason: &Reason) -> usize {
+        match reason {
+            Reason::TooLate | Reason::Certificate | Reason::Invalid => self.denials,
+            _ => self.enough,
+        }
+    }
+
+    /// The places of the servers that were silent.
+    pub(super) fn silent(&self) -> Vec<usize> {
+        let silent =
+            |said: &UnsignedResponse| matches!(said, UnsignedResponse::Failed(FailureKind::Silent, _));
+        self.said.iter().filter(|(_, said)| silent(said)).map(|(place, _)| *place).collect()
+    }
+
+    /// The error when time has run out. `names` are the servers' in the order of their places.
+    pub(super) fn give_up(self, names: &[&str]) -> Error {
+        let (needed, undecided) =
+            (self.denials, |said: &&UnsignedResponse| matches!(said, UnsignedResponse::Undecided));
+        let found = self.said.values().filter(undecided).count();
+        let failures: Vec<Failure> = self
+            .said
+            .into_iter()
+            .map(|(place, said)| {
+                let node = names.get(place).map_or_else(|| place.to_string(), |name| (*name).to_owned());
+                let (fault, message) = match said {
+                    UnsignedResponse::Undecided => {
+                        (FailureKind::Undecided, "reports the mail as undecided".to_owned())
+                    }
+                    UnsignedResponse::Rejected(rejection) => (
+                        FailureKind::Rejected,
+                        format!("rejects the request, but too few other servers agree: {rejection}"),
+                    ),
+                    UnsignedResponse::Failed(FailureKind::Unreachable, message)
+                        if self.sent.contains(&place) =>
+                    {
+                        (
+                            FailureKind::Silent,
+                            format!("{message}; an earlier request to this server got no answer"),
+                        )
+                    }
+                    UnsignedResponse::Failed(fault, message) => (fault, message),
+                };
+                Failure { node, fault, message }
+            })
+            .collect();
+        let any = |faults: &[FailureKind]| failures.iter().any(|failure| faults.contains(&failure.fault));
+        if found > 0 {
+            Error::NotEnough { needed, found, failures }
+        } else if any(&[
+            FailureKind::Unavailable,
+            FailureKind::Overloaded,
+            FailureKind::Broken,
+            FailureKind::Rejected,
+        ]) {
+            Error::NoQuorum { failures }
+        } else if any(&[FailureKind::Lied]) {
+            Error::NotBelieved { failures }
+        } else {
+            Error::NotReached { failures }
+        }
+    }
+}
+
+/// Whether both say the same, but for the words.
+fn agree(a: &UnsignedResponse, b: &UnsignedResponse) -> bool {
+    match (a, b) {
+        (UnsignedResponse::Undecided, UnsignedResponse::Undecided) => true,
+        (UnsignedResponse::Rejected(a), UnsignedResponse::Rejected(b)) => {
+            (a.code, &a.reason) == (b.code, &b.reason)
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tally() -> ResponseTally {
+        ResponseTally::new(Quorum::new(4, 1).unwrap())
+    }
+
+    fn rejected(reason: &str) -> UnsignedResponse {
+        let message = "no".to_owned();
+        UnsignedResponse::Rejected(Rejection {
+            code: Code::FailedPrecondition,
+            reason: Reason::parse(reason.to_owned()),
+            message,
+        })
+    }
+
+    #[test]
+    fn one_liar_is_not_believed_and_two_of_four_are_enough() {
+        let mut tally = tally();
+        assert!(tally.hear(0, rejected("CLOCK")).is_none());
+        assert!(tally.hear(0, rejected("CLOCK")).is_none(), "one node is one voice, however often it speaks");
+        assert!(tally.hear(1, rejected("LIFETIME")).is_none());
+        assert!(matches!(tally.hear(2, rejected("CLOCK")), Some(AgreedResponse::Rejected(_, Reason::Clock))));
+    }
+
+    #[test]
+    fn what_a_node_says_that_lacks_the_verdict_is_believed_when_no_holder_can_be_left_out() {
+        for reason in ["TOO_LATE", "CERTIFICATE", "INVALID"] {
+            let mut tally = tally();
+            assert!(tally.hear(0, rejected(reason)).is_none());
+            assert!(tally.hear(1, rejected(reason)).is_none(), "a liar, and an honest one that is behind");
+            assert!(
+                matches!(tally.hear(2, rejected(reason)), Some(AgreedResponse::Rejected(..))),
+                "{reason}"
+            );
+        }
+    }
+
+    #[test]
+    fn undecided_is_believed_when_no_holder_of_a_verdict_can_be_left_out() {
+        let mut tally = tally();
+        assert!(tally.hear(3, UnsignedResponse::Undecided).is_none());
+        assert!(
+            tally.hear(1, UnsignedResponse::Undecided).is_none(),
+            "a liar, and an honest one that is behind"
+        );
+        assert!(matches!(tally.hear(0, UnsignedResponse::Undecided), Some(AgreedResponse::Undecided)));
+    }
+
+    #[test]
+    fn who_takes_its_word_back_counts_no_more() {
+        let mut tally = tally();
+        assert!(tally.hear(0, UnsignedResponse::Undecided).is_none());
+        assert!(tally.hear(0, UnsignedResponse::Failed(FailureKind::Silent, "silent".into())).is_none());
+        assert!(tally.hear(1, UnsignedResponse::Undecided).is_none());
+        assert!(tally.hear(2, UnsignedResponse::Undecided).is_none());
+    }
+
+    #[test]
+    fn who_is_asked_again_when_time_runs_out_has_said_what_it_said() {
+        let mut tally = tally();
+        tally.hear(0, UnsignedResponse::Undecided);
+        for place in [0, 1] {
+            tally.cut_off(place, UnsignedResponse::Failed(FailureKind::Silent, "silent".into()));
+        }
+        assert_eq!(tally.silent(), [1]);
+    }
+
+    #[test]
+    fn the_error_tells_nobody_there_from_no_quorum_and_from_liars() {
+        let failed = |fault| {
+            let mut tally = tally();
+            tally.hear(0, UnsignedResponse::Failed(FailureKind::Unreachable, "refused".into()));
+            tally.hear(1, UnsignedResponse::Failed(fault, "why".into()));
+            tally.give_up(&["n1", "n2"])
+        };
+        assert!(matches!(failed(FailureKind::Silent), Error::NotReached { .. }));
+        assert!(matches!(failed(FailureKind::Unavailable), Error::NoQuorum { .. }));
+        assert!(matches!(failed(FailureKind::Lied), Error::NotBelieved { .. }));
+        let mut tally = tally();
+        tally.hear(2, UnsignedResponse::Undecided);
+        assert!(matches!(tally.give_up(&["n1"]), Error::NotEnough { needed: 3, found: 1, .. }));
+        assert_eq!(
+            failed(FailureKind::Silent).to_string(),
+            "no server could be reached: n1: refused; n2: why"
+        );
+    }
+}

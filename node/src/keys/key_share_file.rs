@@ -1,0 +1,675 @@
+//! The key share file.
+//!
+//! Only the share itself is encrypted. Cluster, epoch, member and witness store stay readable, so that the server can
+//! check that it has the right file before anybody enters a passphrase.
+//!
+//! # Guarantees
+//!
+//! - It is used only if nobody but its owner can read it ([`super::secret_file`]).
+//! - It is durably bound to one witness store before its first signature. Encrypting it concurrently preserves the
+//!   binding (`a_share_that_is_bound_while_it_is_encrypted_is_both`).
+//! - An encrypted share exists in plaintext only while it is unlocked (`a_share_is_encrypted_opened_and_forgotten`).
+//! - Replaced content is overwritten before its space is freed
+//!   (`nothing_is_left_of_a_share_in_clear_once_it_is_encrypted`).
+//! - Temporary files left by a crash are destroyed at start-up, and when the share is encrypted
+//!   ([`KeyShareFile::sweep`]; `what_a_crash_has_left_of_a_share_goes_when_it_is_encrypted`).
+//! - They are kept if the share file itself is damaged (`what_a_crash_has_left_beside_a_damaged_share_stays`).
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use fairpost_proto::cluster_view::View;
+use fairpost_proto::ids::ClusterId;
+use fairpost_proto::threshold_signing::{KeyShare, PolynomialCommitment, SharePublicKey};
+use parking_lot::RwLock;
+use rand::RngCore as _;
+use rand::rngs::OsRng;
+use serde::{Deserialize, Serialize};
+use zeroize::{Zeroize as _, Zeroizing};
+
+use super::passphrase::{self, Passphrase};
+use super::secret_file::{lock, read_private, sweep, write_private};
+use super::{KeyShareAvailability, KeyShareProvider};
+use crate::config::credential;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("the file {path}: {source}")]
+    Io { path: PathBuf, source: std::io::Error },
+    #[error(
+        "the file {path} has mode {mode:04o}, but it contains a secret: run `chmod 0600` on it. If the platform sets \
+         the mode, remove access for others and set FAIRPOST_SECRETS_GROUP to the file's group ID"
+    )]
+    Mode { path: PathBuf, mode: u32 },
+    #[error("the file {path} is too large: the limit is {most} bytes")]
+    TooLarge { path: PathBuf, most: u64 },
+    #[error("the share file {path}: {problem}")]
+    Malformed { path: PathBuf, problem: String },
+    #[error("the share file {path} belongs to cluster {found}, but this server's is {expected}")]
+    Cluster { path: PathBuf, expected: ClusterId, found: String },
+    #[error("the share file {path} is for member {found} in epoch {epoch}, but this server is {expected}")]
+    Member { path: PathBuf, expected: String, found: String, epoch: u32 },
+    #[error(
+        "the data directory {data} is empty, but the key share in {share} was already used with databases there: is \
+         the disk mounted? If the data is permanently lost, replace this server: do not start it without its data \
+         (docs/incidents.md#a-dead-server)"
+    )]
+    NoData { data: PathBuf, share: PathBuf },
+    #[error("this server has no key share: the cluster key was generated without it")]
+    NoShare,
+    #[error("the key share in {path} is encrypted; unlock it with `fairpostctl share open`")]
+    Encrypted { path: PathBuf },
+    #[error(
+        "the key share in {path} is erased: its epoch is over (a reconfiguration has replaced the share)"
+    )]
+    Erased { path: PathBuf },
+    #[error("the key share in {path} is not encrypted: it needs no passphrase")]
+    NotEncrypted { path: PathBuf },
+    #[error("{path}: {source}")]
+    Passphrase { path: PathBuf, source: passphrase::Error },
+    #[error(
+        "the key share {path} is a read-only systemd credential, but the server must write its database's ID into it \
+         on first use: point `share` at a file, run the server once, then create the credential from that file"
+    )]
+    Credential { path: PathBuf },
+    #[error("the key share in {path} does not match the cluster's public commitment: restore the right file")]
+    Mismatch { path: PathBuf },
+}
+
+impl Error {
+    /// Whether the share in its file is damaged. All else is a mistake, which somebody made and can mend.
+    pub const fn is_damage(&self) -> bool {
+        matches!(self, Self::Malformed { .. } | Self::Mismatch { .. })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Text {
+    format: u32,
+    cluster: String,
+    epoch: u32,
+    member: String,
+    /// In format 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    share: Option<String>,
+    /// In format 2: an age file for one passphrase, with the share's 32 bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    encrypted_share: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    witness: Option<String>,
+}
+
+impl Drop for Text {
+    fn drop(&mut self) {
+        self.share.zeroize();
+    }
+}
+
+#[derive(Clone)]
+struct Owner {
+    cluster: ClusterId,
+    epoch: u32,
+    member: String,
+    commitment: PolynomialCommitment,
+    /// What the share must match.
+    public: Option<SharePublicKey>,
+}
+
+impl Owner {
+    fn new(view: &View, member: &str) -> Self {
+        let commitment = view.constitution().commitment.clone();
+        let public = view.member_by_name(member).map(|(index, _)| commitment.share_key(index));
+        let (cluster, epoch, member) = (view.cluster(), view.epoch(), member.to_owned());
+        Self { cluster, epoch, member, commitment, public }
+    }
+}
+
+enum Content {
+    Share(KeyShare),
+    Encrypted(Vec<u8>),
+    /// Its epoch is over.
+    Erased,
+}
+
+/// What a process has of the share.
+enum Memory {
+    Locked,
+    Open(Arc<KeyShare>),
+    /// A credential stays on disk all the same.
+    Erased {
+        on_disk: bool,
+    },
+}
+
+pub struct KeyShareFile {
+    path: PathBuf,
+    owner: Owner,
+    share: RwLock<Memory>,
+    witness: Option<[u8; 16]>,
+}
+
+impl KeyShareFile {
+    /// Writes the file for `member`'s share, which is not bound to a witness store yet.
+    pub fn create(path: &Path, view: &View, member: &str, share: &KeyShare) -> Result<(), Error> {
+        Self::write_new(path, view, member, share, None)
+    }
+
+    /// The same, encrypted from the first.
+    pub fn create_encrypted(
+        path: &Path,
+        view: &View,
+        member: &str,
+        share: &KeyShare,
+        passphrase: &Passphrase,
+    ) -> Result<(), Error> {
+        let content = Content::Encrypted(encrypted(path, share, passphrase)?);
+        write(path, &text(&Owner::new(view, member), &content, None))
+    }
+
+    /// The same for a share that comes from a copy. It is to be dealt on in a resharing, and signs nothing: it is bound to a witness store that is gone.
+    pub fn create_to_deal(path: &Path, view: &View, member: &str, share: &KeyShare) -> Result<(), Error> {
+        let mut gone = [0; 16];
+        OsRng.fill_bytes(&mut gone);
+        Self::write_new(path, view, member, share, Some(gone))
+    }
+
+    fn write_new(
+        path: &Path,
+        view: &View,
+        member: &str,
+        share: &KeyShare,
+        witness: Option<[u8; 16]>,
+    ) -> Result<(), Error> {
+        let owner = Owner::new(view, member);
+        let share = KeyShare::from_bytes(&share.to_bytes());
+        let share = share.map_err(|error| malformed(path, error.to_string()))?;
+        write(path, &text(&owner, &Content::Share(share), witness))
+    }
+
+    /// Opens the file. A share that is not encrypted is checked against the view's commitment; one that is, when it is unlocked.
+    pub fn open(path: &Path, view: &View, member: &str) -> Result<Self, Error> {
+        let owner = Owner::new(view, member);
+        let (content, witness) = read(path, &owner)?;
+        let share = match content {
+            Content::Share(share) => Memory::Open(Arc::new(share)),
+            Content::Encrypted(_) => Memory::Locked,
+            Content::Erased => Memory::Erased { on_disk: true },
+        };
+        Ok(Self { path: path.to_owned(), owner, share: RwLock::new(share), witness })
+    }
+
+    /// Encrypts the share in the file; a node that runs keeps it in memory until it is told to forget it.
+    pub fn encrypt(path: &Path, view: &View, member: &str, passphrase: &Passphrase) -> Result<(), Error> {
+        recode(path, &Owner::new(view, member), |content| match content {
+            Content::Share(share) => encrypted(path, share, passphrase).map(Content::Encrypted),
+            Content::Encrypted(_) => Err(Error::Encrypted { path: path.to_owned() }),
+            Content::Erased => Err(Error::Erased { path: path.to_owned() }),
+        })
+    }
+
+    /// Has the share in the file as it is, without a passphrase.
+    pub fn decrypt(path: &Path, view: &View, member: &str, passphrase: &Passphrase) -> Result<(), Error> {
+        let owner = Owner::new(view, member);
+        recode(path, &owner, |content| match content {
+            Content::Encrypted(encrypted) => {
+                decrypted(path, &owner, encrypted, passphrase).map(Content::Share)
+            }
+            Content::Share(_) => Err(Error::NotEncrypted { path: path.to_owned() }),
+            Content::Erased => Err(Error::Erased { path: path.to_owned() }),
+        })
+    }
+
+    /// Whether the share is encrypted in the file, as it is now.
+    pub fn is_encrypted(path: &Path, view: &View, member: &str) -> Result<bool, Error> {
+        let (content, _) = read(path, &Owner::new(view, member))?;
+        Ok(matches!(content, Content::Encrypted(_)))
+    }
+
+    /// Destroys what crashes have left beside the file while it was written: it may be the share in clear. Only whoever has found the
+    /// file whole may call it: beside a damaged one that may be all there is of the share.
+    pub fn sweep(path: &Path) -> Result<(), Error> {
+        let _lock = lock(path);
+        sweep(path)
+    }
+
+    /// Overwrites and removes the file, and what crashes have left beside it.
+    pub fn destroy(path: &Path) -> Result<(), Error> {
+        Self::sweep(path)?;
+        let destroyed = super::secret_file::destroy(path).and_then(|()| super::secret_file::sync_names(path));
+        destroyed.map_err(|source| Error::Io { path: path.to_owned(), source })
+    }
+}
+
+/// Has the share in the file as `recode` makes it. That takes its time, and nobody waits for it: so what has changed meanwhile is read again.
+fn recode(
+    path: &Path,
+    owner: &Owner,
+    recode: impl Fn(&Content) -> Result<Content, Error>,
+) -> Result<(), Error> {
+    loop {
+        let (found, _) = read(path, owner)?;
+        let made = recode(&found)?;
+        let _lock = lock(path);
+        let (now, witness) = read(path, owner)?;
+        let is_same = match (&found, &now) {
+            // A member has one.
+            (Content::Share(_), Content::Share(_)) => true,
+            (Content::Encrypted(found), Content::Encrypted(now)) => found == now,
+            _ => false,
+        };
+        if is_same {
+            if matches!(made, Content::Encrypted(_)) {
+                sweep(path)?;
+            }
+            return write(path, &text(owner, &made, witness));
+        }
+    }
+}
+
+/// The file's text, with the share in clear or encrypted.
+fn text(owner: &Owner, content: &Content, witness: Option<[u8; 16]>) -> Text {
+    let (format, share, encrypted_share) = match content {
+        Content::Share(share) => (1, Some(hex::encode(*share.to_bytes())), None),
+        Content::Encrypted(encrypted) => (2, None, Some(hex::encode(encrypted))),
+        Content::Erased => (3, None, None),
+    };
+    let Owner { cluster, epoch, member, .. } = owner;
+    let (cluster, epoch, member) = (cluster.to_string(), *epoch, member.clone());
+    Text { format, cluster, epoch, member, share, encrypted_share, witness: witness.map(hex::encode) }
+}
+
+fn read(path: &Path, owner: &Owner) -> Result<(Content, Option<[u8; 16]>), Error> {
+    let malformed = |problem: String| malformed(path, problem);
+    let raw = read_private(path)?;
+    let text: Text = toml::from_str(&raw).map_err(|error| {
+        // The line itself may be the secret, so only its number is shown.
+        let before = error.span().and_then(|span| raw.get(..span.start)).unwrap_or_default();
+        let line = before.matches('\n').count() + 1;
+        malformed(format!("line {line}: {}", shown(&error.message().replace('\n', ", "))))
+    })?;
+    if text.cluster != owner.cluster.to_string() {
+        let (expected, found) = (owner.cluster, shown(&text.cluster));
+        return Err(Error::Cluster { path: path.to_owned(), expected, found });
+    }
+    if text.member != owner.member || text.epoch != owner.epoch {
+        let (expected, found, epoch) = (owner.member.clone(), shown(&text.member), text.epoch);
+        return Err(Error::Member { path: path.to_owned(), expected, found, epoch });
+    }
+    let witness = match &text.witness {
+        None => None,
+        Some(id) => {
+            let id = hex::decode(id).ok().and_then(|id| id.try_into().ok());
+            Some(id.ok_or_else(|| {
+                malformed("the `witness` field (database ID) is not 16 bytes of hexadecimal".into())
+            })?)
+        }
+    };
+    let content = match (text.format, &text.share, &text.encrypted_share) {
+        (1, Some(share), None) => {
+            let share =
+                hex::decode(share).map_err(|_| malformed("the key share is not hexadecimal".into()))?;
+            Content::Share(checked(path, owner, &Zeroizing::new(share))?)
+        }
+        (2, None, Some(encrypted)) => {
+            let encrypted = hex::decode(encrypted);
+            let problem = "the encrypted key share is not hexadecimal";
+            Content::Encrypted(encrypted.map_err(|_| malformed(problem.into()))?)
+        }
+        (3, None, None) => Content::Erased,
+        (1, ..) => {
+            return Err(malformed(
+                "key share file format 1 requires `share`, and no `encrypted_share`".into(),
+            ));
+        }
+        (2, ..) => {
+            return Err(malformed(
+                "key share file format 2 requires `encrypted_share`, and no `share`".into(),
+            ));
+        }
+        (3, ..) => {
+            return Err(malformed(
+                "the key share file is marked as erased (format 3), but still contains a share".into(),
+            ));
+        }
+        (found, ..) => {
+            return Err(malformed(format!("unknown key share file format {found}, expected 1 to 3")));
+        }
+    };
+    Ok((content, witness))
+}
+
+/// The share, if it is one, and this member's.
+fn checked(path: &Path, owner: &Owner, bytes: &[u8]) -> Result<KeyShare, Error> {
+    let malformed = |problem: String| malformed(path, problem);
+    let share: Zeroizing<[u8; 32]> =
+        Zeroizing::new(bytes.try_into().map_err(|_| {
+            malformed(format!("the file holds a key share of {} bytes, not 32", bytes.len()))
+        })?);
+    let share = KeyShare::from_bytes(&share).map_err(|error| malformed(error.to_string()))?;
+    if owner.public != Some(share.public_share()) {
+        return Err(Error::Mismatch { path: path.to_owned() });
+    }
+    Ok(share)
+}
+
+fn encrypted(path: &Path, share: &KeyShare, passphrase: &Passphrase) -> Result<Vec<u8>, Error> {
+    let encrypted = passphrase.encrypt(share.to_bytes().as_slice());
+    encrypted.map_err(|source| Error::Passphrase { path: path.to_owned(), source })
+}
+
+fn decrypted(
+    path: &Path,
+    owner: &Owner,
+    encrypted: &[u8],
+    passphrase: &Passphrase,
+) -> Result<KeyShare, Error> {
+    let secret = passphrase.decrypt(encrypted);
+    let secret = secret.map_err(|source| Error::Passphrase { path: path.to_owned(), source })?;
+    checked(path, owner, &secret)
+}
+
+fn malformed(path: &Path, problem: String) -> Error {
+    Error::Malformed { path: path.to_owned(), problem }
+}
+
+fn write(path: &Path, text: &Text) -> Result<(), Error> {
+    let rendered = toml::to_string(text)
+        .map_err(|error| Error::Malformed { path: path.to_owned(), problem: error.to_string() })?;
+    write_private(path, &Zeroizing::new(rendered))
+}
+
+/// The beginning of what stands in the file, for an error.
+fn shown(text: &str) -> String {
+    text.chars().take(80).map(|char| if char.is_control() { '\u{FFFD}' } else { char }).collect()
+}
+
+impl KeyShareProvider for KeyShareFile {
+    fn commitment(&self) -> &PolynomialCommitment {
+        &self.owner.commitment
+    }
+
+    fn held(&self) -> KeyShareAvailability {
+        if matches!(*self.share.read(), Memory::Locked) {
+            KeyShareAvailability::Locked
+        } else {
+            KeyShareAvailability::Open
+        }
+    }
+
+    fn share(&self) -> Option<Arc<KeyShare>> {
+        if let Memory::Open(share) = &*self.share.read() { Some(Arc::clone(share)) } else { None }
+    }
+
+    fn unlock(&self, passphrase: Option<&Passphrase>) -> Result<(), Error> {
+        if self.held() == KeyShareAvailability::Open {
+            return Ok(());
+        }
+        let (content, witness) = read(&self.path, &self.owner)?;
+        if witness != self.witness {
+            let problem =
+                "the key share has been bound to a different witness database (signing record) since this \
+                 server started"
+                    .into();
+            return Err(Error::Malformed { path: self.path.clone(), problem });
+        }
+        let share = match (content, passphrase) {
+            (Content::Share(share), _) => Memory::Open(Arc::new(share)),
+            (Content::Encrypted(encrypted), Some(passphrase)) => {
+                Memory::Open(Arc::new(decrypted(&self.path, &self.owner, &encrypted, passphrase)?))
+            }
+            (Content::Erased, _) => Memory::Erased { on_disk: true },
+            (Content::Encrypted(_), None) => return Err(Error::Encrypted { path: self.path.clone() }),
+        };
+        let mut memory = self.share.write();
+        // It may have been erased meanwhile.
+        if matches!(*memory, Memory::Locked) {
+            *memory = share;
+        }
+        Ok(())
+    }
+
+    fn lock(&self) {
+        let mut memory = self.share.write();
+        if matches!(*memory, Memory::Open(_)) {
+            *memory = Memory::Locked;
+        }
+    }
+
+    fn erase(&self) -> Result<(), Error> {
+        if self.is_erased() {
+            return Ok(());
+        }
+        *self.share.write() = Memory::Erased { on_disk: false };
+        if !credential::is(&self.path) {
+            let _lock = lock(&self.path);
+            sweep(&self.path)?;
+            write(&self.path, &text(&self.owner, &Content::Erased, self.witness))?;
+            *self.share.write() = Memory::Erased { on_disk: true };
+        }
+        Ok(())
+    }
+
+    fn is_erased(&self) -> bool {
+        matches!(*self.share.read(), Memory::Erased { on_disk: true })
+    }
+
+    fn epoch(&self) -> u32 {
+        self.owner.epoch
+    }
+
+    fn witness(&self) -> Option<[u8; 16]> {
+        self.witness
+    }
+
+    fn bind(&mut self, witness: [u8; 16]) -> Result<(), Error> {
+        if credential::is(&self.path) {
+            return Err(Error::Credential { path: self.path.clone() });
+        }
+        let _lock = lock(&self.path);
+        // The share stays as it is in the file, encrypted or not.
+        let (content, _) = read(&self.path, &self.owner)?;
+        write(&self.path, &text(&self.owner, &content, Some(witness)))?;
+        self.witness = Some(witness);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, File};
+    use std::io::Read as _;
+    use std::sync::mpsc;
+    use std::thread;
+    use std::time::Duration;
+
+    use super::*;
+    use crate::testing::World;
+
+    #[test]
+    fn a_share_is_encrypted_opened_and_forgotten() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let path = folder.path().join("share.toml");
+        let (right, wrong) = (Passphrase::new(b"right").unwrap(), Passphrase::new(b"wrong").unwrap());
+        KeyShareFile::create(&path, &world.view, "n1", &world.shares[0]).unwrap();
+        let clear = fs::read_to_string(&path).unwrap();
+        let secret = hex::encode(*world.shares[0].to_bytes());
+        assert!(clear.contains(&secret));
+        assert!(matches!(
+            KeyShareFile::decrypt(&path, &world.view, "n1", &right),
+            Err(Error::NotEncrypted { .. })
+        ));
+
+        KeyShareFile::encrypt(&path, &world.view, "n1", &right).unwrap();
+        assert!(!fs::read_to_string(&path).unwrap().contains(&secret));
+        assert!(matches!(
+            KeyShareFile::encrypt(&path, &world.view, "n1", &right),
+            Err(Error::Encrypted { .. })
+        ));
+        let mut share = KeyShareFile::open(&path, &world.view, "n1").unwrap();
+        assert_eq!((share.held(), share.share().is_some()), (KeyShareAvailability::Locked, false));
+        share.bind([7; 16]).unwrap();
+        assert!(KeyShareFile::is_encrypted(&path, &world.view, "n1").unwrap());
+        assert!(matches!(share.unlock(None), Err(Error::Encrypted { .. })));
+        assert!(matches!(share.unlock(Some(&wrong)), Err(Error::Passphrase { .. })));
+        assert_eq!(share.held(), KeyShareAvailability::Locked);
+        share.unlock(Some(&right)).unwrap();
+        assert_eq!(*share.share().unwrap().to_bytes(), *world.shares[0].to_bytes());
+        share.lock();
+        assert_eq!((share.held(), share.share().is_some()), (KeyShareAvailability::Locked, false));
+
+        KeyShareFile::decrypt(&path, &world.view, "n1", &right).unwrap();
+        let again = KeyShareFile::open(&path, &world.view, "n1").unwrap();
+        assert_eq!((again.held(), again.witness()), (KeyShareAvailability::Open, Some([7; 16])));
+        // A closed one whose file is in clear again needs none.
+        share.unlock(None).unwrap();
+        assert_eq!(share.held(), KeyShareAvailability::Open);
+    }
+
+    #[test]
+    fn a_share_that_is_bound_while_it_is_encrypted_is_both() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let path = folder.path().join("share.toml");
+        let (owner, passphrase) = (Owner::new(&world.view, "n1"), Passphrase::new(b"right").unwrap());
+        KeyShareFile::create(&path, &world.view, "n1", &world.shares[0]).unwrap();
+        let made = encrypted(&path, &world.shares[0], &passphrase).unwrap();
+        recode(&path, &owner, |_| {
+            // The file was read, and the node is faster.
+            KeyShareFile::open(&path, &world.view, "n1").unwrap().bind([7; 16]).unwrap();
+            Ok(Content::Encrypted(made.clone()))
+        })
+        .unwrap();
+        let share = KeyShareFile::open(&path, &world.view, "n1").unwrap();
+        assert_eq!((share.held(), share.witness()), (KeyShareAvailability::Locked, Some([7; 16])));
+        share.unlock(Some(&passphrase)).unwrap();
+    }
+
+    #[test]
+    fn a_share_is_bound_and_encrypted_one_after_the_other() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let path = folder.path().join("share.toml");
+        let owner = Owner::new(&world.view, "n1");
+        KeyShareFile::create(&path, &world.view, "n1", &world.shares[0]).unwrap();
+        let mut node = KeyShareFile::open(&path, &world.view, "n1").unwrap();
+        let (sender, done) = mpsc::channel();
+        let changing = lock(&path);
+        thread::scope(|scope| {
+            scope.spawn(|| sender.send(node.bind([7; 16])));
+            scope.spawn(|| sender.send(recode(&path, &owner, |_| Ok(Content::Encrypted(vec![1])))));
+            assert!(done.recv_timeout(Duration::from_millis(200)).is_err(), "somebody does not wait");
+            drop(changing);
+            for _ in 0..2 {
+                done.recv().unwrap().unwrap();
+            }
+        });
+        let share = KeyShareFile::open(&path, &world.view, "n1").unwrap();
+        assert_eq!((share.held(), share.witness()), (KeyShareAvailability::Locked, Some([7; 16])));
+    }
+
+    #[test]
+    fn whoever_encrypts_a_share_second_leaves_it_as_it_is() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let path = folder.path().join("share.toml");
+        let owner = Owner::new(&world.view, "n1");
+        KeyShareFile::create(&path, &world.view, "n1", &world.shares[0]).unwrap();
+        let second = recode(&path, &owner, |content| match content {
+            Content::Share(_) => {
+                recode(&path, &owner, |_| Ok(Content::Encrypted(vec![1]))).unwrap();
+                Ok(Content::Encrypted(vec![2]))
+            }
+            _ => Err(Error::Encrypted { path: path.clone() }),
+        });
+        assert!(matches!(second, Err(Error::Encrypted { .. })));
+        assert!(matches!(read(&path, &owner).unwrap().0, Content::Encrypted(first) if first == [1]));
+    }
+
+    #[test]
+    fn nothing_is_left_of_a_share_in_clear_once_it_is_encrypted() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let path = folder.path().join("share.toml");
+        KeyShareFile::create(&path, &world.view, "n1", &world.shares[0]).unwrap();
+        let unbound = File::open(&path).unwrap();
+        KeyShareFile::open(&path, &world.view, "n1").unwrap().bind([7; 16]).unwrap();
+        let bound = File::open(&path).unwrap();
+        KeyShareFile::encrypt(&path, &world.view, "n1", &Passphrase::new(b"right").unwrap()).unwrap();
+        for mut old in [unbound, bound] {
+            let mut left = Vec::new();
+            old.read_to_end(&mut left).unwrap();
+            assert!(left.iter().all(|byte| *byte == 0) && !left.is_empty());
+        }
+    }
+
+    #[test]
+    fn what_a_crash_has_left_of_a_share_goes_when_it_is_encrypted() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let file = |name: &str| folder.path().join(name);
+        let (path, left) = (file("share.toml"), file(".share.toml.new-0123456789abcdef"));
+        KeyShareFile::create(&path, &world.view, "n1", &world.shares[0]).unwrap();
+        fs::copy(&path, &left).unwrap();
+        // What is being written is locked, and what is another file's is not swept.
+        let writing = File::open(&left).unwrap();
+        writing.lock().unwrap();
+        fs::write(file(".other.toml.new-0123456789abcdef"), "somebody's").unwrap();
+        KeyShareFile::sweep(&path).unwrap();
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 3);
+        drop(writing);
+        KeyShareFile::encrypt(&path, &world.view, "n1", &Passphrase::new(b"right").unwrap()).unwrap();
+        let secret = hex::encode(*world.shares[0].to_bytes());
+        let files: Vec<PathBuf> =
+            fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
+        assert_eq!(files.len(), 2, "{files:?}");
+        assert!(files.iter().all(|file| !fs::read_to_string(file).unwrap().contains(&secret)));
+    }
+
+    #[test]
+    fn an_encrypted_share_of_another_member_or_bound_elsewhere_is_not_opened() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let file = |name: &str| folder.path().join(name);
+        let passphrase = Passphrase::new(b"right").unwrap();
+        for (index, name) in [(0, "n1"), (1, "n2")] {
+            KeyShareFile::create(&file(name), &world.view, name, &world.shares[index]).unwrap();
+            KeyShareFile::encrypt(&file(name), &world.view, name, &passphrase).unwrap();
+        }
+        let (one, two) = (fs::read_to_string(file("n1")).unwrap(), fs::read_to_string(file("n2")).unwrap());
+        let line =
+            |text: &str| text.lines().find(|line| line.starts_with("encrypted_share")).unwrap().to_owned();
+        write_private(&file("mixed"), &one.replace(&line(&one), &line(&two))).unwrap();
+        let mixed = KeyShareFile::open(&file("mixed"), &world.view, "n1").unwrap();
+        assert!(matches!(mixed.unlock(Some(&passphrase)), Err(Error::Mismatch { .. })));
+        for (wrong, what) in [
+            (one.replace("format = 2", "format = 1"), "format 1"),
+            (one.replace("format = 2", "format = 3"), "format 3"),
+            (one.replace("encrypted_share", "share"), "format 2"),
+            (one.clone() + "share = \"00\"\n", "format 2"),
+        ] {
+            write_private(&file("wrong"), &wrong).unwrap();
+            let error = KeyShareFile::open(&file("wrong"), &world.view, "n1").err().unwrap().to_string();
+            assert!(error.contains(what), "{error}");
+        }
+        let own = KeyShareFile::open(&file("n1"), &world.view, "n1").unwrap();
+        let mut other = KeyShareFile::open(&file("n1"), &world.view, "n1").unwrap();
+        other.bind([9; 16]).unwrap();
+        let refused = own.unlock(Some(&passphrase)).unwrap_err().to_string();
+        assert!(refused.contains("a different witness database"), "{refused}");
+    }
+
+    #[test]
+    fn an_erased_share_never_comes_back() {
+        let (world, folder) = (crate::testing::World::new(), tempfile::tempdir().unwrap());
+        let path = folder.path().join("share.toml");
+        KeyShareFile::create(&path, &world.view, "n1", &world.shares[0]).unwrap();
+        let mut running = KeyShareFile::open(&path, &world.view, "n1").unwrap();
+        running.bind([7; 16]).unwrap();
+        let before = std::fs::File::open(&path).unwrap();
+        running.erase().unwrap();
+        let secret = hex::encode(*world.shares[0].to_bytes());
+        assert!(!std::io::read_to_string(before).unwrap().contains(&secret), "it is overwritten");
+        assert!(!std::fs::read_to_string(&path).unwrap().contains(&secret));
+        for share in [running, KeyShareFile::open(&path, &world.view, "n1").unwrap()] {
+            share.lock();
+            share.unlock(None).unwrap();
+            assert!(share.is_erased() && share.share().is_none());
+            assert_eq!((share.held(), share.witness()), (KeyShareAvailability::Open, Some([7; 16])));
+        }
+    }
+}

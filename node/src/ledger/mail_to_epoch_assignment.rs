@@ -1,0 +1,441 @@
+//! Which exchanges an epoch decides: those created in it and those passed on by the previous epoch, until it closes.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock, Weak};
+
+use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence::Nro;
+use fairpost_proto::ids::{ExchangeId, Timestamp};
+use futures::future::BoxFuture;
+use parking_lot::RwLock;
+use tokio::sync::watch;
+
+use super::votes_at_epoch_end::{MailsOwnedByEarlierEpochs, VotedMailIdFile};
+
+/// The time of an epoch, as far as it is known. It has neither beginning nor end at first.
+#[derive(Debug, Default)]
+pub struct EpochMailScope {
+    begins: OnceLock<Beginning>,
+    ends: RwLock<Option<EpochEndTime>>,
+    /// The earliest end that this server has signed, where a quorum may have agreed on that as well as on another.
+    promised_end: OnceLock<Timestamp>,
+    /// Set if the epoch before has handed over by closings, and not by claims.
+    closings: OnceLock<Weak<dyn PreviousEpochState>>,
+    /// The claims of the members before, by their places in their view.
+    before: watch::Sender<BTreeMap<u16, Arc<VotedMailIdFile>>>,
+    /// Whether a quorum of this epoch has enough of those to vote by them.
+    is_taken_over: watch::Sender<bool>,
+    stage: watch::Sender<EpochHandoverStage>,
+}
+
+#[derive(Debug)]
+struct Beginning {
+    behind: Timestamp,
+    /// Of the epoch before.
+    quorum: usize,
+}
+
+/// What the members of the epoch before know, [as they tell it](crate::reconfiguration::state_transfer).
+pub trait PreviousEpochState: Send + Sync {
+    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> OwningEpochOfOlderMail;
+    /// Whether they need not be asked any more.
+    fn are_complete(&self) -> bool;
+    /// Asks them about this exchange, once. It may stay unknown.
+    fn consult(self: Arc<Self>, exchange: ExchangeId) -> BoxFuture<'static, ()>;
+}
+
+/// Whose an exchange is that was created in an earlier epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OwningEpochOfOlderMail {
+    Unknown,
+    /// An earlier epoch has decided it, or may have without anybody remembering.
+    Earlier,
+    Inherited,
+}
+
+/// How far a server is with leaving its undecided exchanges to the next epoch.
+#[derive(Clone, Debug, Default)]
+pub enum EpochHandoverStage {
+    #[default]
+    Deciding,
+    /// It has nothing new ordered.
+    Stopped,
+    /// Nor does it vote, until its claims are on disk.
+    Closing,
+    /// It votes for these exchanges, and never for another.
+    Closed(Arc<VotedMailIdFile>),
+    /// From level 4 on, in place of the last two: it gives no vote and no share any more.
+    Frozen,
+}
+
+impl EpochHandoverStage {
+    pub const fn is_final(&self) -> bool {
+        matches!(self, Self::Closed(_) | Self::Frozen)
+    }
+}
+
+/// When an epoch ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EpochEndTime {
+    pub with: Timestamp,
+    /// Whether a quorum says so, and not this server alone.
+    pub is_agreed: bool,
+}
+
+/// Whose exchange it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EpochResponsibleForMail {
+    Before,
+    This,
+    Next,
+}
+
+impl EpochMailScope {
+    /// It begins behind this time, after an epoch with this quorum. Once that is known, it stays.
+    pub fn begin(&self, behind: Timestamp, quorum: usize) {
+        let _ = self.begins.set(Beginning { behind, quorum });
+    }
+
+    /// It ends with this time, as this server says, or a quorum: then that stays.
+    pub fn end(&self, end: EpochEndTime) {
+        let mut ends = self.ends.write();
+        if !ends.is_some_and(|known| known.is_agreed) {
+            *ends = Some(end);
+        }
+    }
+
+    /// This server votes for nothing that is created after this time, whatever a quorum has agreed.
+    pub fn keep_promised_end(&self, end: Timestamp) {
+        let _ = self.promised_end.set(end);
+    }
+
+    /// This server has not said after all that it ends.
+    pub fn cancel_end(&self) {
+        let mut ends = self.ends.write();
+        *ends = ends.filter(|known| known.is_agreed);
+    }
+
+    pub fn ends(&self) -> Option<EpochEndTime> {
+        *self.ends.read()
+    }
+
+    /// Whether there is another epoch beside it.
+    pub fn is_bounded(&self) -> bool {
+        self.begins.get().is_some() || self.ends().is_some()
+    }
+
+    /// In whose time terms were created.
+    pub fn owner(&self, created: Timestamp) -> EpochResponsibleForMail {
+        if self.begins.get().is_some_and(|begins| created <= begins.behind) {
+            EpochResponsibleForMail::Before
+        } else if self.ends().is_some_and(|ends| created > ends.with)
+            || self.promised_end.get().is_some_and(|end| created > *end)
+        {
+            EpochResponsibleForMail::Next
+        } else {
+            EpochResponsibleForMail::This
+        }
+    }
+
+    /// Who decides the exchange of this NRO. What is none is for whoever is asked to refuse.
+    pub fn owner_of(&self, nro: &[u8]) -> EpochResponsibleForMail {
+        if !self.is_bounded() {
+            return EpochResponsibleForMail::This;
+        }
+        terms(nro)
+            .map_or(EpochResponsibleForMail::This, |(exchange, created)| self.decider(&exchange, created))
+    }
+
+    fn decider(&self, exchange: &ExchangeId, created: Timestamp) -> EpochResponsibleForMail {
+        match (self.owner(created), self.stage()) {
+            (EpochResponsibleForMail::Next, _) => EpochResponsibleForMail::Next,
+            (EpochResponsibleForMail::Before, _) if !self.was_left(exchange, created) => {
+                EpochResponsibleForMail::Before
+            }
+            (_, EpochHandoverStage::Frozen) => EpochResponsibleForMail::Next,
+            // Claims that can't be read allow no vote.
+            (_, EpochHandoverStage::Closed(own)) if !own.has(exchange).unwrap_or(false) => {
+                EpochResponsibleForMail::Next
+            }
+            _ => EpochResponsibleForMail::This,
+        }
+    }
+
+    /// Whether this server may vote for the exchange of this NRO.
+    pub fn votes_for(&self, nro: &[u8]) -> bool {
+        let is_own = |(exchange, created)| self.decider(&exchange, created) == EpochResponsibleForMail::This;
+        !self.is_bounded()
+            || !matches!(self.stage(), EpochHandoverStage::Closing) && terms(nro).is_some_and(is_own)
+    }
+
+    /// Whether this server has what a party asks about the exchange of this NRO left unordered, because its epoch is over.
+    pub fn rejects(&self, nro: &[u8]) -> bool {
+        match self.stage() {
+            EpochHandoverStage::Deciding => false,
+            EpochHandoverStage::Stopped | EpochHandoverStage::Closing | EpochHandoverStage::Frozen => true,
+            EpochHandoverStage::Closed(_) => self.owner_of(nro) != EpochResponsibleForMail::This,
+        }
+    }
+}
+
+/// What the epoch before leaves to this one.
+impl EpochMailScope {
+    /// Any quorum that has voted for an exchange has an honest member in common with a quorum that leaves it.
+    fn was_left(&self, exchange: &ExchangeId, created: Timestamp) -> bool {
+        if self.has_closings() {
+            return self.ownership(exchange, created) == OwningEpochOfOlderMail::Inherited;
+        }
+        let leave = self.before.borrow().values().filter(|claims| claims.leaves(exchange, created)).count();
+        self.begins.get().is_some_and(|begins| leave >= begins.quorum)
+    }
+
+    /// These are the claims of the member at this place of the view before.
+    pub fn hear(&self, member: u16, claims: VotedMailIdFile) {
+        self.before.send_modify(|before| {
+            before.entry(member).or_insert_with(|| Arc::new(claims));
+        });
+    }
+
+    pub fn claims_before(&self, member: u16) -> Option<Arc<VotedMailIdFile>> {
+        self.before.borrow().get(&member).cloned()
+    }
+
+    /// Whether any member before claims this exchange.
+    pub fn is_claimed_before(&self, exchange: &ExchangeId) -> bool {
+        self.before.borrow().values().any(|claims| claims.has(exchange).unwrap_or(false))
+    }
+
+    /// Whether so many of the `members` before keep this exchange that no quorum can leave it any more.
+    pub fn is_kept_before(&self, exchange: &ExchangeId, created: Timestamp, members: usize) -> bool {
+        if self.has_closings() {
+            return self.ownership(exchange, created) == OwningEpochOfOlderMail::Earlier;
+        }
+        let keep = self.before.borrow().values().filter(|claims| !claims.leaves(exchange, created)).count();
+        self.begins.get().is_some_and(|begins| members.saturating_sub(keep) < begins.quorum)
+    }
+
+    /// Whether this server has the claims of a quorum before, or all of their closings.
+    pub fn has_taken_over(&self) -> bool {
+        if self.has_closings() {
+            return self.closings().is_some_and(|closings| closings.are_complete());
+        }
+        self.begins.get().is_some_and(|begins| self.before.borrow().len() >= begins.quorum)
+    }
+
+    /// Waits until it has those claims: in the first epoch for ever.
+    pub async fn taken_over(&self) {
+        let mut heard = self.before.subscribe();
+        while !self.has_taken_over() {
+            let _ = heard.changed().await;
+        }
+    }
+
+    /// A quorum of this epoch says that it has.
+    pub fn quorum_has_taken_over(&self) {
+        self.is_taken_over.send_replace(true);
+    }
+
+    /// Waits until a quorum can vote for the exchange of this NRO: an entry that comes too early would take another round.
+    pub async fn until_votable(&self, nro: &[u8]) {
+        let is_left = |created| self.owner(created) == EpochResponsibleForMail::Before;
+        let awaits_claims =
+            self.begins.get().is_some() && !self.has_closings() && !*self.is_taken_over.borrow();
+        if awaits_claims && created(nro).is_some_and(is_left) {
+            let _ = self.is_taken_over.subscribe().wait_for(|is_taken_over| *is_taken_over).await;
+        }
+    }
+
+    /// What earlier epochs have kept by their claims, or because they never handed over.
+    pub fn claimed_before(&self) -> MailsOwnedByEarlierEpochs {
+        let Some(begins) = self.begins.get() else {
+            return MailsOwnedByEarlierEpochs::until(Timestamp::EPOCH);
+        };
+        let kept =
+            MailsOwnedByEarlierEpochs::by(self.before.borrow().values().cloned().collect(), begins.quorum);
+        // The members before say what they like of later times.
+        kept.filter(|kept| kept.since < begins.behind)
+            .unwrap_or(MailsOwnedByEarlierEpochs::until(begins.behind))
+    }
+}
+
+/// The same by closings.
+impl EpochMailScope {
+    /// Whoever calls this keeps them alive.
+    pub fn inherit_by(&self, closings: Weak<dyn PreviousEpochState>) {
+        let _ = self.closings.set(closings);
+    }
+
+    pub fn has_closings(&self) -> bool {
+        self.closings.get().is_some()
+    }
+
+    fn closings(&self) -> Option<Arc<dyn PreviousEpochState>> {
+        self.closings.get()?.upgrade()
+    }
+
+    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> OwningEpochOfOlderMail {
+        self.closings()
+            .map_or(OwningEpochOfOlderMail::Unknown, |closings| closings.ownership(exchange, created))
+    }
+
+    /// None unless the exchange of this NRO was created before a hand-over by closings.
+    pub fn ownership_of(&self, nro: &[u8]) -> Option<OwningEpochOfOlderMail> {
+        let (exchange, created) = self.closings.get().and_then(|_| terms(nro))?;
+        (self.owner(created) == EpochResponsibleForMail::Before).then(|| self.ownership(&exchange, created))
+    }
+
+    /// Whether an exchange may be [unknown](OwningEpochOfOlderMail::Unknown).
+    pub fn lacks_closings(&self) -> bool {
+        self.has_closings() && !self.has_taken_over()
+    }
+
+    /// Asks the epoch before about the exchange of this NRO, if that is necessary.
+    pub async fn consult(&self, nro: &[u8]) {
+        if self.ownership_of(nro) == Some(OwningEpochOfOlderMail::Unknown)
+            && let Some((closings, (exchange, _))) = self.closings().zip(terms(nro))
+        {
+            closings.consult(exchange).await;
+        }
+    }
+}
+
+/// What this epoch leaves to the next.
+impl EpochMailScope {
+    pub fn stage(&self) -> EpochHandoverStage {
+        self.stage.borrow().clone()
+    }
+
+    /// Goes on to this stage, unless it has reached a final one.
+    pub fn reach(&self, stage: EpochHandoverStage) {
+        self.stage.send_modify(|reached| {
+            if !reached.is_final() {
+                *reached = stage;
+            }
+        });
+    }
+
+    pub fn is_frozen(&self) -> bool {
+        matches!(*self.stage.borrow(), EpochHandoverStage::Frozen)
+    }
+
+    /// Waits for a stage that is so.
+    pub async fn reached(&self, is: impl Fn(&EpochHandoverStage) -> bool) {
+        let _ = self.stage.subscribe().wait_for(is).await;
+    }
+
+    /// This server's claims, once it has closed.
+    pub async fn closed(&self) -> Arc<VotedMailIdFile> {
+        let mut stages = self.stage.subscribe();
+        loop {
+            if let EpochHandoverStage::Closed(claims) = self.stage() {
+                return claims;
+            }
+            let _ = stages.changed().await;
+        }
+    }
+}
+
+fn terms(nro: &[u8]) -> Option<(ExchangeId, Timestamp)> {
+    let nro = Signed::<Nro>::parse(nro).ok()?;
+    Some((nro.payload().terms.exchange(), nro.payload().terms.created))
+}
+
+/// When the terms of this NRO were created; none if it is no NRO.
+pub fn created(nro: &[u8]) -> Option<Timestamp> {
+    Signed::<Nro>::parse(nro).ok().map(|nro| nro.payload().terms.created)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::votes_at_epoch_end::tests::claims;
+    use crate::testing::{CREATED, World, after};
+
+    #[test]
+    fn each_exchange_has_one_epoch() {
+        let (one, two, three) =
+            (EpochMailScope::default(), EpochMailScope::default(), EpochMailScope::default());
+        let end = |seconds, is_agreed| EpochEndTime { with: after(seconds), is_agreed };
+        let nro = World::new().nro(1);
+        assert_eq!(one.owner_of(nro.bytes()), EpochResponsibleForMail::This);
+        one.end(end(5, false));
+        assert_eq!(one.owner(after(6)), EpochResponsibleForMail::Next);
+        one.cancel_end();
+        assert_eq!(one.owner(after(6)), EpochResponsibleForMail::This);
+        // What a quorum says stays.
+        one.end(end(10, true));
+        one.end(end(99, false));
+        one.cancel_end();
+        two.begin(after(10), 3);
+        two.end(end(20, true));
+        three.begin(after(20), 3);
+        for second in 0..30 {
+            let owners = [&one, &two, &three].map(|tenure| tenure.owner(after(second)));
+            assert_eq!(
+                owners.iter().filter(|owner| **owner == EpochResponsibleForMail::This).count(),
+                1,
+                "{second}"
+            );
+        }
+        assert_eq!(one.owner(after(11)), EpochResponsibleForMail::Next);
+        assert_eq!(two.owner_of(nro.bytes()), EpochResponsibleForMail::Before, "created at {CREATED}");
+        assert_eq!(two.owner_of(b"no NRO"), EpochResponsibleForMail::This);
+    }
+
+    #[test]
+    fn a_promised_end_outlasts_a_later_agreement() {
+        let tenure = EpochMailScope::default();
+        tenure.keep_promised_end(after(5));
+        tenure.end(EpochEndTime { with: after(10), is_agreed: true });
+        assert_eq!(
+            [5, 6].map(|second| tenure.owner(after(second))),
+            [EpochResponsibleForMail::This, EpochResponsibleForMail::Next]
+        );
+    }
+
+    /// Two exchanges of the first epoch: their NROs and ids.
+    fn exchanges() -> [(Vec<u8>, ExchangeId); 2] {
+        let world = World::new();
+        [1, 2]
+            .map(|number| world.nro(number))
+            .map(|nro| (nro.bytes().to_vec(), nro.payload().terms.exchange()))
+    }
+
+    #[test]
+    fn closed_servers_vote_for_their_claims_alone() {
+        let ([(claimed, id), (other, _)], tenure) = (exchanges(), EpochMailScope::default());
+        tenure.end(EpochEndTime { with: after(10), is_agreed: true });
+        let state = || [&claimed, &other].map(|nro| (tenure.votes_for(nro), tenure.rejects(nro)));
+        assert_eq!(state(), [(true, false); 2]);
+        tenure.reach(EpochHandoverStage::Stopped);
+        assert_eq!(state(), [(true, true); 2]);
+        tenure.reach(EpochHandoverStage::Closing);
+        assert_eq!(state(), [(false, true); 2]);
+        tenure.reach(EpochHandoverStage::Closed(Arc::new(claims(Timestamp::EPOCH, &[id]))));
+        tenure.reach(EpochHandoverStage::Stopped);
+        assert_eq!(state(), [(true, false), (false, true)]);
+        assert_eq!(tenure.owner_of(&other), EpochResponsibleForMail::Next);
+        assert!(!tenure.votes_for(b""), "signed bytes that were dropped");
+    }
+
+    #[test]
+    fn only_a_quorum_leaves_an_exchange() {
+        let ([(voted, id), (other, unclaimed)], tenure) = (exchanges(), EpochMailScope::default());
+        tenure.begin(after(10), 3);
+        let votes = || [&voted, &other].map(|nro| tenure.votes_for(nro));
+        let kept = || (tenure.claimed_before().since, tenure.claimed_before().has(&id).unwrap());
+        // Members 0, 1 and 2 have made a certificate, and 1 denies that.
+        tenure.hear(1, claims(Timestamp::EPOCH, &[unclaimed]));
+        tenure.hear(3, claims(Timestamp::EPOCH, &[]));
+        tenure.hear(3, claims(Timestamp::EPOCH, &[]));
+        assert_eq!((votes(), tenure.has_taken_over()), ([false, false], false));
+        assert_eq!(kept(), (after(10), false));
+        tenure.hear(0, claims(Timestamp::EPOCH, &[id]));
+        assert_eq!((votes(), tenure.has_taken_over()), ([false, false], true));
+        // What the liar alone claims is left by the three others.
+        tenure.hear(2, claims(Timestamp::EPOCH, &[id]));
+        assert_eq!(votes(), [false, true]);
+        assert_eq!(kept(), (Timestamp::EPOCH, true));
+        assert!(!tenure.claimed_before().has(&unclaimed).unwrap());
+    }
+}

@@ -1,0 +1,239 @@
+//! What all epochs of a member share, and the gRPC server in front of them.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fairpost_api::limits;
+use fairpost_api::tls::Credentials;
+use fairpost_api::v1::admin_server::AdminServer;
+use fairpost_api::v1::audit_server::AuditServer;
+use fairpost_api::v1::ceremony_server::CeremonyServer;
+use fairpost_api::v1::cluster_server::ClusterServer;
+use fairpost_api::v1::consensus_server::ConsensusServer;
+use fairpost_api::v1::epochs_server::EpochsServer;
+use fairpost_api::v1::exchange_server::ExchangeServer;
+use fairpost_api::v1::history_server::HistoryServer;
+use fairpost_api::v1::peer_server::PeerServer;
+use fairpost_api::v1::revocations_server::RevocationsServer;
+use fairpost_api::v1::tokens_server::TokensServer;
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::trust::Trust;
+use futures::future::BoxFuture;
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::service::Routes;
+use tonic_health::server::HealthReporter;
+
+use super::Error;
+use super::files::{load_identity, load_trust, read_identity};
+use super::listeners::bind;
+use super::options::{incoming, server};
+use crate::api::admission::Admission;
+use crate::api::admission::layer::InFlightRequestLimiter;
+use crate::api::audit::AuditService;
+use crate::api::auth::Authenticator;
+use crate::api::call_metrics::CallMetricsLayer;
+use crate::api::cluster::ClusterService;
+use crate::api::epoch_routing::EpochRoutingTable;
+use crate::api::exchange::early_load_shedding::EarlyLoadShedder;
+use crate::api::exchange::epoch_router::RequestToEpochRouter;
+use crate::api::history::HistoryService;
+use crate::api::reconfiguration::ReconfigurationService;
+use crate::api::revocation_status::RevocationsService;
+use crate::config::Config;
+use crate::history_replication;
+use crate::host::drain::DrainState;
+use crate::host::systemd_notify::SystemdNotifier;
+use crate::keys::{TlsFile, load_credentials};
+use crate::reconfiguration::epoch_files::at_own_epoch;
+use crate::reconfiguration::joining::{self, JoinStage};
+use crate::reconfiguration::next_epoch::StateSharedAcrossEpochs;
+use crate::store::MemoryBudget;
+use crate::telemetry::{self, health};
+
+pub(super) struct SharedServerResources {
+    /// Has the member's configuration and identity.
+    pub(super) succession: Arc<StateSharedAcrossEpochs>,
+    pub(super) credentials: Credentials,
+    pub(super) tls: TlsFile,
+    pub(super) memory: MemoryBudget,
+    pub(super) admission: Arc<Admission>,
+    pub(super) drain: DrainState,
+    /// Admits the members of all engines here, and the operators of the newest view.
+    pub(super) gate: Authenticator,
+    pub(super) engines: EpochRoutingTable,
+    pub(super) history: history_replication::Handle,
+    pub(super) newest: watch::Receiver<Arc<Trust>>,
+    pub(super) manager: SystemdNotifier,
+    pub(super) shown: telemetry::Handle,
+    pub(super) reporter: HealthReporter,
+    pub(super) started: Instant,
+    listeners: mpsc::UnboundedSender<TcpListener>,
+    /// What the server is built from, until it is.
+    unserved: Option<(mpsc::UnboundedReceiver<TcpListener>, Routes)>,
+}
+
+impl SharedServerResources {
+    /// Reads who the member is, takes its port and opens its history. Nothing is served yet.
+    pub(super) async fn open(
+        config: Config,
+        manager: SystemdNotifier,
+        shown: telemetry::Handle,
+        started: Instant,
+    ) -> Result<Self, Error> {
+        let (trust, identity) = match joining::due(&config)? {
+            JoinStage::Change(trust) => (trust, Arc::new(read_identity(&config.identity)?)),
+            JoinStage::Epoch(trust, change) => {
+                (trust, load_identity(&config, change.change().next().members(), &config.proposal)?.1)
+            }
+            JoinStage::Nothing => {
+                let trust = load_trust(&config, None)?;
+                let own = at_own_epoch(&config.data, trust.clone())?;
+                (trust, load_identity(&config, own.view().members(), &config.trust)?.1)
+            }
+        };
+        let credentials = load_credentials(&config.tls, &config.name, &identity.verifying_key())?;
+        let listener = bind(config.listen)?;
+        let (gate, memory) = (Authenticator::new(trust.view()), MemoryBudget::default());
+        let (learns, newest) = watch::channel(Arc::new(trust));
+        let history = history_replication::Handle::open(history_replication::Options {
+            data: config.data.clone(),
+            memory: memory.clone(),
+            key: key_id(&identity.verifying_key()),
+            credentials: credentials.clone(),
+            newest: learns,
+        })?;
+        let (reporter, health) = health::reporter().await;
+        let (listeners, accepted) = mpsc::unbounded_channel();
+        let _ = listeners.send(listener);
+        let succession = Arc::new(StateSharedAcrossEpochs::new(config.clone(), Arc::clone(&identity)));
+        succession.ports.lock().insert(config.listen.port());
+        Ok(Self {
+            succession,
+            tls: TlsFile::new(&config, identity.verifying_key(), credentials.clone()),
+            credentials,
+            memory,
+            admission: Admission::new(&config.limits),
+            drain: DrainState::default(),
+            gate,
+            engines: EpochRoutingTable::default(),
+            history,
+            newest,
+            manager,
+            shown,
+            reporter,
+            started,
+            listeners,
+            unserved: Some((accepted, Routes::new(health.max_decoding_message_size(limits::QUESTION)))),
+        })
+    }
+
+    pub(super) fn config(&self) -> &Config {
+        &self.succession.config
+    }
+
+    /// Listens at this address too, unless it does already.
+    pub(super) fn listen(&self, address: SocketAddr) -> Result<(), Error> {
+        let mut ports = self.succession.ports.lock();
+        if !ports.contains(&address.port()) {
+            let _ = self.listeners.send(bind(address)?);
+            ports.insert(address.port());
+        }
+        Ok(())
+    }
+
+    /// The server, which ends gracefully once `halted`. The tasks that go with it are added to `tasks`.
+    pub(super) fn serve(
+        &mut self,
+        halted: &watch::Receiver<bool>,
+        tasks: &mut JoinSet<()>,
+    ) -> Result<BoxFuture<'static, Result<(), tonic::transport::Error>>, Error> {
+        let (listeners, routes) =
+            self.unserved.take().ok_or_else(|| Error::Fatal("the gRPC server is already running".into()))?;
+        let limits = &self.config().limits;
+        let incoming =
+            incoming(UnboundedReceiverStream::new(listeners), &self.credentials, limits, &self.gate)?;
+        let arrivals = InFlightRequestLimiter::new(Arc::clone(&self.admission), self.gate.clone(), limits);
+        tasks.spawn(self.tls.clone().reload_on_hangup());
+        tasks.spawn(crate::api::metrics::sample(
+            incoming.connections(),
+            arrivals.clone(),
+            Arc::clone(&self.admission),
+        ));
+        let calls = CallMetricsLayer::new(&[
+            fairpost_api::FILE_DESCRIPTOR_SET,
+            tonic_health::pb::FILE_DESCRIPTOR_SET,
+        ]);
+        let incoming = incoming.with_load_shedder(Arc::new(EarlyLoadShedder {
+            admission: Arc::clone(&self.admission),
+            engines: self.engines.clone(),
+            calls: calls.clone(),
+        }));
+        let router = server(limits)
+            .layer(calls)
+            .layer(arrivals)
+            .add_routes(self.add_services(with_reflection(routes)?, halted));
+        let mut halted = halted.clone();
+        let ends = async move { crate::host::shutdown::halted(&mut halted).await };
+        Ok(Box::pin(router.serve_with_incoming_shutdown(incoming, ends)))
+    }
+
+    fn add_services(&self, routes: Routes, halted: &watch::Receiver<bool>) -> Routes {
+        let (config, gate, engines, history) = (self.config(), &self.gate, &self.engines, &self.history);
+        let exchange = RequestToEpochRouter {
+            engines: engines.clone(),
+            history: history.clone(),
+            admission: Arc::clone(&self.admission),
+            limit: Duration::from_millis(config.limits.request_millis),
+        };
+        let epochs = ReconfigurationService {
+            gate: gate.clone(),
+            engines: engines.clone(),
+            succession: Arc::clone(&self.succession),
+            history: history.clone(),
+            announcements: Default::default(),
+        };
+        let cluster = ClusterService {
+            name: config.name.clone(),
+            trust: self.newest.clone(),
+            engines: engines.clone(),
+        };
+        let revocations = RevocationsService { engines: engines.clone() };
+        let audit = AuditService::new(gate.clone(), engines.clone(), history.clone(), halted.clone());
+        let history = HistoryService::new(gate.clone(), history.clone(), halted.clone());
+        routes
+            .add_service(ExchangeServer::new(exchange).max_decoding_message_size(limits::PARTY_REQUEST))
+            .add_service(ClusterServer::new(cluster).max_decoding_message_size(limits::QUESTION))
+            .add_service(RevocationsServer::new(revocations).max_decoding_message_size(limits::QUESTION))
+            .add_service(AuditServer::new(audit))
+            .add_service(HistoryServer::new(history).max_decoding_message_size(limits::QUESTION))
+            .add_service(
+                EpochsServer::new(epochs)
+                    .max_decoding_message_size(limits::CONSENSUS)
+                    .max_encoding_message_size(limits::CONSENSUS),
+            )
+            .add_service(engines.service::<AdminServer<()>>())
+            .add_service(engines.service::<CeremonyServer<()>>())
+            .add_service(engines.service::<ConsensusServer<()>>())
+            .add_service(engines.service::<PeerServer<()>>())
+            .add_service(engines.service::<TokensServer<()>>())
+    }
+}
+
+fn with_reflection(routes: Routes) -> Result<Routes, Error> {
+    let described = || {
+        tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(fairpost_api::FILE_DESCRIPTOR_SET)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+    };
+    let not_set_up = |error| Error::Fatal(format!("failed to set up gRPC reflection: {error}"));
+    let reflection = described().build_v1().map_err(not_set_up)?;
+    // Python's client, among others, knows reflection only by its older name.
+    let older = described().build_v1alpha().map_err(not_set_up)?;
+    Ok(routes
+        .add_service(reflection.max_decoding_message_size(limits::QUESTION))
+        .add_service(older.max_decoding_message_size(limits::QUESTION)))
+}

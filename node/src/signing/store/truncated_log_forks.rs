@@ -1,0 +1,282 @@
+//! Stores the blocks and evidence of truncated forks ([`crate::recovery::log_fork`]). The blocks are needed to prove
+//! their certificates.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use fairpost_proto::cbor::{Reader, Writer};
+use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence::Nro;
+use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
+use fairpost_proto::log_entry::{ClientCommand, Command, NewRoundJustification};
+use fairpost_proto::verdict_leaf::VotingRound;
+use fairpost_proto::voting_round::RoundChangeStatement;
+
+use super::{
+    COMMAND, Error, HEARD, LEFT, LEFT_BLOCKS, LEFT_OPENINGS, META, SeenRecipientReceipt, Store, TIMES, VAIN,
+    VOUCHED, certificate_key, damaged, parse_round, put_receipt, round_key,
+};
+use crate::ledger::{AppliedEntryRecord, DecidedMailRecord};
+use crate::store::{Durability, Order, WriteOps};
+
+const OPENING: &str = "a voting round from a truncated fork";
+
+/// The last entry of whose log a quorum has signed the root.
+#[derive(Default)]
+pub(super) struct Checkpoint {
+    /// As far as this server has seen it.
+    seen: AtomicU64,
+    /// As far as that is on disk, with the votes.
+    kept: AtomicU64,
+}
+
+/// What is left of one entry: its block, when it was first seen, and its exchanges.
+pub struct TruncatedEntry {
+    pub block: AppliedEntryRecord,
+    /// When this server first saw it.
+    pub seen: Timestamp,
+    pub exchanges: Vec<DecidedMailRecord>,
+    /// What opened its leaves' later rounds.
+    pub openings: Vec<NewRoundJustification>,
+    /// What operators had ordered there.
+    pub commands: Vec<Command>,
+}
+
+impl TruncatedEntry {
+    /// About how many bytes it takes in memory.
+    pub fn size(&self) -> usize {
+        let signed = |exchange: &DecidedMailRecord| {
+            exchange.nro.len() + exchange.evidence.as_ref().map_or(0, Vec::len)
+        };
+        let exchanges =
+            self.exchanges.iter().map(|exchange| size_of::<DecidedMailRecord>() + signed(exchange));
+        let openings = self.openings.iter().map(NewRoundJustification::size);
+        let commands = self.commands.iter().map(Command::size);
+        size_of::<Self>() + exchanges.chain(openings).chain(commands).sum::<usize>()
+    }
+}
+
+impl Store {
+    pub(super) fn restore_checkpoint(&self) -> Result<(), Error> {
+        if let Some(bytes) = self.database.get(META, VOUCHED)? {
+            let sequence = bytes.try_into().map_err(|_| damaged("the checkpoint"))?;
+            self.vouched.seen.store(u64::from_be_bytes(sequence), Ordering::SeqCst);
+            self.checkpoint_stored(u64::from_be_bytes(sequence));
+        }
+        Ok(())
+    }
+
+    /// The last entry of whose log a quorum has signed the root, as far as that is on disk, with the votes; 0 before the first. What
+    /// goes from Raft's log goes by this, and others are shown the votes.
+    pub fn checkpoint(&self) -> u64 {
+        self.vouched.kept.load(Ordering::SeqCst)
+    }
+
+    /// A quorum has signed the root of the log after this entry; whether that is news. Then it counts once the entry's votes were written
+    /// ([`Store::put_certificates`]), which is up to the caller.
+    pub fn set_checkpoint(&self, sequence: u64) -> bool {
+        self.vouched.seen.fetch_max(sequence, Ordering::SeqCst) < sequence
+    }
+
+    /// An era begins at this entry: the log is vouched for up to there and no further, synced. Who shows the votes is whoever had them.
+    pub async fn reset_checkpoint(&self, sequence: u64) -> Result<(), Error> {
+        let mut ops = WriteOps::new();
+        ops.put(META, VOUCHED, sequence.to_be_bytes().to_vec());
+        self.writer.write(ops, Durability::Synced).await?;
+        self.vouched.seen.store(sequence, Ordering::SeqCst);
+        self.vouched.kept.store(sequence, Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// Gives what [`Self::checkpoint_stored`] is to be told when this is on disk.
+    pub(super) fn put_checkpoint(&self, ops: &mut WriteOps) -> u64 {
+        let seen = self.vouched.seen.load(Ordering::SeqCst);
+        if seen > self.checkpoint() {
+            ops.put(META, VOUCHED, seen.to_be_bytes().to_vec());
+        }
+        seen
+    }
+
+    pub(super) fn checkpoint_stored(&self, sequence: u64) {
+        self.vouched.kept.fetch_max(sequence, Ordering::SeqCst);
+    }
+
+    /// Keeps, synced and as a whole, what this server had in these entries of a branch that it leaves, the last one first: blocks, evidence, and
+    /// when it first saw the receipts. The same again changes nothing.
+    pub async fn leave(&self, branch: &[TruncatedEntry]) -> Result<(), Error> {
+        let mut ops = WriteOps::new();
+        for TruncatedEntry { block, seen, exchanges, openings, commands } in branch {
+            ops.put(LEFT_BLOCKS, certificate_key(block), block.to_bytes());
+            put_openings(&mut ops, openings);
+            for bytes in commands.iter().map(Command::to_bytes) {
+                ops.put(META, [COMMAND, Digest::of(&bytes).as_bytes()].concat(), bytes);
+            }
+            for exchange in exchanges.iter().filter(|exchange| exchange.dropped.is_none()) {
+                let DecidedMailRecord { leaf, nro, evidence, .. } = exchange;
+                let record = write_demand(leaf.verdict, nro, evidence.as_deref());
+                ops.put(LEFT, left_key(&leaf.exchange, leaf.round, &record), record);
+                if let (Verdict::Released, Some(nrr)) = (leaf.verdict, evidence) {
+                    let held = self.receipt(&leaf.exchange)?;
+                    let first = held.as_ref().map_or(*seen, |held| held.seen.min(*seen));
+                    let signed =
+                        held.and_then(|held| held.signed).or_else(|| Some((nro.clone(), nrr.clone())));
+                    put_receipt(&mut ops, &leaf.exchange, &SeenRecipientReceipt { seen: first, signed });
+                }
+            }
+        }
+        if ops.is_empty() {
+            return Ok(());
+        }
+        Ok(self.writer.write(ops, Durability::Synced).await?)
+    }
+
+    /// Counts, synced, that this server has left a branch. What others have signed by now counts against its next ledger no more.
+    pub async fn count_left(&self) -> Result<(), Error> {
+        let (mut ops, mut writer) = (WriteOps::new(), Writer::new());
+        {
+            let newest = self.newest.lock();
+            writer.array(newest.numbers().len());
+            for (member, number) in newest.numbers() {
+                writer.array(2).bytes(member.as_bytes()).uint(number);
+            }
+        }
+        ops.put(META, HEARD, writer.finish());
+        ops.put(META, TIMES, self.times_left()?.saturating_add(1).to_be_bytes().to_vec());
+        let vain = self.unsuccessful_truncations()?.saturating_add(1);
+        ops.put(META, VAIN, Writer::new().array(2).uint(vain).uint(self.checkpoint()).finish());
+        Ok(self.writer.write(ops, Durability::Synced).await?)
+    }
+
+    /// How often this server has left a branch.
+    pub fn times_left(&self) -> Result<u64, Error> {
+        match self.database.get(META, TIMES)? {
+            None => Ok(0),
+            Some(bytes) => {
+                Ok(u64::from_be_bytes(bytes.try_into().map_err(|_| damaged("the count of log truncations"))?))
+            }
+        }
+    }
+
+    /// How often in a row this server has left a branch in vain: since then no quorum has signed the log after a further entry.
+    pub fn unsuccessful_truncations(&self) -> Result<u64, Error> {
+        let Some(bytes) = self.database.get(META, VAIN)? else { return Ok(0) };
+        let mut reader = Reader::new(&bytes);
+        reader.array_of("the count of unsuccessful truncations", 2, "2")?;
+        let (times, vouched) = (reader.uint()?, reader.uint()?);
+        reader.finish()?;
+        Ok(if self.checkpoint() > vouched { 0 } else { times })
+    }
+
+    /// Up to which number what each member has signed was known when this server left a branch.
+    pub fn heard(&self) -> Result<BTreeMap<KeyId, u64>, Error> {
+        let Some(bytes) = self.database.get(META, HEARD)? else { return Ok(BTreeMap::new()) };
+        let mut reader = Reader::new(&bytes);
+        let count = reader.array("the members' signature counters", 64)?;
+        let mut heard = BTreeMap::new();
+        for _ in 0..count {
+            reader.array_of("a member's signature counter", 2, "2")?;
+            let member = KeyId::from_slice(reader.bytes()?).ok_or_else(|| damaged("a member's key"))?;
+            heard.insert(member, reader.uint()?);
+        }
+        reader.finish()?;
+        Ok(heard)
+    }
+
+    /// The block of a branch that this server left, or of a certificate, by its [`name`](super::name).
+    pub fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, Error> {
+        let key = [&sequence.to_be_bytes()[..], entry.as_bytes()].concat();
+        let block =
+            self.database.get(LEFT_BLOCKS, key)?.map(|bytes| AppliedEntryRecord::parse(&bytes)).transpose();
+        block.map_err(|error| Error::Damaged(error.to_string()))
+    }
+
+    /// The evidence for an exchange in branches that this server left.
+    pub fn left(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
+        let left = self.database.prefix(LEFT, exchange.as_bytes(), Order::Ascending)?;
+        left.map(|entry| read_demand(&entry?.1)).collect()
+    }
+
+    /// What operators had ordered in branches that this server left.
+    pub fn left_commands(&self) -> Result<Vec<Command>, Error> {
+        let all = self.database.prefix(META, COMMAND, Order::Ascending)?;
+        all.map(|entry| Command::parse(&entry?.1).map_err(|_| damaged("an operator's command"))).collect()
+    }
+
+    /// Which later rounds were opened in branches that this server left. Only that: what opened them may be more than memory holds.
+    pub fn left_openings(&self) -> Result<Vec<(ExchangeId, VotingRound)>, Error> {
+        let mut all = Vec::new();
+        for entry in self.database.range(LEFT_OPENINGS, &[], None, Order::Ascending)? {
+            let (key, _) = entry?;
+            let exchange = key.get(..32).and_then(ExchangeId::from_slice);
+            let place = exchange.zip(key.get(32..).and_then(parse_round));
+            all.push(place.ok_or_else(|| damaged("the key of a saved voting round"))?);
+        }
+        Ok(all)
+    }
+
+    /// What opened this round in such a branch, if it was not dropped.
+    pub fn left_opening(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<Option<NewRoundJustification>, Error> {
+        let bytes = self.database.get(LEFT_OPENINGS, round_key(exchange, round))?;
+        bytes.map(|bytes| read_opening(&bytes)).transpose()
+    }
+
+    /// All exchanges in branches that this server left. Only their names: [`Self::left`] has the evidence for each.
+    pub fn all_left(&self) -> Result<Vec<ExchangeId>, Error> {
+        let mut all: Vec<ExchangeId> = Vec::new();
+        for entry in self.database.range(LEFT, &[], None, Order::Ascending)? {
+            let (key, _) = entry?;
+            let id = key.get(..32).and_then(ExchangeId::from_slice);
+            let id = id.ok_or_else(|| damaged("the key of a truncated entry"))?;
+            if all.last() != Some(&id) {
+                all.push(id);
+            }
+        }
+        Ok(all)
+    }
+}
+
+pub(super) fn put_openings(ops: &mut WriteOps, openings: &[NewRoundJustification]) {
+    for opening in openings {
+        if let Some((exchange, round)) = place(opening) {
+            let bytes = Command::Round(opening.clone()).to_bytes();
+            ops.put(LEFT_OPENINGS, round_key(&exchange, round), bytes);
+        }
+    }
+}
+
+pub(super) fn read_opening(bytes: &[u8]) -> Result<NewRoundJustification, Error> {
+    match Command::parse(bytes) {
+        Ok(Command::Round(opening)) => Ok(opening),
+        _ => Err(damaged(OPENING)),
+    }
+}
+
+/// The exchange and the round that an opening is for, as it says.
+fn place(opening: &NewRoundJustification) -> Option<(ExchangeId, VotingRound)> {
+    let nro = Signed::<Nro>::parse(&opening.nro).ok()?;
+    let first = Signed::<RoundChangeStatement>::parse(opening.statements.first()?).ok()?;
+    Some((nro.payload().terms.exchange(), first.payload().round))
+}
+
+/// Two branches may have had different evidence for one round, and certificates that were given there name either.
+pub(super) fn left_key(exchange: &ExchangeId, round: VotingRound, record: &[u8]) -> Vec<u8> {
+    [&round_key(exchange, round)[..], Digest::of(record).as_bytes()].concat()
+}
+
+pub(super) fn write_demand(verdict: Verdict, nro: &[u8], evidence: Option<&[u8]>) -> Vec<u8> {
+    Writer::new().array(3).uint(u64::from(verdict.code())).bytes(nro).bytes_or_null(evidence).finish()
+}
+
+pub(crate) fn read_demand(bytes: &[u8]) -> Result<ClientCommand, Error> {
+    let mut reader = Reader::new(bytes);
+    reader.array_of("evidence from a truncated fork", 3, "3")?;
+    let code = reader.uint()?;
+    let verdict = u8::try_from(code).ok().and_then(Verdict::from_code).ok_or_else(|| damaged("a verdict"))?;
+    let (nro, evidence) = (reader.bytes()?.to_vec(), reader.bytes_or_null()?.map(<[u8]>::to_vec));
+    reader.finish()?;
+    Ok(ClientCommand { verdict, nro, evidence })
+}

@@ -1,0 +1,269 @@
+//! Erases data that retention has deleted from the ledger's files.
+//!
+//! Deleting an exchange's signed evidence only writes a newer version of its record. The older version stays in
+//! RocksDB's files, and so do the X.509 certificates, which records share ([`compact_mail_record`]).
+//!
+//! # Specification
+//!
+//! Certificates are collected by mark and sweep, [`CANDIDATES`] at a time. All start as unused; a scan of the records
+//! and every concurrent commit mark those in use; the rest are deleted while commits pause. Then the columns are
+//! compacted.
+//!
+//! # Guarantees
+//!
+//! No certificate that a record uses is deleted (`a_sweep_keeps_certificates_in_use`,
+//! `a_commit_during_the_sweep_keeps_its_certificates`).
+
+use std::collections::HashSet;
+
+use fairpost_proto::ids::{Digest, Timestamp};
+
+use super::ledger::records::{CERTIFICATES, EARLIER, EXCHANGES, META, parse};
+use super::{
+    ColumnFamilySpec, Database, Durability, Error, Ledger, LowDiskWritePolicy, WriteOps, compact_mail_record,
+};
+use crate::ledger::DecidedMailRecord;
+
+/// How many certificates one scan of the records decides about: about 35 MB of memory.
+const CANDIDATES: usize = 900_000;
+/// How many records are read, or certificates deleted, in one step.
+const STEP: usize = 16_384;
+/// The key of [`LastSecureDeletion`].
+const ERASED: &[u8] = b"erased";
+
+/// The last erasure that was completed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LastSecureDeletion {
+    /// When it began, by this node's clock.
+    pub began: Timestamp,
+    /// The first entry whose signed bytes were kept at that time; 0 if something else was dropped since.
+    pub kept_from: u64,
+}
+
+impl Ledger {
+    pub fn erasure(&self) -> Result<LastSecureDeletion, Error> {
+        let stored = self.generation().database.get(META, ERASED)?.unwrap_or_default();
+        let (began, kept_from) = match stored.as_chunks().0 {
+            [began, kept_from] => (u64::from_be_bytes(*began), u64::from_be_bytes(*kept_from)),
+            _ => (0, 1),
+        };
+        Ok(LastSecureDeletion { began: Timestamp::from_millis(began).unwrap_or(Timestamp::EPOCH), kept_from })
+    }
+
+    pub async fn put_erasure(
+        &self,
+        LastSecureDeletion { began, kept_from }: LastSecureDeletion,
+    ) -> Result<(), Error> {
+        let mut ops = WriteOps::new();
+        ops.put(META, ERASED, [began.millis().to_be_bytes(), kept_from.to_be_bytes()].concat());
+        self.write(ops, Durability::Synced).await
+    }
+
+    /// Erases what was dropped, and the certificates that no record uses. Gives false if it has to be done again: the
+    /// disk has no room for it, or the ledger was replaced or truncated meanwhile. One caller at a time.
+    pub async fn erase_dropped(&self) -> Result<bool, Error> {
+        if self.check_room(LowDiskWritePolicy::All).is_err() {
+            return Ok(false);
+        }
+        let (edition, generation) = (self.edition(), self.generation());
+        let mut next = Some(Vec::new());
+        while let Some(from) = next {
+            next = self.begin_sweep(&generation.database, from, CANDIDATES).await?;
+            self.mark(&generation.database).await?;
+            if !self.sweep(edition).await? {
+                return Ok(false);
+            }
+        }
+        let mut pace = self.pace();
+        for column in [EXCHANGES, EARLIER, CERTIFICATES] {
+            generation.database.erase_column(column, &mut pace).await?;
+        }
+        Ok(self.edition() == edition)
+    }
+
+    /// A commit writes no certificate that is stored already, so a sweep must keep these. To be called while paused.
+    pub(super) fn keep_certificates_of(&self, exchanges: &[DecidedMailRecord]) {
+        let mut unused = self.unused();
+        if !unused.is_empty() {
+            for (digest, _) in
+                exchanges.iter().flat_map(|exchange| compact_mail_record::pack(exchange).certificates)
+            {
+                unused.remove(&digest);
+            }
+        }
+    }
+
+    /// Takes up to `most` certificates for unused, from this key on. Gives the key of the next one.
+    async fn begin_sweep(
+        &self,
+        database: &Database,
+        from: Vec<u8>,
+        most: usize,
+    ) -> Result<Option<Vec<u8>>, Error> {
+        let listing = database.blocking(move |database| {
+            let (mut stored, mut candidates) = (database.scan(CERTIFICATES, &from)?, HashSet::new());
+            for certificate in stored.by_ref().take(most) {
+                candidates.extend(Digest::from_slice(&certificate?.0));
+            }
+            Ok((candidates, stored.next().transpose()?.map(|(key, _)| key.into_vec())))
+        });
+        let (candidates, next) = listing.await?;
+        // Each commit is either on disk before the scan, or sees the candidates.
+        let _paused = self.pause().await;
+        *self.unused() = candidates;
+        Ok(next)
+    }
+
+    /// Takes the certificates that records use out of the unused ones.
+    async fn mark(&self, database: &Database) -> Result<(), Error> {
+        let mut pace = self.pace();
+        // In this order, since a later round moves a record from the first to the second.
+        for column in [EXCHANGES, EARLIER] {
+            let mut next = Some(Vec::new());
+            while let Some(from) = next.filter(|_| !self.unused().is_empty()) {
+                let (used, after) = database.blocking(move |database| used(database, column, &from)).await?;
+                {
+                    let mut unused = self.unused();
+                    for digest in &used {
+                        unused.remove(digest);
+                    }
+                }
+                next = after;
+                pace.rest().await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the certificates that are still unused, unless the ledger has another edition by now.
+    async fn sweep(&self, edition: u64) -> Result<bool, Error> {
+        // Should a snapshot be installed between the check and the write, this one is written to, and not the snapshot.
+        let generation = self.generation();
+        loop {
+            let _paused = self.pause().await;
+            let (mut ops, is_same) = (WriteOps::new(), self.edition() == edition);
+            for digest in self.unused().extract_if(|_| true).take(STEP) {
+                ops.delete(CERTIFICATES, digest.as_bytes());
+            }
+            if ops.is_empty() || !is_same {
+                *self.unused() = HashSet::new();
+                return Ok(is_same);
+            }
+            generation.writer.write(ops, Durability::Buffered).await?;
+        }
+    }
+}
+
+/// The certificates of one step's records, and the key of the next record.
+fn used(
+    database: &Database,
+    column: ColumnFamilySpec,
+    from: &[u8],
+) -> Result<(Vec<Digest>, Option<Vec<u8>>), Error> {
+    let (mut records, mut used) = (database.scan(column, from)?, Vec::new());
+    for record in records.by_ref().take(STEP) {
+        parse(database, compact_mail_record::certificates(&record?.1, &mut |digest| used.push(*digest)))?;
+    }
+    Ok((used, records.next().transpose()?.map(|(key, _)| key.into_vec())))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bytes::Bytes;
+    use fairpost_proto::ids::{Span, Verdict};
+    use fairpost_proto::log_entry::Entry;
+
+    use super::*;
+    use crate::ledger::apply;
+    use crate::store::ledger::records;
+    use crate::store::{DataDir, DataDirOwner, LedgerOpenOptions, MemoryBudget, without_caching};
+    use crate::testing::{World, after};
+
+    fn open(world: &World, folder: &tempfile::TempDir) -> Ledger {
+        let identity = DataDirOwner { node: "alpha".into(), cluster: world.view.cluster() };
+        let folder = Arc::new(DataDir::open(folder.path(), &identity).unwrap());
+        Ledger::open(LedgerOpenOptions::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}")))
+            .unwrap()
+    }
+
+    /// Decides exchange `number` at ten times as many seconds.
+    async fn decide(ledger: &Ledger, world: &World, number: u8, verdict: Verdict) {
+        let state = ledger.state();
+        let entry = world.entry(0, &state, after(10 * u64::from(number)), &[world.command(number, verdict)]);
+        let entry = Entry::parse(&entry).unwrap();
+        let applied = apply(&world.view, &state, &entry, state.sequence + 1, ledger).unwrap().unwrap();
+        ledger.commit(Bytes::from_static(b"position"), None, Some(&applied)).await.unwrap();
+    }
+
+    fn certificates(ledger: &Ledger) -> usize {
+        ledger.raw().0.scan(CERTIFICATES, &[]).unwrap().count()
+    }
+
+    #[tokio::test]
+    async fn a_sweep_keeps_certificates_in_use() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (ledger, retention) = (open(&world, &folder), Span::from_seconds(5));
+        decide(&ledger, &world, 1, Verdict::Released).await;
+        decide(&ledger, &world, 2, Verdict::Withdrawn).await;
+        assert!(ledger.erase_dropped().await.unwrap());
+        assert_eq!(certificates(&ledger), 2);
+        assert_eq!(ledger.drop_due(retention, 9).await.unwrap().dropped, 1);
+        assert!(ledger.erase_dropped().await.unwrap());
+        assert_eq!(certificates(&ledger), 1, "only the sender has signed in the second");
+        assert!(ledger.exchange(&world.exchange(2)).unwrap().unwrap().evidence.is_some());
+
+        ledger.advance_retention_time(after(25));
+        ledger.advance_retention_time(after(0));
+        assert_eq!(ledger.drop_due(retention, 9).await.unwrap().dropped, 1);
+        assert!(ledger.erase_dropped().await.unwrap());
+        assert_eq!(certificates(&ledger), 0);
+    }
+
+    #[tokio::test]
+    async fn bulk_reads_cache_the_shared_certificates() {
+        let (world, folder, memory) =
+            (World::new(), tempfile::tempdir().unwrap(), MemoryBudget::new(8 << 20));
+        let ledger = open(&world, &folder);
+        decide(&ledger, &world, 1, Verdict::Released).await;
+        let copy = folder.path().join("copy");
+        ledger.raw().0.copy_to(&copy).unwrap();
+        // Opening it flushes the copied write-ahead log into files.
+        let (copy, id) = (Database::open(&copy, Ledger::COLUMNS, &memory).unwrap(), world.exchange(1));
+        // The first read of a file caches its top-level index.
+        without_caching(|| records::standing(&copy, &id)).unwrap().unwrap();
+        assert_eq!(copy.scan(CERTIFICATES, &[]).unwrap().count(), 2);
+        let before = memory.used();
+        without_caching(|| records::exchange(&copy, &id)).unwrap().unwrap();
+        assert!(memory.used() > before);
+    }
+
+    #[tokio::test]
+    async fn a_commit_during_the_sweep_keeps_its_certificates() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let ledger = open(&world, &folder);
+        decide(&ledger, &world, 1, Verdict::Released).await;
+        ledger.drop_due(Span::from_seconds(0), 9).await.unwrap();
+        let (database, edition) = (ledger.raw().0, ledger.edition());
+        assert!(ledger.begin_sweep(&database, Vec::new(), 1).await.unwrap().is_some());
+        assert!(ledger.begin_sweep(&database, Vec::new(), 2).await.unwrap().is_none());
+        ledger.mark(&database).await.unwrap();
+        decide(&ledger, &world, 2, Verdict::Withdrawn).await;
+        assert!(ledger.sweep(edition).await.unwrap());
+        assert_eq!(certificates(&ledger), 1);
+        assert!(ledger.exchange(&world.exchange(2)).unwrap().unwrap().evidence.is_some());
+    }
+
+    #[tokio::test]
+    async fn a_truncated_ledger_cancels_the_sweep() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let ledger = open(&world, &folder);
+        decide(&ledger, &world, 1, Verdict::Released).await;
+        let edition = ledger.edition();
+        ledger.begin_sweep(&ledger.raw().0, Vec::new(), 2).await.unwrap();
+        ledger.undo(1, Bytes::from_static(b"position")).await.unwrap();
+        assert!(!ledger.sweep(edition).await.unwrap());
+        assert_eq!(certificates(&ledger), 2);
+    }
+}

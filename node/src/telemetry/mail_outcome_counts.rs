@@ -1,0 +1,214 @@
+//! Counts recent verdicts by kind, as they enter this server's evidence log.
+//!
+//! A verdict that a later round changed counts twice, because it has two leaves in the log.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairpost_proto::ids::{Timestamp, Verdict};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tracing::warn;
+
+use crate::ledger::AppliedEntryRecord;
+use crate::store::{self, Ledger};
+
+/// The kinds, in the order in which they are counted and shown.
+pub(super) const KINDS: [(Verdict, &str); 4] = [
+    (Verdict::Released, "released"),
+    (Verdict::Refused, "refused"),
+    (Verdict::Withdrawn, "withdrawn"),
+    (Verdict::Expired, "expired"),
+];
+const MINUTE: u64 = 60_000;
+/// How many minutes are kept.
+pub(super) const HOUR: u64 = 60;
+/// The most entries that are read back at a start, or at once after a snapshot. Older ones are not counted.
+const READ_BACK: u64 = 20_000;
+/// How many entries are read before others have their turn.
+const AT_ONCE: u64 = 256;
+/// Entries that come within this time are read together.
+const PAUSE: Duration = Duration::from_millis(500);
+
+pub(super) type Counts = [u64; 4];
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct RecentMailOutcomes {
+    pub(super) hour: Counts,
+    pub(super) since_start: Counts,
+    /// All kinds together in each minute of the last hour, the oldest first.
+    pub(super) minutes: Vec<u64>,
+}
+
+#[derive(Default)]
+struct Counted {
+    /// By the minute of the entry's time.
+    minutes: BTreeMap<u64, Counts>,
+    since_start: Counts,
+}
+
+impl Counted {
+    fn add(&mut self, block: &AppliedEntryRecord, new: bool) {
+        let minute = self.minutes.entry(block.time.millis() / MINUTE).or_default();
+        for leaf in &block.leaves {
+            let kind = KINDS.iter().position(|(verdict, _)| *verdict == leaf.verdict);
+            for counts in [Some(&mut *minute), new.then_some(&mut self.since_start)].into_iter().flatten() {
+                if let Some(count) = kind.and_then(|kind| counts.get_mut(kind)) {
+                    *count += 1;
+                }
+            }
+        }
+        while self.minutes.len() as u64 > 2 * HOUR {
+            self.minutes.pop_first();
+        }
+    }
+
+    fn recent(&self, now: Timestamp) -> RecentMailOutcomes {
+        let this = now.millis() / MINUTE;
+        let first = (this + 1).saturating_sub(HOUR);
+        let mut hour = Counts::default();
+        let minutes = (first..=this).map(|minute| {
+            let counts = self.minutes.get(&minute).copied().unwrap_or_default();
+            hour.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
+            counts.iter().sum()
+        });
+        let minutes = minutes.collect();
+        RecentMailOutcomes { hour, since_start: self.since_start, minutes }
+    }
+}
+
+pub struct Service {
+    ledger: Ledger,
+    counted: Arc<Mutex<Counted>>,
+}
+
+#[derive(Clone)]
+pub struct Handle(Arc<Mutex<Counted>>);
+
+impl Handle {
+    pub(super) fn recent(&self, now: Timestamp) -> RecentMailOutcomes {
+        self.0.lock().recent(now)
+    }
+}
+
+impl Service {
+    pub fn new(ledger: Ledger) -> (Self, Handle) {
+        let counted = Arc::<Mutex<Counted>>::default();
+        (Self { ledger, counted: Arc::clone(&counted) }, Handle(counted))
+    }
+
+    pub async fn run(self) {
+        let mut sequence = self.ledger.watch();
+        if let Err(error) = self.count(&mut sequence).await {
+            warn!(%error, "stopped counting decided mails: the totals on the status page will be too low");
+        }
+    }
+
+    async fn count(&self, sequence: &mut watch::Receiver<u64>) -> Result<(), store::Error> {
+        let begin = *sequence.borrow_and_update();
+        let ledger = self.ledger.clone();
+        let time_of = move |sequence| Ok(ledger.block_once(sequence)?.map(|block| block.time));
+        let search = tokio::task::spawn_blocking(move || before_last_hour(begin, time_of));
+        // The process ends if it can't be joined.
+        let Ok(done) = search.await else { return Ok(()) };
+        let mut done = done?;
+        self.read(&mut done, begin, false).await?;
+        while sequence.changed().await.is_ok() {
+            // Not one task for each entry of a busy cluster.
+            tokio::time::sleep(PAUSE).await;
+            let last = *sequence.borrow_and_update();
+            // After a fork the ledger may stand further back, and after a snapshot far ahead.
+            done = done.min(last).max(last.saturating_sub(READ_BACK));
+            self.read(&mut done, last, true).await?;
+        }
+        Ok(())
+    }
+
+    /// Counts the entries after `done`, up to `last`.
+    async fn read(&self, done: &mut u64, last: u64, new: bool) -> Result<(), store::Error> {
+        while *done < last {
+            let (from, to) = (*done + 1, last.min(done.saturating_add(AT_ONCE)));
+            let ledger = self.ledger.clone();
+            let blocks = move || {
+                let blocks = (from..=to).filter_map(|sequence| ledger.block_once(sequence).transpose());
+                blocks.collect::<Result<Vec<AppliedEntryRecord>, store::Error>>()
+            };
+            // The process ends if it can't be joined.
+            let Ok(blocks) = tokio::task::spawn_blocking(blocks).await else { return Ok(()) };
+            let blocks = blocks?;
+            let mut counted = self.counted.lock();
+            blocks.iter().for_each(|block| counted.add(block, new));
+            *done = to;
+        }
+        Ok(())
+    }
+}
+
+/// The entry after which a start begins to count: the newest that is over an hour older than the `last` one. Found by
+/// bisection, since entries' times never decrease.
+fn before_last_hour(
+    last: u64,
+    time_of: impl Fn(u64) -> Result<Option<Timestamp>, store::Error>,
+) -> Result<u64, store::Error> {
+    let since = time_of(last)?.map_or(0, |time| time.millis().saturating_sub(HOUR * MINUTE));
+    let (mut old, mut recent) = (last.saturating_sub(READ_BACK), last);
+    while old + 1 < recent {
+        let middle = old.midpoint(recent);
+        if time_of(middle)?.is_some_and(|time| time.millis() < since) {
+            old = middle;
+        } else {
+            recent = middle;
+        }
+    }
+    Ok(old)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::tests::Memory;
+    use crate::testing::{World, after};
+
+    /// The block of an entry with these verdicts, which can be moved to any minute.
+    fn block(verdicts: &[Verdict]) -> impl Fn(u64) -> AppliedEntryRecord {
+        let (world, mut ledger) = (World::new(), Memory::new());
+        ledger.order(&world, after(10), &[world.command(1, Verdict::Released)]);
+        let leaves = verdicts.iter().map(|verdict| world.leaf(1, *verdict, after(10))).collect();
+        let block = AppliedEntryRecord { leaves, ..ledger.blocks.remove(0) };
+        move |minute| AppliedEntryRecord {
+            time: Timestamp::from_millis(minute * MINUTE + 1).unwrap(),
+            ..block.clone()
+        }
+    }
+
+    #[test]
+    fn an_hour_has_sixty_minutes_and_what_was_there_at_the_start_is_not_new() {
+        let mut counted = Counted::default();
+        counted.add(&block(&[Verdict::Released, Verdict::Refused])(100), false);
+        counted.add(&block(&[Verdict::Released])(101), false);
+        counted.add(&block(&[Verdict::Expired, Verdict::Withdrawn, Verdict::Released])(160), true);
+        let recent = counted.recent(Timestamp::from_millis(160 * MINUTE).unwrap());
+        assert_eq!(recent.hour, [2, 0, 1, 1], "minute 100 is an hour ago");
+        assert_eq!(recent.since_start, [1, 0, 1, 1]);
+        assert_eq!((recent.minutes.len(), recent.minutes[0], recent.minutes[59]), (60, 1, 3));
+    }
+
+    #[test]
+    fn a_start_reads_only_the_last_hour() {
+        let every = |millis: u64| move |sequence: u64| Ok(Timestamp::from_millis(sequence * millis));
+        assert_eq!(before_last_hour(1_000_000, every(MINUTE)).unwrap(), 1_000_000 - 61);
+        assert_eq!(before_last_hour(1_000_000, every(1)).unwrap(), 1_000_000 - READ_BACK);
+        assert_eq!([0, 1, 30].map(|last| before_last_hour(last, every(MINUTE)).unwrap()), [0; 3]);
+    }
+
+    #[test]
+    fn entries_of_any_time_take_no_more_memory_than_two_hours() {
+        let (mut counted, released) = (Counted::default(), block(&[Verdict::Released]));
+        for minute in 0..1000 {
+            counted.add(&released(minute * 7), true);
+        }
+        assert_eq!(counted.minutes.len() as u64, 2 * HOUR);
+        assert_eq!(counted.since_start[0], 1000);
+    }
+}

@@ -1,0 +1,253 @@
+//! The sections of the status page, except for the table of members.
+
+use std::fmt::{self, Display, Formatter};
+use std::time::Duration;
+
+use super::html::{Day, EscapedText, HumanDuration, Number};
+use super::{Document, Icon};
+use crate::telemetry::cluster_health::{self, Alarm, ClusterHealth, Report};
+use crate::telemetry::mail_outcome_counts::{KINDS, RecentMailOutcomes};
+
+pub(super) struct CurrentEpochSection<'a>(pub(super) Option<&'a Report>);
+
+impl Display for CurrentEpochSection<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let Some(report) = self.0 else { return Ok(()) };
+        let short = report.cluster.get(..12).unwrap_or(&report.cluster);
+        write!(
+            f,
+            ", epoch {}, cluster <code title=\"{}\">{}…</code>",
+            report.epoch,
+            EscapedText(&report.cluster),
+            EscapedText(short)
+        )
+    }
+}
+
+/// The state in a word, why, and the figures that matter first.
+pub(super) struct Summary<'a>(pub(super) &'a Document<'a>);
+
+impl Display for Summary<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let page = self.0;
+        let (state, look) = page.state();
+        // The one thing that is worth being read out when it changes.
+        writeln!(
+            f,
+            "<section class=\"summary\" aria-labelledby=\"state\"><div role=\"status\"><h2 id=\"state\" class=\"{}\">{}\
+             <span>{state}</span></h2>\n<p>{}</p></div>",
+            look.class(),
+            Icon(look),
+            EscapedText(&reason(page))
+        )?;
+        let Some(report) = page.report else { return f.write_str("</section>\n") };
+        write!(f, "{}", Seats(report))?;
+        let quorum = &report.quorum;
+        f.write_str("<dl class=\"figures\">")?;
+        figure(
+            f,
+            "Quorum",
+            &format!("{} of {}", quorum.quorum, quorum.members),
+            "signatures needed to decide a mail",
+        )?;
+        figure(f, "Margin", &quorum.margin.max(0).to_string(), &quorum.margin_in_words())?;
+        figure(f, "Leader", report.leader.as_deref().unwrap_or("none"), "orders the requests")?;
+        let waiting = report.nodes.iter().filter_map(|node| node.uncertified).max().unwrap_or(0);
+        figure(f, "Undecided", &Number(waiting).to_string(), "mails waiting for signatures")?;
+        let oldest = report.oldest_uncertified_seconds.map(|seconds| {
+            let seconds = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
+            HumanDuration(seconds).to_string()
+        });
+        let (oldest, note) = match &oldest {
+            Some(oldest) => (oldest.as_str(), "longest wait for signatures"),
+            None => ("none", "nothing is waiting"),
+        };
+        figure(f, "Oldest open", oldest, note)?;
+        f.write_str("</dl></section>\n")
+    }
+}
+
+fn figure(f: &mut Formatter<'_>, name: &str, value: &str, note: &str) -> fmt::Result {
+    let (value, note) = (EscapedText(value), EscapedText(note));
+    write!(f, "<div><dt>{name}</dt><dd><b>{value}</b> <span>{note}</span></dd></div>")
+}
+
+/// The state in a sentence.
+fn reason(page: &Document<'_>) -> String {
+    let Some(report) = page.report else {
+        let because = page.not_ready.unwrap_or("the server is about to join its cluster");
+        return format!("This server is not ready: {because}.");
+    };
+    match (report.state, report.leader.is_some(), report.alarms.len()) {
+        (ClusterHealth::Fine, ..) => "Every member is ready, and there are no alarms.".into(),
+        (ClusterHealth::Degraded, ..) if report.is_acknowledged() => {
+            "The cluster is deciding mail outcomes, and all alarms are acknowledged.".into()
+        }
+        (ClusterHealth::Degraded, _, 1) => {
+            "The cluster is deciding mail outcomes, but one alarm needs attention.".into()
+        }
+        (ClusterHealth::Degraded, _, alarms) => {
+            format!("The cluster is deciding mail outcomes, but {alarms} alarms need attention.")
+        }
+        (ClusterHealth::NoQuorum, ..) if report.quorum.margin < 0 => format!(
+            "No verdict can be reached now: {} of {} members can sign, but {} are required.",
+            report.quorum.usable, report.quorum.members, report.quorum.quorum
+        ),
+        (ClusterHealth::NoQuorum, false, _) => "No verdict can be reached now: no leader is known.".into(),
+        (ClusterHealth::NoQuorum, ..) => "No verdict can be reached now.".into(),
+        (ClusterHealth::Unreached, ..) => "No member answers this server.".into(),
+    }
+}
+
+/// One seat for each member: who can sign, who only follows, who is gone. The sentence below says the same.
+struct Seats<'a>(&'a Report);
+
+impl Display for Seats<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str("<ul class=\"seats\" aria-hidden=\"true\">")?;
+        for node in &self.0.nodes {
+            let class = match (node.reached, node.can_sign()) {
+                (true, true) => "signs",
+                (true, false) => "follows",
+                (false, _) => "gone",
+            };
+            write!(f, "<li class=\"{class}\">{}</li>", EscapedText(&node.name))?;
+        }
+        let cluster_health::QuorumStatus { members, usable, quorum, .. } = self.0.quorum;
+        write!(f, "</ul><p class=\"note\">{usable} of {members} can sign; a verdict requires {quorum}.</p>")?;
+        if self.0.quorum.faults == 0 {
+            f.write_str("<p class=\"note\">Crash-tolerant only: no compromised server is tolerated.</p>")?;
+        }
+        Ok(())
+    }
+}
+
+pub(super) struct Alarms<'a>(pub(super) &'a [Alarm]);
+
+/// More are not listed: a page that nobody can read helps nobody.
+const ALARMS: usize = 32;
+
+impl Display for Alarms<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        f.write_str(
+            "<section class=\"alarms\" aria-labelledby=\"alarms\"><h2 id=\"alarms\">Alarms</h2>\n<ul>",
+        )?;
+        for alarm in self.0.iter().take(ALARMS) {
+            write!(f, "<li>{}", EscapedText(&alarm.text))?;
+            if let Some(until) = &alarm.acknowledged_until {
+                write!(f, "<small>acknowledged until {}</small>", Day(until))?;
+            }
+            f.write_str("</li>\n")?;
+        }
+        if let more @ 1.. = self.0.len().saturating_sub(ALARMS) {
+            writeln!(f, "<li>and {more} more: see <code>fairpostctl status</code></li>")?;
+        }
+        f.write_str("</ul></section>\n")
+    }
+}
+
+pub(super) struct MailOutcomesSection<'a>(pub(super) &'a Document<'a>);
+
+impl Display for MailOutcomesSection<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (Some(recent), Some(size)) = (self.0.recent, self.0.log_size) else { return Ok(()) };
+        f.write_str(
+            "<section aria-labelledby=\"verdicts\"><h2 id=\"verdicts\">Verdicts</h2>\n<table class=\"small\">\
+             <caption>As recorded in this server&#39;s evidence log</caption>\n<thead><tr><th scope=\"col\">Kind</th>\
+             <th scope=\"col\" class=\"number\">Last hour</th><th scope=\"col\" class=\"number\">Since \
+             start</th></tr></thead>\n\
+             <tbody>",
+        )?;
+        for (place, (_, name)) in KINDS.iter().enumerate() {
+            let [hour, since_start] = [&recent.hour, &recent.since_start]
+                .map(|counts| counts.get(place).copied().unwrap_or_default());
+            writeln!(
+                f,
+                "<tr><th scope=\"row\">{name}</th><td class=\"number\">{}</td><td class=\"number\">{}</td></tr>",
+                Number(hour),
+                Number(since_start)
+            )?;
+        }
+        writeln!(
+            f,
+            "</tbody></table>\n{}<p class=\"note\">{} in the evidence log in total.</p></section>",
+            Curve(recent),
+            Number(size)
+        )
+    }
+}
+
+/// The last hour, a bar for each minute.
+struct Curve<'a>(&'a RecentMailOutcomes);
+
+impl Display for Curve<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let most = self.0.minutes.iter().copied().max().unwrap_or(0);
+        if most == 0 {
+            return Ok(());
+        }
+        let all: u64 = self.0.hour.iter().sum();
+        write!(
+            f,
+            "<svg class=\"curve\" viewBox=\"0 0 240 40\" preserveAspectRatio=\"none\" role=\"img\" aria-label=\"{} verdicts in the \
+             last hour, at most {} in a minute\"><path class=\"axis\" d=\"M0 39.5H240\"/><path d=\"",
+            Number(all),
+            Number(most)
+        )?;
+        for (place, count) in self.0.minutes.iter().enumerate().filter(|(_, count)| **count > 0) {
+            // A single verdict in a busy hour is seen, too.
+            let height = (*count as f64 / most as f64 * 38.0).max(1.5);
+            write!(f, "M{} 39v-{height:.1}h3v{height:.1}z", place * 4)?;
+        }
+        f.write_str("\"/></svg>\n")
+    }
+}
+
+/// What this node looks at in itself.
+pub(super) struct Node<'a>(pub(super) &'a Document<'a>);
+
+impl Display for Node<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let page = self.0;
+        let ready = if page.not_ready.is_none() { "ready" } else { "not ready" };
+        write!(
+            f,
+            "<section aria-labelledby=\"node\"><h2 id=\"node\">This server</h2>\n<p>{} is {ready}. It has been \
+             running for {}.</p>\n\
+             <ul class=\"checks\">",
+            EscapedText(page.node),
+            HumanDuration(page.uptime)
+        )?;
+        for check in page.checks {
+            let (class, word) = if check.ready { ("good", "ok") } else { ("warning", "not ok") };
+            write!(f, "<li><b>{}</b> <span class=\"{class}\">{word}</span>", check.name)?;
+            if let Some(because) = &check.because {
+                write!(f, "<small>{}</small>", EscapedText(because))?;
+            }
+            f.write_str("</li>\n")?;
+        }
+        f.write_str("</ul></section>\n")
+    }
+}
+
+/// When the page was made, and where else to look.
+pub(super) struct Footer<'a>(pub(super) &'a Document<'a>);
+
+impl Display for Footer<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let made = self.0.made.to_string();
+        let shown = made.get(..19).unwrap_or(&made).replace('T', " ");
+        writeln!(
+            f,
+            "<footer><p>Generated at <time id=\"made\" datetime=\"{made}\">{shown} UTC</time> by fairpostd {}. This \
+             page is read-only, and \
+             polls the members only while it is open.</p>\n<nav aria-label=\"For programs\"><a \
+             href=\"/v1/status\">JSON</a> \
+             <a href=\"/metrics\">metrics</a> <a href=\"/readyz?verbose\">readiness</a></nav></footer>",
+            env!("CARGO_PKG_VERSION")
+        )
+    }
+}

@@ -1,0 +1,206 @@
+//! Tests of the page rendered for a given report.
+
+use super::*;
+use crate::telemetry::cluster_health::{Alarm, KeyShareStatus, MemberStatus, QuorumStatus};
+
+fn member(number: usize) -> MemberStatus {
+    MemberStatus {
+        name: format!("n{number}"),
+        reached: true,
+        ready: true,
+        version: Some("0.1.0".into()),
+        role: Some(if number == 2 { "leader" } else { "follower" }.into()),
+        term: Some(3),
+        last_log_index: Some(1_234_567),
+        lag: Some(0),
+        uncertified: Some(0),
+        share: Some(KeyShareStatus::Working),
+        clock_offset_seconds: Some(0.004),
+        certificate_not_after: Some("2036-11-25T09:00:00Z".into()),
+        blames: Some(vec![]),
+        ..MemberStatus::default()
+    }
+}
+
+fn alarm(text: &str) -> Alarm {
+    let (member, text, page) = (Some("n4".into()), text.to_owned(), "docs/page.md");
+    Alarm { alarm: Some("no-answer"), member, text, page, acknowledged_until: None }
+}
+
+fn report(state: ClusterHealth, usable: usize, alarms: Vec<String>) -> Report {
+    let (members, faults, quorum, majority) = (4, 1, 3, 3);
+    let margin = usable as i64 - 3;
+    Report {
+        version: 1,
+        cluster: "c0ffee".repeat(8),
+        name: Some("post".into()),
+        epoch: 0,
+        next_epoch_from: None,
+        change: None,
+        history: vec![],
+        earlier_epochs: vec![],
+        state,
+        quorum: QuorumStatus { members, faults, quorum, majority, usable, running: usable, margin },
+        leader: Some("n2".into()),
+        oldest_uncertified_seconds: None,
+        alarm_details: alarms.iter().map(|text| alarm(text)).collect(),
+        acknowledged: vec![],
+        alarms,
+        nodes: (1..=4).map(member).collect(),
+    }
+}
+
+fn page(report: Option<&Report>, stage: &'static str, not_ready: Option<&str>) -> String {
+    let recent = RecentMailOutcomes { hour: [3, 1, 0, 0], since_start: [4, 1, 0, 0], minutes: vec![0; 60] };
+    Document {
+        node: "n1",
+        stage,
+        not_ready,
+        checks: &[Check::new("raft", None), Check::new("leader", not_ready.map(str::to_owned))],
+        report,
+        recent: report.map(|_| &recent),
+        log_size: report.map(|_| 1234),
+        uptime: Duration::from_secs(90),
+        made: Timestamp::from_millis(1_800_000_000_123).unwrap(),
+    }
+    .to_string()
+}
+
+/// What a reader sees: the page without its head and its tags.
+fn text(page: &str) -> String {
+    let body = page.split_once("<body>").unwrap().1.split_once("<script>").unwrap().0;
+    let mut text = String::new();
+    let mut within = false;
+    for char in body.chars() {
+        match char {
+            '<' => (within, _) = (true, text.push(' ')),
+            '>' => within = false,
+            other if !within => text.push(other),
+            _ => {}
+        }
+    }
+    // Not at the thin spaces within numbers.
+    text.split_ascii_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_cluster_that_is_fine_is_calm() {
+    let page = page(Some(&report(ClusterHealth::Fine, 4, vec![])), "running", None);
+    let text = text(&page);
+    for words in [
+        "post as n1 sees it, epoch 0",
+        "Fine Every member is ready, and there are no alarms.",
+        "4 of 4 can sign; a verdict requires 3.",
+        "Margin 1 1 more may fail",
+        "n2 leader",
+        "n1 this server",
+        "1\u{202f}234\u{202f}567",
+        "reference",
+        "+0.004 s",
+        "until 2036-11-25",
+        "released 3 4",
+        "1\u{202f}234 in the evidence log in total.",
+        "2027-01-15 08:00:00 UTC",
+    ] {
+        assert!(text.contains(words), "{words:?} is not in {text}");
+    }
+    assert_eq!(page.matches("<li class=\"signs\">").count(), 4);
+    assert!(!text.contains("Alarms"), "{text}");
+    assert!(page.len() < 32 * 1024, "{} bytes", page.len());
+}
+
+#[test]
+fn what_is_wrong_is_said_in_words() {
+    let mut degraded = report(ClusterHealth::Degraded, 3, vec!["n4 does not answer: refused".into()]);
+    degraded.nodes[3] =
+        MemberStatus { name: "n4".into(), error: Some("refused".into()), ..MemberStatus::default() };
+    degraded.nodes[0].blames = Some(vec!["n3".into()]);
+    let shown = text(&page(Some(&degraded), "running", None));
+    for words in [
+        "Degraded The cluster is deciding mail outcomes, but one alarm needs attention.",
+        "Alarms n4 does not answer: refused",
+        "n4 no answer refused – unknown",
+        "blamed by n1",
+        "Margin 0 no more may fail",
+    ] {
+        assert!(shown.contains(words), "{words:?} is not in {shown}");
+    }
+    degraded.alarm_details[0].acknowledged_until = Some("2027-01-22T09:00:00Z".into());
+    let shown = text(&page(Some(&degraded), "running", None));
+    for words in ["all alarms are acknowledged.", "refused acknowledged until 2027-01-22"] {
+        assert!(shown.contains(words), "{words:?} is not in {shown}");
+    }
+    let lost = report(ClusterHealth::NoQuorum, 2, vec![]);
+    let shown = text(&page(Some(&lost), "running", Some("no leader is known")));
+    assert!(shown.contains("2 of 4 members can sign, but 3 are required."), "{shown}");
+    assert!(shown.contains("Margin 0 1 missing"), "{shown}");
+    assert!(
+        shown.contains("n1 is not ready.") && shown.contains("leader not ok no leader is known"),
+        "{shown}"
+    );
+}
+
+#[test]
+fn a_node_without_a_cluster_says_what_it_waits_for() {
+    let shown = text(&page(None, "ceremony", Some("it waits for the key ceremony")));
+    assert!(
+        shown.contains("Waiting for its key This server is not ready: it waits for the key ceremony."),
+        "{shown}"
+    );
+    assert!(text(&page(None, "starting", Some("it opens its databases"))).contains("Starting"));
+}
+
+#[test]
+fn what_a_hostile_member_says_stays_text() {
+    const HOSTILE: &str = "\"'><script>alert(1)</script><img src=x onerror=alert(1)>&amp;</style>";
+    let mut hostile = report(ClusterHealth::Degraded, 3, vec![format!("n3: {HOSTILE}"); 1000]);
+    (hostile.name, hostile.cluster, hostile.leader) =
+        (Some(HOSTILE.into()), HOSTILE.into(), Some(HOSTILE.into()));
+    hostile.nodes[2] = MemberStatus {
+        name: HOSTILE.into(),
+        reached: true,
+        not_ready_because: Some(HOSTILE.into()),
+        version: Some(HOSTILE.into()),
+        role: Some(HOSTILE.into()),
+        certificate_not_after: Some(HOSTILE.into()),
+        blames: Some(vec![HOSTILE.into()]),
+        lag: Some(u64::MAX),
+        clock_offset_seconds: Some(f64::MAX),
+        ..MemberStatus::default()
+    };
+    hostile.nodes[3].error = Some(HOSTILE.into());
+    hostile.oldest_uncertified_seconds = Some(f64::INFINITY);
+    let page = page(Some(&hostile), "running", Some(HOSTILE));
+    let rest = page.replace(STYLE, "").replace(SCRIPT, "");
+    assert_eq!(rest.matches("<script>").count(), 1, "{rest}");
+    assert!(
+        !rest.contains("<img") && !rest.contains("<style>\"") && rest.matches("</style>").count() == 1,
+        "{rest}"
+    );
+    assert!(!rest.contains("\"'>"), "no attribute ends early: {rest}");
+    assert!(page.len() < 48 * 1024, "{} bytes", page.len());
+}
+
+#[test]
+fn the_policy_has_the_digests_of_what_the_page_has() {
+    let page = page(None, "starting", None);
+    for (tag, text) in [("style", STYLE), ("script", SCRIPT)] {
+        let inline = page.split_once(&format!("<{tag}>")).unwrap().1;
+        let inline = inline.split_once(&format!("</{tag}>")).unwrap().0;
+        assert_eq!(inline, text);
+        let digest = STANDARD.encode(Sha256::digest(inline));
+        assert!(
+            Document::policy().contains(&format!("{tag}-src 'sha256-{digest}'")),
+            "{}",
+            Document::policy()
+        );
+    }
+}
+
+#[test]
+fn twenty_members_fit_into_fifty_kilobytes() {
+    let mut large = report(ClusterHealth::Fine, 4, vec![]);
+    large.nodes = (1..=20).map(member).collect();
+    let page = page(Some(&large), "running", None);
+    assert!(page.len() < 50_000, "{} bytes", page.len());
+}
