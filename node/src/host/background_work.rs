@@ -64,6 +64,12 @@ const MAX_REST: u32 = 24;
 /// No rest is longer, however long a step has waited for somebody.
 const LONGEST_REST: Duration = Duration::from_secs(10);
 
+#[cfg(test)]
+thread_local! {
+    /// How often this thread's background work has offered to rest.
+    pub(crate) static REST_CALLS: Cell<usize> = const { Cell::new(0) };
+}
+
 /// Paces background work that loads other members or the disk too, which a thread's priority can't.
 pub(crate) struct BackgroundThrottle {
     verdicts: Box<dyn Fn() -> u64 + Send + Sync>,
@@ -85,6 +91,8 @@ impl BackgroundThrottle {
 
     /// Ends a step, and begins the next one after a rest. An idle cluster needs none.
     pub(crate) async fn rest(&mut self) {
+        #[cfg(test)]
+        REST_CALLS.set(REST_CALLS.get() + 1);
         let verdicts = (self.verdicts)();
         let rest = rest(self.step.0.elapsed(), verdicts.saturating_sub(self.step.1)).min(self.longest);
         if !rest.is_zero() {

@@ -65,7 +65,7 @@ impl Service {
         loop {
             let mut dropped = tokio::select! {
                 () = halted(&mut stop) => return,
-                dropped = Box::pin(self.drop_due()) => dropped,
+                dropped = Box::pin(self.drop_due(STEP)) => dropped,
             };
             if dropped.is_ok() && next <= Instant::now() {
                 next = Instant::now() + UNDECIDED.min(self.pause());
@@ -109,11 +109,11 @@ impl Service {
         Ok(true)
     }
 
-    /// Drops all that is due now, one step after the other: what waits for the ledger comes in between.
-    pub(crate) async fn drop_due(&self) -> Result<(), Error> {
+    /// Drops all that is due now, about `most` exchanges at a time, so that requests can use the ledger in between.
+    pub(crate) async fn drop_due(&self, most: usize) -> Result<(), Error> {
         let (mut dropped, mut pace) = (0_usize, self.ledger.pace());
         let ended = loop {
-            match self.ledger.drop_due(self.retention, STEP).await {
+            match self.ledger.drop_due(self.retention, most).await {
                 Ok(step) => {
                     dropped = dropped.saturating_add(step.dropped);
                     counter!("fairpost_evidence_dropped_total").increment(step.dropped as u64);
@@ -132,7 +132,7 @@ impl Service {
         let (mut next, end) = (self.witness.kept_from()?, self.ledger.kept_from()?);
         while next < end {
             let mut exchanges = Vec::new();
-            while next < end && exchanges.len() < STEP {
+            while next < end && exchanges.len() < most {
                 let block = self.ledger.block_once(next)?;
                 exchanges.extend(block.iter().flat_map(|block| &block.leaves).map(|leaf| leaf.exchange));
                 next = next.saturating_add(1);

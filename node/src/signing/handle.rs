@@ -51,7 +51,7 @@ pub struct MailSigningDetails {
 }
 
 #[derive(Clone)]
-pub struct Handle(Arc<SharedState>);
+pub struct Handle(pub(super) Arc<SharedState>);
 
 impl Handle {
     pub(super) const fn new(shared: Arc<SharedState>) -> Self {

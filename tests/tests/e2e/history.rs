@@ -25,6 +25,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::task::JoinHandle;
 use tonic::transport::{Channel, Server};
 use tonic::{Code, Request, Response, Status};
+use tonic_types::StatusExt as _;
 
 use crate::epochs::approved;
 use crate::loss::ctl;
@@ -178,12 +179,15 @@ impl History for ByzantineSource {
     ) -> Result<Response<Self::ExportLogStream>, Status> {
         let after = asked.get_ref().after_sequence;
         // The honest member limits concurrent exports. Passing its rejection on would send the caller elsewhere.
-        let export = async || {
-            let answer = self.honest.clone().export_log(*asked.get_ref()).await;
-            let is_busy = answer.as_ref().is_err_and(|status| status.code() == Code::ResourceExhausted);
-            (!is_busy).then_some(answer)
+        let log = loop {
+            match self.honest.clone().export_log(*asked.get_ref()).await {
+                Err(status) if status.code() == Code::ResourceExhausted => {
+                    let advice = status.get_details_retry_info().and_then(|info| info.retry_delay);
+                    tokio::time::sleep(advice.ok_or(status)?).await;
+                }
+                answer => break answer?.into_inner(),
+            }
         };
-        let log = eventually("a free export slot", export).await.unwrap()?.into_inner();
         if let Fault::Stalls(requests) = &self.fault {
             let _ = requests.send(after);
             let stalled =

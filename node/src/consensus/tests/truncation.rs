@@ -23,6 +23,7 @@ use crate::consensus::equivocation;
 use crate::consensus::log_store::LogStore;
 use crate::consensus::state_machine_trait::{CommittedEntry, ReplicatedStateMachine as _, Snapshot};
 use crate::consensus::types::{Entry, LogId, Proposal, Vote};
+use crate::host::background_work::REST_CALLS;
 use crate::keys::MissingKeyShare;
 use crate::ledger::{LedgerState, MailOutcomeLookup as _, voting_round};
 use crate::members::NoOpMembers;
@@ -645,7 +646,7 @@ async fn what_the_ledger_drops_the_witness_store_drops_too() {
     assert_eq!(node.witness.left_openings().unwrap().len(), 2);
 
     // All that was decided a second before the last entry, or earlier.
-    node.retention(Span::from_seconds(1)).drop_due().await.unwrap();
+    node.retention(Span::from_seconds(1)).drop_due(256).await.unwrap();
     assert_eq!([&twice, &refused, &last].map(of), [0, 0, 1]);
     assert_eq!(node.witness.left_openings().unwrap().len(), 0);
     assert_eq!(
@@ -664,7 +665,7 @@ async fn erasures_are_rare_and_only_after_a_drop() {
     let retention = || node.retention(Span::from_seconds(300));
     let drop_until = async |seconds: u64| {
         node.ledger.advance_retention_time(after(300 + seconds));
-        retention().drop_due().await.unwrap();
+        retention().drop_due(256).await.unwrap();
     };
     let erases = async |seconds| retention().erase_due(after(seconds)).await.unwrap();
     assert!(!erases(0).await);
@@ -672,6 +673,18 @@ async fn erasures_are_rare_and_only_after_a_drop() {
     assert!(erases(0).await && !erases(50).await);
     drop_until(15).await;
     assert!(!erases(9).await && erases(10).await);
+}
+
+#[tokio::test]
+async fn retention_yields_to_requests_between_steps() {
+    let node = Node::with(ENTRIES).await;
+    let retention = node.retention(Span::from_seconds(300));
+    node.ledger.advance_retention_time(after(10_000));
+    retention.drop_due(1).await.unwrap();
+    let rests = REST_CALLS.take();
+    assert!(rests >= 2 * (ENTRIES as usize - 1), "{rests} rests in the ledger and the witness store");
+    assert!(retention.erase_due(after(10_000)).await.unwrap());
+    assert!(REST_CALLS.get() >= 3, "a rest after each compacted column");
 }
 
 #[tokio::test]
@@ -718,7 +731,7 @@ async fn what_never_got_a_verdict_is_dropped_however_much_there_is() {
 
     // What comes once the ledger has dropped its own stays no longer.
     let service = node.retention(Span::from_millis(0));
-    service.drop_due().await.unwrap();
+    service.drop_due(256).await.unwrap();
     node.see_receipt(7, after(12)).await;
     service.drop_undecided(5).await.unwrap();
     assert!(!is_kept(&7));

@@ -72,7 +72,7 @@ async fn after_the_retention_a_lack_of_shares_takes_no_token_away() {
     cluster.certified(&[0, 1, 2, 3], &exchange).await;
     for Member { ledger, store, .. } in &cluster.members {
         let service = evidence_retention::Service::new(ledger.clone(), store.clone(), Span::from_millis(0));
-        service.drop_due().await.unwrap();
+        service.drop_due(256).await.unwrap();
         assert!(ledger.exchange(&exchange).unwrap().unwrap().dropped.is_some());
     }
     cluster.set(Fault::Lost, &[2, 3]);

@@ -218,6 +218,18 @@ async fn concurrent_requests_share_one_collection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_share_is_computed_only_once() {
+    let cluster = Cluster::start().await;
+    let exchange = cluster.order(1, Verdict::Released).await;
+    cluster.certified(&[0, 1], &exchange).await;
+    let share = |member: usize| cluster.members[member].witness.share_for(&exchange).unwrap().1;
+    let (own, marker) = (share(0), share(1));
+    // Signing is deterministic, so only a planted value tells a cached share from a new one.
+    let cached = cluster.members[0].witness.0.signed.lock().insert((exchange, Verdict::Released), marker);
+    assert_eq!((cached, share(0)), (Some(own), marker));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_member_gives_no_share() {
     let cluster = Cluster::start().await;
     let exchange = cluster.order(1, Verdict::Released).await;

@@ -4,6 +4,7 @@ use fairpost_proto::ids::Verdict;
 
 use super::cluster::{Cluster, Fault, Member};
 use super::*;
+use crate::host::background_work::REST_CALLS;
 use crate::ledger::MailOutcomeLookup as _;
 use crate::messages::ReplicatedVerdictSignature;
 
@@ -87,6 +88,14 @@ async fn a_token_that_nobody_made_is_made() {
     let exchange = cluster.order(1, Verdict::Released).await;
     cluster.copy_tokens();
     cluster.can_prove(&[0, 1, 2, 3], &exchange).await;
+}
+
+#[tokio::test]
+async fn making_missing_tokens_yields_to_requests() {
+    let cluster = Cluster::start().await;
+    cluster.order(1, Verdict::Released).await;
+    cluster.copy_tokens();
+    until("a rest after the repair step", || REST_CALLS.get() > 0).await;
 }
 
 #[tokio::test]

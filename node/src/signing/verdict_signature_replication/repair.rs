@@ -262,7 +262,10 @@ impl RepairScan {
         if first > self.written {
             self.inner.ledger.put_proved_from(self.database, first).await?;
             if self.written == 1 {
-                info!(entries = first - 1, "no proofs are missing in the log entries scanned so far");
+                info!(
+                    entries = first - 1,
+                    "background check: every mail decided so far in the log has its proof (votes and signature) here"
+                );
             }
             self.written = first;
         }
