@@ -354,16 +354,16 @@ Postfix, gateway, a cluster of four and the clients share {len(os.sched_getaffin
 | --- | --: | --: | --: | --: |
 {chr(10).join(rows)}
 
-A certified mail passes through Postfix's queue twice, before and after it is sealed, and the notice to its sender once more. Postfix itself uses {work:.1f} times as much CPU time for it as for an ordinary mail. So where Postfix keeps all cores busy, {1 / work:.2f} of its own rate is the most that any gateway could reach.
+A certified mail passes through Postfix's queue twice, before and after encryption, and the notification to its sender passes once. Postfix itself uses {work:.1f} times as much CPU time for it as for an ordinary mail. So where Postfix keeps all cores busy, {1 / work:.2f} of its own rate is the most that any gateway could reach.
 
-Those mails have a proof of posting, which the sender gets as a sealed PDF (key in a file, no time stamp). The same run without both:
+In the table above, each sender gets a proof of posting as a signed (sealed) PDF, with the signing key in a file and no time-stamp service. The next table repeats the run without proofs of posting and PDF signatures:
 
 | mails a minute | without posting and sealing | with them | ratio |
 | --- | --: | --: | --: |
 {cost("until recipients have them", lambda turn: turn.delivered)}
 {cost("until senders are notified", lambda turn: turn.told)}
 
-They raise the CPU time for a mail {cpu("fairpost-gateway")} in the gateway, and {cpu("fairpostd")} in the cluster.
+Proofs of posting and PDF signatures raise the CPU time per mail {cpu("fairpost-gateway")} in the gateway, and {cpu("fairpostd")} in the cluster.
 
 From "accept" to the readable page {answers.people} people at once wait {answers.part(50):.0f} ms (median) and {answers.part(95):.0f} ms (p95). Gateway and cluster use {answers.used:.0f} ms of CPU time for each of them.
 

@@ -176,21 +176,21 @@ def page(results: Results) -> str:
     stored = (large["disk_bytes"] - small["disk_bytes"]) / (large["exchanges"] - small["exchanges"])
     return f"""# Performance
 
-`make bench` measures everything on this page in about 80 minutes and generates the page, so don't edit it. `tools/bench --help` lists the sizes. Version {results["version"]}, `release` profile, compared with etcd {results["etcd_version"]}, on one machine with {machine["cores"]} cores ({machine["processor"]}) and {machine["file_system"]}. Four servers, four members of etcd and the clients share the machine, so the ratios are more meaningful than the absolute numbers.
+`make bench` measures everything on this page in about 80 minutes and generates the page, so don't edit it. `tools/bench --help` lists the options that set the size of each benchmark. Version {results["version"]}, `release` profile, compared with etcd {results["etcd_version"]}, on one machine with {machine["cores"]} cores ({machine["processor"]}) and {machine["file_system"]}. Four servers, four members of etcd and the clients share the machine, so the ratios are more meaningful than the absolute numbers.
 
 ![Rate and latency by the number of clients](performance.svg)
 
 ## Exchanges
 
 {rates(results)}
-In an exchange the recipient submits a receipt and gets the token that opens the mail (p50, p99). Then the sender fetches the proof. The **bound** is the rate that unavoidable cryptography alone would allow on all cores, each operation measured in the same run. With {many["clients"]} clients it takes {ms(many["bound"]["seconds_per_exchange"])} ms of all servers together, most of it for these: {costs(many)}. If the last column is not near 0, another program was running, and the measurement should be repeated.
+An exchange is one delivery: the recipient submits a signed receipt and gets the token that decrypts the mail, and the sender then fetches the proof. The columns p50 and p99 show how long the recipient waits. The **bound** is the throughput that all cores would reach if they did nothing but the required cryptography, whose cost is measured in the same run. With {many["clients"]} clients, the cryptography for one mail takes {ms(many["bound"]["seconds_per_exchange"])} ms of CPU time, summed over all servers. These operations take the most, in ms: {costs(many)}. If other programs used more than a small fraction of a core, repeat the benchmark.
 
-With one client the median latency is {one["unavoidable"]["latency_ratio"]:.1f} times the {ms(one["unavoidable"]["seconds"])} ms that are unavoidable for disk syncs and cryptography. With {many["clients"]} clients the servers measured:
+With one client the median latency is {one["unavoidable"]["latency_ratio"]:.1f} times the {ms(one["unavoidable"]["seconds"])} ms that are unavoidable for disk syncs and cryptography. With {many["clients"]} clients, the servers reported these latencies:
 
 {stages(many)}
 ## Comparison with etcd
 
-etcd shows what it costs to replicate and sync with a trusted leader and without signatures. It has the same disk, clients and number of members, and no TLS. A put is a new key with 1 KiB, about the size of a receipt with the sender's signed statement (NRO). An exchange syncs three times on each server, a put once.
+etcd is the baseline for replication with a trusted leader and without signatures. It runs without TLS, on the same disk and with the same number of clients and members as Fairpost. Each etcd put writes a new key with 1 KiB, about the size of the signed messages for one mail. Delivering a mail takes three disk syncs on each server, whereas an etcd put takes one.
 
 {beside_etcd(results)}
 ## Growth of the database
@@ -198,5 +198,5 @@ etcd shows what it costs to replicate and sync with a trusted leader and without
 Two clusters run side by side, one with {small["exchanges"]:,} exchanges stored and one with {large["exchanges"]:,}. The same load alternates between them, in {len(small["rounds"])} rounds.
 
 {growth(results)}
-An exchange takes **{stored:.0f} bytes** on the disk of each server, with its evidence and token.
+A mail's delivery record takes **{stored:.0f} bytes** on each server's disk, including all signatures.
 """

@@ -58,17 +58,17 @@ def section(sweeps: dict[str, Report], recipes: list[Report]) -> str:
     ]
     return f"""## Overload
 
-All four servers share one core, and the load comes from another. *Starved* adds 16 busy loops, which leave the servers
-a fifth of their core. *Slow disk* adds 100 ms to each sync of the leader. Each measurement uses a new
+All four servers share one core, and the load comes from another. The scenario *starved* adds 16 busy loops, which leave the servers
+a fifth of their core. The scenario *slow disk* adds 100 ms to each sync of the leader. Each measurement uses a new
 cluster and lasts {SECONDS} s. On the starved host it lasts {SECONDS * STARVED_FACTOR} s, and is made
 {STARVED_ROUNDS} times; the run with the median rate is shown. The peak is the highest rate at any load.
 
 ![Goodput and p99 by offered load](overload.svg)
 
-The plot shows an open loop (`fairpostctl bench --rate`), which retries nothing. Clients in a closed loop honour the retry delay and retry. The table gives no p99 latency for them, because many are still waiting when the measurement ends. etcd queues the requests that it can't serve.
+The plot shows an open loop (`fairpostctl bench --rate`), in which requests are sent at a fixed rate and never retried. In a closed loop, each client retries after the delay that the server asks for. The table gives no p99 latency for clients that retry, because many are still waiting when the measurement ends. etcd queues the requests that it can't serve.
 
 {table(["host", "load", "answered/s", "of the peak", "p99 (s)"], rows)}
-In all of Fairpost's runs together there were {elections:.0f} elections and {eras:.0f} eras.
+In all of Fairpost's runs together there were {elections:.0f} elections and {eras:.0f} Raft log resets (eras).
 
 In the next table, clients load a starved or frozen host for {recipes[0]["seconds"]} s. On the *frozen* host, each server process runs for 0.1 s, and is then suspended for 0.25 to 0.75 s, repeatedly. When the load has ended, one mail is opened while the host is still starved or frozen.
 

@@ -44,9 +44,7 @@ pub enum ReadError {
     )]
     Password,
     /// The PDF is damaged or truncated.
-    #[error(
-        "the PDF is damaged, or its end is missing: get the certificate again, and give the file unmodified"
-    )]
+    #[error("the PDF is damaged, or its end is missing: get the PDF again, and give the file unmodified")]
     Damaged,
     /// The PDF contains no proof.
     #[error(

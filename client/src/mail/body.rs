@@ -5,7 +5,7 @@
 
 use std::io::{self, Read};
 
-use super::lines::{Lines, PartEnd};
+use super::lines::{Lines, MimePartTerminator};
 
 /// How much is decoded at a time, at least.
 const CHUNK: usize = 8192;
@@ -29,7 +29,7 @@ pub(super) struct Body<'l, 'i> {
     is_run: bool,
     decoded: Vec<u8>,
     given: usize,
-    stop: Option<PartEnd>,
+    stop: Option<MimePartTerminator>,
 }
 
 impl<'l, 'i> Body<'l, 'i> {
@@ -48,7 +48,7 @@ impl<'l, 'i> Body<'l, 'i> {
     }
 
     /// Passes over the rest, undecoded, and tells what ended the part.
-    pub(super) fn finish(self) -> io::Result<PartEnd> {
+    pub(super) fn finish(self) -> io::Result<MimePartTerminator> {
         match self.stop {
             Some(stop) => Ok(stop),
             None => self.lines.skip(),
@@ -64,7 +64,7 @@ impl<'l, 'i> Body<'l, 'i> {
                 let (text, end) = self.lines.piece();
                 let text = if self.is_run && self.lines.starts() { unquoted(text) } else { text };
                 self.decoder.push(text, end, &mut self.decoded);
-                self.stop = (self.is_run && self.decoder.has_ended()).then_some(PartEnd::End);
+                self.stop = (self.is_run && self.decoder.has_ended()).then_some(MimePartTerminator::End);
             }
             if let Some(stop) = self.stop {
                 self.decoder.finish(stop, &mut self.decoded);
@@ -110,9 +110,9 @@ impl Decoder {
         matches!(self, Self::Base64(Base64 { ended: true, .. }))
     }
 
-    fn finish(&mut self, stop: PartEnd, out: &mut Vec<u8>) {
+    fn finish(&mut self, stop: MimePartTerminator, out: &mut Vec<u8>) {
         match self {
-            Self::Identity { end } if stop == PartEnd::End => out.append(end),
+            Self::Identity { end } if stop == MimePartTerminator::End => out.append(end),
             Self::Identity { .. } => {}
             Self::Base64(base64) => base64.finish(out),
             Self::Quoted(quoted) => quoted.finish(out),

@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::body::{Encoding, begins_run, decode_escapes};
-use super::lines::{Lines, MAX_BOUNDARY, PartEnd};
+use super::lines::{Lines, MAX_BOUNDARY, MimePartTerminator};
 use super::{EXTENSION, Error, MAX_FIELD, MAX_HEADER, MEDIA_TYPE};
 
 /// What a part's header says about it.
@@ -54,7 +54,10 @@ const NAMES: [&str; 3] = ["Content-Type", "Content-Disposition", "Content-Transf
 
 /// Reads a header. `default` is the media type of a part that names none. The stop is there when the header ran
 /// into it, so that there is no content.
-pub(super) fn read(lines: &mut Lines<'_>, default: &str) -> Result<(Part, Option<PartEnd>), Error> {
+pub(super) fn read(
+    lines: &mut Lines<'_>,
+    default: &str,
+) -> Result<(Part, Option<MimePartTerminator>), Error> {
     let mut values: [Vec<u8>; 3] = Default::default();
     let mut current: Option<usize> = None;
     let mut length = 0;

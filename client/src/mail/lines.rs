@@ -10,7 +10,7 @@ pub(super) const MAX_BOUNDARY: usize = 1000;
 
 /// Where the text of a part ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PartEnd {
+pub(super) enum MimePartTerminator {
     /// At a boundary of the multipart entered as number `level`; `last` when no further part follows.
     Boundary { level: usize, last: bool },
     /// At the "From " line of a mail in an mbox file.
@@ -51,7 +51,7 @@ impl<'a> Lines<'a> {
     }
 
     /// Goes to the next piece, or tells what stops it. A boundary's line is consumed; the end comes again and again.
-    pub(super) fn next(&mut self) -> io::Result<Option<PartEnd>> {
+    pub(super) fn next(&mut self) -> io::Result<Option<MimePartTerminator>> {
         if std::mem::take(&mut self.again) {
             return Ok(None);
         }
@@ -62,7 +62,7 @@ impl<'a> Lines<'a> {
         }
         (&mut *self.input).take(MAX_PIECE).read_until(b'\n', &mut self.piece)?;
         if self.piece.is_empty() {
-            return Ok(Some(PartEnd::End));
+            return Ok(Some(MimePartTerminator::End));
         }
         self.starts = !self.goes_on;
         self.goes_on = !self.piece.ends_with(b"\n");
@@ -71,7 +71,7 @@ impl<'a> Lines<'a> {
             self.held_cr = true;
         }
         if self.is_mbox && below_empty && self.starts && begins_mail(&self.piece) {
-            return Ok(Some(PartEnd::Mail));
+            return Ok(Some(MimePartTerminator::Mail));
         }
         Ok(self.boundary())
     }
@@ -97,7 +97,7 @@ impl<'a> Lines<'a> {
     }
 
     /// Passes over everything up to the next stop.
-    pub(super) fn skip(&mut self) -> io::Result<PartEnd> {
+    pub(super) fn skip(&mut self) -> io::Result<MimePartTerminator> {
         loop {
             if let Some(stop) = self.next()? {
                 return Ok(stop);
@@ -117,15 +117,15 @@ impl<'a> Lines<'a> {
     }
 
     /// The boundary that the piece is, innermost first. White space after it is padding (RFC 2046 §5.1.1).
-    fn boundary(&self) -> Option<PartEnd> {
+    fn boundary(&self) -> Option<MimePartTerminator> {
         if !self.starts || self.boundaries.is_empty() {
             return None;
         }
         let text = self.piece.strip_prefix(b"--")?.trim_ascii_end();
         self.boundaries.iter().enumerate().rev().find_map(|(level, boundary)| {
             match text.strip_prefix(boundary.as_slice())? {
-                b"" => Some(PartEnd::Boundary { level, last: false }),
-                b"--" => Some(PartEnd::Boundary { level, last: true }),
+                b"" => Some(MimePartTerminator::Boundary { level, last: false }),
+                b"--" => Some(MimePartTerminator::Boundary { level, last: true }),
                 _ => None,
             }
         })

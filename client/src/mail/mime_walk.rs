@@ -6,7 +6,7 @@ use std::io::{self, BufReader, Read};
 
 use super::body::{Body, Encoding, begins_run};
 use super::fields::{self, Kind, Part};
-use super::lines::{Lines, PartEnd};
+use super::lines::{Lines, MimePartTerminator};
 use super::normalize::{peek, plain};
 use super::{Error, MAX_FORWARDED, MAX_NESTED, smime_opaque_signed, tnef};
 
@@ -56,7 +56,7 @@ pub(crate) fn walk(input: impl Read, visitor: &mut dyn Visitor) -> Result<SeenMe
     let is_mbox = io::BufRead::fill_buf(&mut input)?.starts_with(b"From ");
     let mut walk = Walk { visitor, seen: SeenMediaTypes::default() };
     let mut lines = Lines::new(&mut input, is_mbox);
-    while walk.message(&mut lines, Depth::default())? == PartEnd::Mail {}
+    while walk.message(&mut lines, Depth::default())? == MimePartTerminator::Mail {}
     Ok(walk.seen)
 }
 
@@ -73,7 +73,7 @@ struct Walk<'v> {
 
 impl Walk<'_> {
     /// A mail. Empty lines before its header are passed over; so is, in the header, the "From " line of an mbox file.
-    fn message(&mut self, lines: &mut Lines<'_>, depth: Depth) -> Result<PartEnd, Error> {
+    fn message(&mut self, lines: &mut Lines<'_>, depth: Depth) -> Result<MimePartTerminator, Error> {
         loop {
             if let Some(stop) = lines.next()? {
                 return Ok(stop);
@@ -87,7 +87,12 @@ impl Walk<'_> {
     }
 
     /// A header and what it describes.
-    fn entity(&mut self, lines: &mut Lines<'_>, depth: Depth, default: &str) -> Result<PartEnd, Error> {
+    fn entity(
+        &mut self,
+        lines: &mut Lines<'_>,
+        depth: Depth,
+        default: &str,
+    ) -> Result<MimePartTerminator, Error> {
         let (part, stop) = fields::read(lines, default)?;
         self.seen.add(if part.has_header || depth != Depth::default() {
             &part.media_type
@@ -131,15 +136,15 @@ impl Walk<'_> {
         depth: Depth,
         boundary: Vec<u8>,
         default: &str,
-    ) -> Result<PartEnd, Error> {
+    ) -> Result<MimePartTerminator, Error> {
         let own = lines.enter(boundary);
         // Parts whose boundaries are damaged are part of the text above or below the others.
         let mut stop = self.text(lines, depth)?;
-        while stop == (PartEnd::Boundary { level: own, last: false }) {
+        while stop == (MimePartTerminator::Boundary { level: own, last: false }) {
             stop = self.entity(lines, depth, default)?;
         }
         lines.leave(own);
-        if stop == (PartEnd::Boundary { level: own, last: true }) {
+        if stop == (MimePartTerminator::Boundary { level: own, last: true }) {
             stop = self.text(lines, depth)?;
         }
         Ok(stop)
@@ -197,7 +202,7 @@ impl Walk<'_> {
     }
 
     /// A text, up to the next stop: what begins there in base64 is a leaf.
-    fn text(&mut self, lines: &mut Lines<'_>, depth: Depth) -> Result<PartEnd, Error> {
+    fn text(&mut self, lines: &mut Lines<'_>, depth: Depth) -> Result<MimePartTerminator, Error> {
         if depth.within == MAX_WITHIN {
             return Ok(lines.skip()?);
         }
@@ -213,7 +218,7 @@ impl Walk<'_> {
                 io::copy(&mut run, &mut io::sink())?;
                 // Where the base64 ends, the text goes on. At the end of the input, that comes again.
                 let stop = run.finish()?;
-                if stop != PartEnd::End {
+                if stop != MimePartTerminator::End {
                     return Ok(stop);
                 }
             }

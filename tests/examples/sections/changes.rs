@@ -40,10 +40,13 @@ pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String
     }
     eprintln!("the clusters are filled");
     let mut text = format!(
-        "## Reconfiguration\n\nOne client opens a mail every {} ms, each {OPEN} mails after it was sealed. Each cluster is \
-         restarted one server at a time, and then has its key refreshed twice: first with the stored exchanges in the \
-         epoch that ends, then with them in the history. A change is followed until the old epoch has retired. Serving mails \
-         for longer fills write buffers and caches, so a small *control* cluster stays under load after its first change \
+        "## Reconfiguration\n\nOne client opens a mail every {} ms, each {OPEN} mails after it was sealed. Each \
+         cluster is \
+         restarted one server at a time, and then rotates its key shares twice. The first rotation copies all stored \
+         mails into the history database, whereas the second finds them there. Each reconfiguration is measured until \
+         the old epoch has retired, which deletes its databases. Serving mails \
+         for longer fills write buffers and caches, so a small *control* cluster stays under load after its first \
+         change \
          for as long as the large cluster did.\n\n\
          | servers | stored | longest wait in the restart (s) | in the two changes (s) | until retired (s) | \
          peak memory before, with the changes (MB) | a server stops, starts (s) |\n| --- | --: | --: | --: | --: | --: | --: |\n",
@@ -74,7 +77,8 @@ pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String
         let (control_wait, control_memory) = (large_wait / control_wait, large_memory / control_memory);
         writeln!(
             text,
-            "\nWith {large} exchanges the longest wait is {wait:.2} times that with {small}, and the peak memory {memory:.2} \
+            "\nWith {large} exchanges the longest wait is {wait:.2} times that with {small}, and the peak memory \
+         {memory:.2} \
              times. Compared with the control cluster, the ratios are {control_wait:.2} and {control_memory:.2}."
         )?;
     }

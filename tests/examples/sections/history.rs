@@ -41,12 +41,12 @@ pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String
 
     let mut text = format!(
         "## History\n\n\
-         Every \
-         exchange has its token and the votes of a quorum; an entry has {BLOCK} exchanges, and there are {PEOPLE} \
+         In the test data, every mail has a threshold signature and a quorum's votes. Each log entry has {BLOCK} \
+         exchanges, and there are {PEOPLE} \
          people.\n\n\
          The **bound** is the rate of the cryptography alone on all cores: the Ed25519 signatures of NRO, receipt and \
          votes, the token's decompression and subgroup check, its hash to the curve, and one pairing equation for \
-         {BATCH} tokens. The bound and `backup verify` are the medians of {TURNS} alternating turns.\n\n\
+         {BATCH} tokens. The rates of the bound and of `backup verify` are the medians of {TURNS} alternating runs.\n\n\
          | | exchanges | exchanges/s | of the bound | peak memory (MB) |\n| --- | --: | --: | --: | --: |\n\
          | the bound | | {bound:.0} | | |\n"
     );

@@ -66,7 +66,8 @@ async fn backups(exchanges: usize) -> anyhow::Result<String> {
     }
     let rates = seconds.map(|seconds| megabytes / median(seconds));
     let mut text = format!(
-        "\nA backup of {exchanges} exchanges has {megabytes:.0} MB. Both commands verify a past epoch, as [`backup verify`](#history) does.\n\n\
+        "\nA backup of {exchanges} exchanges has {megabytes:.0} MB. Saving and restoring both verify the records from \
+         before the last reconfiguration, as [`backup verify`](#history) does.\n\n\
          | | MB/s | exchanges/s | of the copy |\n| --- | --: | --: | --: |\n"
     );
     let [plain, ..] = rates;

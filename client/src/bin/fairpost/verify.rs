@@ -179,7 +179,7 @@ impl Verify {
                 self.print(&PostingReport::of_no_proof(), String::new(), annex)?;
                 let error = if evidence.pdf.is_some() {
                     anyhow::Error::new(error).context(
-                        "the embedded proof is damaged: get the certificate again, and give the file unmodified",
+                        "the embedded proof is damaged: get the PDF again, and give the file unmodified",
                     )
                 } else {
                     no_proof(&evidence.proof, error)

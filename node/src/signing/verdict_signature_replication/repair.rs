@@ -264,7 +264,7 @@ impl RepairScan {
             if self.written == 1 {
                 info!(
                     entries = first - 1,
-                    "background check: every mail decided so far in the log has its proof (votes and signature) here"
+                    "background check: this server has a complete proof of every mail outcome scanned so far"
                 );
             }
             self.written = first;
