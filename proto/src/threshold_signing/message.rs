@@ -83,8 +83,8 @@ impl fmt::Display for Message {
             Self::Verdict { cluster, verdict, exchange } => {
                 write!(f, "verdict {verdict} of cluster {cluster} on exchange {exchange}")
             }
-            Self::Genesis { digest } => write!(f, "the first cluster configuration {digest}"),
-            Self::View { cluster, digest } => write!(f, "configuration {digest} of cluster {cluster}"),
+            Self::Genesis { digest } => write!(f, "genesis {digest}"),
+            Self::View { cluster, digest } => write!(f, "view {digest} of cluster {cluster}"),
             Self::Ready { cluster, change, commitment } => {
                 write!(f, "new shares {commitment} for change {change} of cluster {cluster}")
             }

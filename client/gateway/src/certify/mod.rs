@@ -151,8 +151,8 @@ async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, R
         (Some(_), Some(WaivedAuthFactor::Factor), _) => options.factor = None,
         (Some(_), ..) if needs_factor => {
             return Err(options::WAIVE.refuse(format!(
-                "this mail requires a second factor, but {recipient} has their own key and could accept the mail \
-                 without the factor. Set this option to `card` to ignore that key and require the second factor on \
+                "{recipient} has their own key, and could accept the mail without the second factor that you \
+                 require. Set this option to `card` to ignore that key and require the second factor on \
                  our web page, or to `factor` to drop the second factor and encrypt the mail to that key"
             )));
         }

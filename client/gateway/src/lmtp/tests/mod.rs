@@ -130,7 +130,7 @@ async fn each_recipient_gets_his_own_answer() {
     let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
     let answers =
         postfix.send(ANNA, &["ben@example.net", "gr\u{fc}n@example.net", "bea@example.com"], MAIL).await;
-    assert!(answers[0].starts_with("553 5.1.3 the recipient:"), "{answers:?}");
+    assert!(answers[0].starts_with("553 5.1.3 the recipient's address"), "{answers:?}");
     assert!(answers[1..].iter().all(|answer| answer.starts_with("250 2.0.0 certified as ")), "{answers:?}");
     let mails = gateway
         .store
@@ -195,7 +195,7 @@ async fn refusals_say_what_is_wrong() {
             from("eve@example.net"),
             "550 5.7.1 eve@example.net can't send certified mail here",
         ),
-        ("\"a b\"@example.org", MAIL.to_owned(), "553 5.1.7 the sender:"),
+        ("\"a b\"@example.org", MAIL.to_owned(), "553 5.1.7 the sender's address"),
         (ANNA, "From: anna@example.org\r\nSubject:\r\n\r\n\r\n".to_owned(), "554 5.6.0 this mail is empty"),
         (
             ANNA,
