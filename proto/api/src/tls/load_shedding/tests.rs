@@ -277,8 +277,10 @@ async fn a_passed_call_precedes_the_next_decision() {
 #[tokio::test]
 async fn unread_rejections_are_bounded() {
     let (mut client, mut server, shedder) = overloaded(1000).await;
-    let calls: Vec<_> = (1..=1000).flat_map(|number| unary(2 * number + 1, b"r")).collect();
-    let last = unary(2001, b"r");
+    // The last call is always passed on, so the loop also ends if all others are rejected.
+    let last = unary(2003, b"s");
+    let calls: Vec<_> =
+        (1..=1000).flat_map(|number| unary(2 * number + 1, b"r")).chain(last.clone()).collect();
     let serving = async {
         let mut read = Vec::new();
         while !read.ends_with(&last) {
