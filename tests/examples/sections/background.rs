@@ -55,8 +55,8 @@ pub(super) async fn section(exchanges: usize) -> anyhow::Result<String> {
     let mut text = format!(
         "## Background work\n\n{CLIENTS} clients load a cluster that has {exchanges} exchanges to work through, and \
          four \
-         times as many for retention. Each rate is the median of those of {TURNS} alternating runs (turns) in which \
-         the background work was active. [History](#history) has the \
+         times as many for retention. The kinds of work alternate for {TURNS} turns each. A rate is the median of \
+         the turns in which that work was active. [History](#history) has the \
          rate during a catch-up.\n\n| background work | turns | verdicts/s | of the rate without |\n| --- | --: | --: | --: |\n"
     );
     let rows = rows.map(|(_, name, rates)| (name, rates.len(), median(rates)));
