@@ -199,7 +199,7 @@ impl OpenIdProvider {
     fn verify(&self, token: &str, keys: KeySet, issuer: &str, nonce: &str) -> anyhow::Result<Claims> {
         let header = jsonwebtoken::decode_header(token)?;
         let is_symmetric = matches!(header.alg, Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512);
-        ensure!(!is_symmetric, "the ID token is not signed with a public key");
+        ensure!(!is_symmetric, "the ID token has a symmetric (HMAC) signature, which is not accepted");
         let mut validation = Validation::new(header.alg);
         validation.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
         validation.set_issuer(&[issuer]);
