@@ -1,4 +1,4 @@
-//! Counts the members that give a forwarded request an answer that the client cannot verify: "undecided" or a rejection.
+//! Counts the answers to a forwarded request that the client cannot verify: "undecided" and rejections.
 //!
 //! A client trusts such an answer once enough servers give it. If each of them passed on what one member said, a single
 //! lagging or Byzantine member could supply all of those answers. So an answer is passed on only if `f + 1` members
