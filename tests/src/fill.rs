@@ -6,8 +6,10 @@
 //! every so many blocks go through [`ledger::apply`], which must come to the same. Tokens are made only on request
 //! ([`fill_with_tokens`]). Raft's log is empty: purged behind the ledger.
 
+use std::collections::HashSet;
 use std::convert::Infallible;
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread;
@@ -139,6 +141,12 @@ async fn fill_all(cluster: &Path, filling: Filling, with_tokens: bool) -> anyhow
         for witness in &witnesses {
             witness.vote(trust.view(), &members, &blocks).await?;
         }
+    }
+    // A running server does this as it goes.
+    if let Some(witness) = witnesses.first().filter(|_| with_tokens) {
+        ledger
+            .summarize_proofs(&witness.store.stored_votes(), trust.view().quorum().q(), state.sequence)
+            .await?;
     }
     ledger.close().await?;
     for witness in witnesses {
@@ -405,6 +413,17 @@ fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
         fs::copy(entry.path(), to.join(entry.file_name()))?;
     }
     Ok(())
+}
+
+/// The size of the files below a directory that may be in use. It skips the inodes in `seen` and adds the others, so
+/// that hard links count once.
+pub fn disk_usage(directory: &Path, seen: &mut HashSet<u64>) -> u64 {
+    let sizes = fs::read_dir(directory).into_iter().flatten().flatten().filter_map(|entry| {
+        let metadata = entry.metadata().ok()?;
+        let is_new = seen.insert(metadata.ino());
+        is_new.then(|| if metadata.is_dir() { disk_usage(&entry.path(), seen) } else { metadata.len() })
+    });
+    sizes.sum()
 }
 
 /// The size of all files in a folder, and in those below.

@@ -23,7 +23,7 @@ pub mod world;
 pub use ask::{about, call, envelope, get_proof, get_share, member_channel, request, undecided};
 pub use cluster::{Cluster, DEADLINE, Node, Settings, beginning, begun, binary, eventually, within};
 pub use command::{Ended, ended, run};
-pub use fill::{Filled, Filling, bytes_in, fill, fill_with_tokens, open_ledger};
+pub use fill::{Filled, Filling, bytes_in, disk_usage, fill, fill_with_tokens, open_ledger};
 pub use measured::{Measured, measure, peak_memory};
 pub use people::{Fraud, People, certified, mail, open, prove};
 pub use proofs::{has_archived, has_proofs};

@@ -17,7 +17,7 @@ use rand::rngs::OsRng;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
-use super::fetch_plan::DownloadSourceMember;
+use super::fetch_plan::{self, DownloadSourceMember};
 use super::{Error, Handle, Peer};
 use crate::host::{background_work, clock};
 use crate::members::calls::within;
@@ -51,12 +51,12 @@ impl PastEpochDownload<'_> {
         let (epoch, own) = (self.view.epoch(), self.store.state(self.view.epoch()));
         if self.offer.has_log {
             let resumes = self.source.may_append && own.completeness != EpochImportStatus::Complete;
-            if resumes {
-                self.log_from(own.sequence).await?;
-            }
-            // Tokens and votes may be missing in the middle.
-            if !resumes || !self.has_all() && own.proved_until < own.sequence {
-                self.log_from(own.proved_until).await?;
+            let mut fetched_after = if resumes { Some(self.log_from(own.sequence).await?) } else { None };
+            for after in fetch_plan::starting_points(&own) {
+                if fetched_after.is_some_and(|fetched| fetched <= after || self.has_all()) {
+                    continue;
+                }
+                fetched_after = Some(self.log_from(after).await?);
             }
         }
         if self.offer.records > 0 && !self.has_all() {
@@ -77,17 +77,18 @@ impl PastEpochDownload<'_> {
         HistoryClient::new(self.peer.streams.clone()).max_decoding_message_size(limits::RECORDS)
     }
 
-    async fn log_from(&self, after: u64) -> Result<(), Error> {
+    /// Fetches the entries behind this one, or all if the logs differ. Returns behind which entry it has fetched.
+    async fn log_from(&self, after: u64) -> Result<u64, Error> {
         if self.log(after.min(self.offer.sequence)).await? {
-            return Ok(());
+            return Ok(after);
         }
         if self.source.may_replace {
             let (store, view) = (self.store.clone(), self.view.clone());
             background_work::spawn_for(self.offer.verdicts, move || store.dissolve_log(&view)).await??;
         } else if after == 0 {
-            return Ok(());
+            return Ok(0);
         }
-        self.log(0).await.map(drop)
+        self.log(0).await.map(|_| 0)
     }
 
     /// Imports the entries behind this one. Returns whether they are of the same log as the stored ones.

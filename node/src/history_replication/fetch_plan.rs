@@ -25,6 +25,14 @@ pub fn completeness(trust: &Trust, epoch: u32, log_size: u64) -> EpochImportStat
     }
 }
 
+/// The entries behind which to fetch missing tokens and votes, latest first. They are usually missing at the end, and
+/// a single leaf that never got any, such as that of a superseded round, must not cause a fetch of all that follows.
+pub(super) fn starting_points(own: &ArchivedEpochMetadata) -> impl Iterator<Item = u64> {
+    let distances = std::iter::successors(Some(256_u64), |distance| distance.checked_mul(16));
+    let later = distances.map(|distance| own.sequence.saturating_sub(distance));
+    later.take_while(|after| *after > own.proved_until).chain([own.proved_until])
+}
+
 /// A member to fetch from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct DownloadSourceMember {
@@ -107,6 +115,18 @@ mod tests {
         assert_eq!(found.iter().map(|source| source.place).collect::<Vec<_>>(), [1, 2, 0]);
         let lone = found[2];
         assert!(!lone.may_append && !lone.may_replace && lone.completeness == EpochImportStatus::Unfinished);
+    }
+
+    #[test]
+    fn missing_proofs_are_sought_from_the_end() {
+        let points = |proved_until, sequence| {
+            let mut own = ArchivedEpochMetadata::default();
+            (own.proved_until, own.sequence) = (proved_until, sequence);
+            starting_points(&own).collect::<Vec<_>>()
+        };
+        assert_eq!(points(7, 100_000), [99_744, 95_904, 34_464, 7]);
+        assert_eq!(points(99_990, 100_000), [99_990]);
+        assert_eq!(points(0, 0), [0]);
     }
 
     #[test]

@@ -1,10 +1,12 @@
-//! Copies local data into the history store: the ledgers of this member's ended epochs, and archives of version
-//! 0.1.0-2.
+//! Archives local data in the history store: the ledgers of this member's ended epochs, and archives of version 0.1.0-2.
+//!
+//! A ledger is linked, and only its irregular and later entries are copied. So neither time nor disk space depends on
+//! its size (e2e test `a_reconfiguration_copies_no_stored_mail`).
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::{io, iter};
 
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::evidence_log::{Ballot, Entry, VerdictRecord};
@@ -54,14 +56,7 @@ pub(crate) fn kept_of(
     place: usize,
 ) -> Result<Option<StoredVerdictRecord>, store::Error> {
     let Some(leaf) = tally.block().leaves.get(place) else { return Ok(None) };
-    let Some(exchange) = ledger.exchange_in(&leaf.exchange, leaf.round)? else { return Ok(None) };
-    Ok(Some(StoredVerdictRecord {
-        nro: exchange.dropped.is_none().then_some(exchange.nro),
-        evidence: exchange.evidence,
-        dropped: exchange.dropped,
-        token: ledger.token(&leaf.exchange, leaf.verdict)?.map(|token| token.to_bytes()),
-        acknowledgements: tally.acknowledgements(place).cloned().collect(),
-    }))
+    StoredVerdictRecord::from_ledger(ledger, leaf, tally.acknowledgements(place).cloned().collect())
 }
 
 impl RunningEpochStores {
@@ -89,16 +84,19 @@ impl RunningEpochStores {
         Ok(())
     }
 
-    /// Entries from this one on, as many as make a batch.
-    fn read(&self, from: u64, until: u64) -> Result<Vec<ArchivedLogEntry>, Error> {
+    /// As many of these entries as make a batch.
+    fn read(
+        &self,
+        sequences: impl Iterator<Item = Result<u64, store::Error>>,
+    ) -> Result<Vec<ArchivedLogEntry>, Error> {
         let replaced = || {
             Error::Invalid(
                 "a snapshot replaced the ledger (state machine) while it was being archived".into(),
             )
         };
         let (mut entries, mut size) = (Vec::new(), 0);
-        for sequence in from..=until {
-            let tally = self.witness.tally(&self.ledger.block(sequence)?.ok_or_else(replaced)?)?;
+        for sequence in sequences {
+            let tally = self.witness.tally(&self.ledger.block(sequence?)?.ok_or_else(replaced)?)?;
             let entry = entry_of(&tally);
             let kept = (0..entry.leaves.len())
                 .map(|place| kept_of(&self.ledger, &tally, place)?.ok_or_else(replaced));
@@ -121,8 +119,15 @@ impl RunningEpochStores {
     }
 }
 
+async fn link_ledger(store: &store::PastEpochStore, local: &Arc<RunningEpochStores>) -> Result<(), Error> {
+    let (store, local, votes) = (store.clone(), Arc::clone(local), local.witness.stored_votes());
+    local.ledger.summarize_proofs(&votes, local.view.quorum().q(), local.ledger.last()).await?;
+    let link = move || store.link_ledger(local.view.epoch(), &local.name, &local.ledger, &votes);
+    Ok(background_work::spawn_for(0, link).await??)
+}
+
 impl Handle {
-    /// Copies what the store lacks of this ledger. Tokens and votes may still arrive, so it can be repeated.
+    /// Archives what the store lacks of this ledger. Tokens and votes may still arrive, so it can be repeated.
     pub(super) async fn copy_ledger(&self, local: &Arc<RunningEpochStores>) -> Result<(), Error> {
         let history = self.clone();
         let store = tokio::task::spawn_blocking(move || history.store_or_create())
@@ -130,27 +135,34 @@ impl Handle {
             .map_err(io::Error::from)??;
         let (epoch, is_whole) = (local.view.epoch(), local.has_whole_ledger());
         local.copies.check_all().await?;
+        self.check_room()?;
+        if is_whole && !local.witness.is_rolled_back() && store.state(epoch).origin.is_none() {
+            link_ledger(&store, local).await?;
+        }
         let (last, before) = (local.ledger.last(), store.state(epoch));
-        let size = local.ledger.state().log.size();
         // Behind another member's log the own one may have verdicts anywhere.
         let is_own = before.origin.as_ref() == Some(&local.name);
-        let mut next = if is_own { before.proved_until + 1 } else { 1 };
-        loop {
+        let size = local.ledger.state().log.size().saturating_sub(if is_own { before.proofs } else { 0 });
+        let mut next = Some(if is_own { before.proved_until + 1 } else { 1 });
+        while let Some(from) = next {
             self.check_room()?;
             let (store, local) = (store.clone(), Arc::clone(local));
             let copied = background_work::spawn_for(size, move || {
-                let entries = local.read(next, last)?;
-                let count = entries.len() as u64;
+                let skip = |sequence| {
+                    if is_own { store.skip_regular_entries(epoch, sequence) } else { Ok(sequence) }
+                };
+                let sequences =
+                    iter::successors(Some(skip(from)), |before| Some(skip(before.as_ref().ok()? + 1)));
+                let entries =
+                    local.read(sequences.take_while(|sequence| !matches!(sequence, Ok(it) if *it > last)))?;
+                let next = entries.last().map(|read| read.entry.sequence + 1).filter(|next| *next <= last);
                 store.put_entries(&local.view, LogExtensionPolicy::From(&local.name), entries)?;
-                if next + count > last {
+                if next.is_none() {
                     store.put_records(&local.view, local.handed_over()?)?;
                 }
-                Ok::<_, Error>(count)
+                Ok::<_, Error>(next)
             });
-            next += copied.await??;
-            if next > last {
-                break;
-            }
+            next = copied.await??;
         }
         if is_whole && (before.completeness != EpochImportStatus::Complete || !local.files.is_copied()) {
             store.finish(epoch, EpochImportStatus::Complete)?;

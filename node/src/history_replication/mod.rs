@@ -5,16 +5,17 @@
 //! | task | file |
 //! |---|---|
 //! | ask the other members which epochs they have, and learn the newest view | `peers` |
-//! | copy an epoch from this member's ledger after the handover, or from a 0.1.0-2 archive | `import_local_epochs` |
+//! | archive this member's ledger after the handover, or copy a 0.1.0-2 archive | `import_local_epochs` |
 //! | choose a member with a more complete copy of an epoch | `fetch_plan` |
 //! | fetch from it, and verify the data | `fetch` |
+//! | enforce retention in the archived ledgers, and bound their number | `linked_ledger_upkeep` |
 //! | run these tasks, and delete signed statements after the retention period | `service` |
 //!
 //! # Guarantees
 //!
 //! - Data from another member is verified before it is stored (e2e test `a_byzantine_source_cannot_spoil_history`).
 //! - A member eventually has as many verdicts and proofs as any honest member that it can reach.
-//! - An epoch may retire only when a quorum of the current members has a copy, and this member has copied its own
+//! - An epoch may retire only when a quorum of the current members has a copy, and this member has archived its own
 //!   ledger ([`Handle::may_retire`]; e2e test `a_lazy_operator_loses_no_mail`).
 //!
 //! # Details
@@ -27,6 +28,7 @@
 mod fetch;
 mod fetch_plan;
 mod import_local_epochs;
+mod linked_ledger_upkeep;
 pub mod metrics;
 mod peers;
 mod service;

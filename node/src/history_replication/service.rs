@@ -59,6 +59,7 @@ impl Handle {
             () = Box::pin(self.poll()) => {}
             () = Box::pin(self.import()) => {}
             () = Box::pin(self.retain()) => {}
+            () = Box::pin(self.retain_in_linked_ledgers()) => {}
         }
     }
 
@@ -114,6 +115,7 @@ impl Handle {
     async fn import(&self) {
         let mut polled = self.0.peers.subscribe();
         let (mut copies, mut fetches) = (Backoff(BTreeMap::new()), Backoff(BTreeMap::new()));
+        let mut shrinks = Backoff(BTreeMap::new());
         loop {
             if let Err(error) = self.import_archives().await {
                 self.warn_of(&error, "failed to import an archive into the history database");
@@ -126,11 +128,27 @@ impl Handle {
             }
             // One at a time, so that a long catch-up does not keep an own ledger from being copied for longer.
             let mut has_fetched = false;
-            for view in views {
+            // An epoch may have ended since the loop above, and linking its ledger is far cheaper than fetching it.
+            let awaits_link = |epoch| {
+                self.engine(epoch).is_some()
+                    && self.state(epoch).origin.is_none()
+                    && !copies.0.contains_key(&epoch)
+            };
+            for view in views.into_iter().filter(|view| !awaits_link(view.epoch())) {
                 has_fetched = has_fetched || Box::pin(self.fetch_if_behind(view, &mut fetches)).await;
             }
             if has_fetched {
                 continue;
+            }
+            if shrinks.is_due(&()) {
+                match self.shrink_linked_ledgers().await {
+                    Ok(true) => continue,
+                    Ok(false) => {}
+                    Err(error) => {
+                        shrinks.start(());
+                        self.warn_of(&error, "failed to merge an archived ledger into the history database");
+                    }
+                }
             }
             if self.current_engine().is_some() && self.missing_epochs(trust.view().epoch()).is_empty() {
                 let _ = remove(&self.0.options.data.join(DAMAGED_STORE));

@@ -4,6 +4,7 @@
 //! takes. So large files are only moved to the directory `trash`, which is emptied in the background and again after
 //! each start.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
@@ -29,7 +30,10 @@ fn files(directory: &Path) -> Vec<(PathBuf, u64)> {
 /// Moves a database's large files to the trash in `data`. What cannot be moved, as on another file system, stays.
 pub(super) fn take_large_files(database: &Path, data: &Path) {
     let trash = data.join(TRASH);
-    for (file, _) in files(database).into_iter().filter(|(_, bytes)| *bytes >= LARGE) {
+    // Deleting one of several hard links frees nothing.
+    let is_last_link = |file: &Path| fs::metadata(file).is_ok_and(|metadata| metadata.nlink() == 1);
+    for (file, _) in files(database).into_iter().filter(|(file, bytes)| *bytes >= LARGE && is_last_link(file))
+    {
         let name = format!("{:016x}", rand::random::<u64>());
         let _ = fs::create_dir_all(&trash).and_then(|()| fs::rename(file, trash.join(name)));
     }
@@ -65,6 +69,8 @@ mod tests {
             fs::create_dir_all(retired.join(name).parent().unwrap()).unwrap();
             fs::File::create(retired.join(name)).unwrap().set_len(bytes).unwrap();
         }
+        fs::File::create(data.join("linked.sst")).unwrap().set_len(128 << 20).unwrap();
+        fs::hard_link(data.join("linked.sst"), retired.join("ledger/3.sst")).unwrap();
         delete_databases(&retired, data).unwrap();
         assert!(!has_databases(&retired));
         assert_eq!(files(&data.join(TRASH)).len(), 2);

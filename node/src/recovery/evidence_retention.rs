@@ -46,18 +46,23 @@ const SHORTEST_PAUSE: Duration = Duration::from_secs(2);
 /// The pause after an erasure that failed.
 const RETRY: Duration = Duration::from_secs(60);
 /// How many exchanges are looked at in one step.
-const STEP: usize = 256;
+pub(crate) const STEP: usize = 256;
 
 pub struct Service {
     ledger: Ledger,
-    witness: signing::store::Store,
+    witness: Option<signing::store::Store>,
     retention: Span,
 }
 
 impl Service {
     /// Drops from this ledger and this witness store what is older than `retention`.
     pub const fn new(ledger: Ledger, witness: signing::store::Store, retention: Span) -> Self {
-        Self { ledger, witness, retention }
+        Self { ledger, witness: Some(witness), retention }
+    }
+
+    /// The same for a ledger in the history store, which keeps no evidence from the witness store.
+    pub(crate) const fn without_witness(ledger: Ledger, retention: Span) -> Self {
+        Self { ledger, witness: None, retention }
     }
 
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
@@ -98,12 +103,15 @@ impl Service {
     /// since an idle ledger's time does not advance, and erasing early does no harm.
     pub(crate) async fn erase_due(&self, now: Timestamp) -> Result<bool, Error> {
         let last = self.ledger.erasure()?;
-        let kept_from = self.ledger.kept_from()?.min(self.witness.kept_from()?);
+        let in_witness = self.witness.as_ref().map_or(Ok(u64::MAX), signing::store::Store::kept_from)?;
+        let kept_from = self.ledger.kept_from()?.min(in_witness);
         let is_recent = Duration::from_millis(now.distance(last.began).millis()) < self.pause();
         if last.kept_from == kept_from || is_recent || !self.ledger.erase_dropped().await? {
             return Ok(false);
         }
-        self.witness.erase_dropped(&mut self.ledger.pace()).await?;
+        if let Some(witness) = &self.witness {
+            witness.erase_dropped(&mut self.ledger.pace()).await?;
+        }
         self.ledger.put_erasure(LastSecureDeletion { began: now, kept_from }).await?;
         info!("erased deleted evidence from the database files");
         Ok(true)
@@ -129,7 +137,8 @@ impl Service {
             info!(dropped, "deleted signed evidence whose retention period has ended");
         }
         ended?;
-        let (mut next, end) = (self.witness.kept_from()?, self.ledger.kept_from()?);
+        let Some(witness) = &self.witness else { return Ok(()) };
+        let (mut next, end) = (witness.kept_from()?, self.ledger.kept_from()?);
         while next < end {
             let mut exchanges = Vec::new();
             while next < end && exchanges.len() < most {
@@ -137,7 +146,7 @@ impl Service {
                 exchanges.extend(block.iter().flat_map(|block| &block.leaves).map(|leaf| leaf.exchange));
                 next = next.saturating_add(1);
             }
-            self.witness.drop_signed(&exchanges, next).await?;
+            witness.drop_signed(&exchanges, next).await?;
             if next < end {
                 pace.rest().await;
             }
@@ -147,12 +156,11 @@ impl Service {
 
     /// Drops what the witness store has of exchanges without a verdict whose deadlines are as long ago; reads so many records at a time.
     pub(crate) async fn drop_undecided(&self, most: usize) -> Result<(), Error> {
-        let now = self.ledger.retention_time();
+        let (now, Some(store)) = (self.ledger.retention_time(), &self.witness) else { return Ok(()) };
         for column in signing::store::Store::SIGNED {
             let mut next = Some(Vec::new());
             while let Some(from) = next {
-                let (ledger, witness, retention) =
-                    (self.ledger.clone(), self.witness.clone(), self.retention);
+                let (ledger, witness, retention) = (self.ledger.clone(), store.clone(), self.retention);
                 let looked = spawn_blocking(move || {
                     let deadlines = witness.deadlines(column, &from, most)?;
                     let (mut due, kept) = (Vec::new(), ledger.kept_from()?);
@@ -174,7 +182,7 @@ impl Service {
                     self.ledger
                         .put_erasure(LastSecureDeletion { kept_from: 0, ..self.ledger.erasure()? })
                         .await?;
-                    self.witness.drop_signed(&due, self.witness.kept_from()?).await?;
+                    store.drop_signed(&due, store.kept_from()?).await?;
                 }
                 next = after;
             }

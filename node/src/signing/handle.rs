@@ -578,6 +578,10 @@ impl Handle {
         Ok(None)
     }
 
+    pub fn stored_votes(&self) -> crate::store::StoredVotes {
+        self.0.store().stored_votes()
+    }
+
     pub fn bundled_exchanges(&self) -> Result<Vec<ExchangeId>, Error> {
         Ok(self.0.store().bundled_exchanges()?)
     }

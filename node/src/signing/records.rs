@@ -7,6 +7,7 @@ use fairpost_proto::vote::QuorumCertificate;
 
 use super::vote_tally::{self, EntryOutcomeBitmap};
 use crate::ledger::AppliedEntryRecord;
+pub use crate::store::stored_votes::name;
 
 /// Whether this server may sign at all.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,12 +116,6 @@ pub struct SeenRecipientReceipt {
     pub seen: Timestamp,
     /// The NRO and the NRR, if they are kept here; else the ledger has them.
     pub signed: Option<(Vec<u8>, Vec<u8>)>,
-}
-
-/// Names an entry by all that votes on it mean: the evidence log after it, and which leaves of that are its own. In two branches the same log may
-/// have come about by other entries, and a vote says only which of an entry's leaves it is for.
-pub fn name(block: &AppliedEntryRecord) -> Digest {
-    Digest::of_parts(&[block.log_root.as_bytes(), &(block.leaves.len() as u64).to_be_bytes()])
 }
 
 /// What an exchange without a token brings from earlier epochs.

@@ -40,10 +40,11 @@ use std::sync::Arc;
 use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence::Nro;
+use fairpost_proto::evidence_log::Ballot;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
 use fairpost_proto::log_entry::NewRoundJustification;
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
-use fairpost_proto::vote::{QuorumCertificate, Vote};
+use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 use parking_lot::Mutex;
 use rand::RngCore as _;
@@ -58,13 +59,16 @@ use super::vote_tally::{self, CountedVote, EntryOutcomeBitmap, Tally};
 use crate::host::background_work::BackgroundThrottle;
 use crate::keys::{self, KeyShareProvider};
 use crate::ledger::{AppliedEntryRecord, read_time};
-use crate::store::{self, ColumnFamilySpec, Database, Durability, Handle, Order, WriteOps};
+use crate::store::stored_votes::{
+    ACKNOWLEDGEMENTS, CERTIFICATES, MalformedVoteRecord, certificate_key, parse_acknowledgements,
+    parse_votes, round_key,
+};
+use crate::store::{self, ColumnFamilySpec, Database, Durability, Handle, Order, StoredVotes, WriteOps};
 pub use previous_epoch::MailIndex;
 pub use truncated_log_forks::TruncatedEntry;
 
 const VOTED: ColumnFamilySpec = ColumnFamilySpec::new("voted");
 const BALLOTS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("ballots");
-const CERTIFICATES: ColumnFamilySpec = ColumnFamilySpec::new("certificates");
 /// By exchange and round: which block's certificates have the leaf's.
 const HELD: ColumnFamilySpec = ColumnFamilySpec::unfiltered("held");
 const PROMISED: ColumnFamilySpec = ColumnFamilySpec::new("promised");
@@ -72,8 +76,6 @@ const PROMISED: ColumnFamilySpec = ColumnFamilySpec::new("promised");
 const STATEMENTS: ColumnFamilySpec = ColumnFamilySpec::new("statements");
 /// By exchange and round: what this server has acknowledged.
 const ACKNOWLEDGED: ColumnFamilySpec = ColumnFamilySpec::new("acknowledged");
-/// By exchange and round: the acknowledgements of a quorum.
-const ACKNOWLEDGEMENTS: ColumnFamilySpec = ColumnFamilySpec::new("acknowledgements");
 const RECEIPTS: ColumnFamilySpec = ColumnFamilySpec::new("receipts");
 /// By member and kind: what a member is blamed for.
 const BLAMED: ColumnFamilySpec = ColumnFamilySpec::new("blamed");
@@ -122,6 +124,12 @@ pub enum Error {
 
 impl From<cbor::Error> for Error {
     fn from(error: cbor::Error) -> Self {
+        Self::Damaged(error.to_string())
+    }
+}
+
+impl From<MalformedVoteRecord> for Error {
+    fn from(error: MalformedVoteRecord) -> Self {
         Self::Damaged(error.to_string())
     }
 }
@@ -531,6 +539,10 @@ impl Store {
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
 
+    pub fn stored_votes(&self) -> StoredVotes {
+        StoredVotes::new(self.database.clone())
+    }
+
     /// The votes that are stored for an entry: those of certificates, or those that vouch for the log.
     pub fn certificate(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Error> {
         let votes = self.database.get(CERTIFICATES, certificate_key(block))?;
@@ -621,15 +633,7 @@ impl Store {
         let Some(bytes) = self.database.get(ACKNOWLEDGEMENTS, round_key(exchange, round))? else {
             return Ok(Vec::new());
         };
-        let mut reader = Reader::new(&bytes);
-        let count = reader.array("the acknowledgements", 64)?;
-        let mut acknowledgements = Vec::new();
-        for _ in 0..count {
-            let signed = Cose::parse(reader.bytes()?).map_err(|error| Error::Damaged(error.to_string()))?;
-            acknowledgements.push(signed);
-        }
-        reader.finish()?;
-        Ok(acknowledgements)
+        Ok(parse_acknowledgements(&bytes)?)
     }
 
     /// Writes, synced and as a whole, for each of these exchanges and rounds the acknowledgements of a quorum.
@@ -691,23 +695,12 @@ pub(super) fn write_votes(tally: &Tally) -> Vec<u8> {
 
 /// The votes on this block, from what is stored. They were checked before.
 pub(super) fn read_votes(bytes: &[u8], block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Error> {
-    let mut reader = Reader::new(bytes);
-    // Of each member at most two.
-    let count = reader.array("the votes", 128)?;
-    let mut votes = Vec::new();
-    for _ in 0..count {
-        reader.array_of("a vote", 2, "2")?;
-        let vote = Cose::<Vote>::parse(reader.bytes()?).map_err(|error| Error::Damaged(error.to_string()))?;
-        let leaves = EntryOutcomeBitmap::parse(reader.bytes()?, block.leaves.len())
-            .ok_or_else(|| damaged("a vote"))?;
-        votes.push(CountedVote { vote, leaves });
-    }
-    reader.finish()?;
-    Ok(votes)
-}
-
-fn certificate_key(block: &AppliedEntryRecord) -> Vec<u8> {
-    [&block.sequence.to_be_bytes()[..], name(block).as_bytes()].concat()
+    let counted = parse_votes(bytes)?.into_iter().map(|Ballot { vote, leaves }| {
+        let leaves =
+            EntryOutcomeBitmap::parse(&leaves, block.leaves.len()).ok_or_else(|| damaged("a vote"))?;
+        Ok(CountedVote { vote, leaves })
+    });
+    counted.collect()
 }
 
 fn put_receipt(ops: &mut WriteOps, exchange: &ExchangeId, receipt: &SeenRecipientReceipt) {
@@ -723,11 +716,6 @@ fn put_receipt(ops: &mut WriteOps, exchange: &ExchangeId, receipt: &SeenRecipien
 /// Most exchanges have one round, and its vote lies under their id alone.
 fn voted_key(exchange: &ExchangeId, round: VotingRound) -> Vec<u8> {
     if round == VotingRound::FIRST { exchange.as_bytes().to_vec() } else { round_key(exchange, round) }
-}
-
-/// The rounds of an exchange, in their order.
-fn round_key(exchange: &ExchangeId, round: VotingRound) -> Vec<u8> {
-    [&exchange.as_bytes()[..], &round.get().to_be_bytes()].concat()
 }
 
 /// The number of an object that was checked before it was stored.

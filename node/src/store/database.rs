@@ -332,6 +332,20 @@ impl Database {
         copied.map_err(|error| self.0.error(&error))
     }
 
+    /// The same with only these columns.
+    pub(super) fn copy_columns_to(
+        &self,
+        path: &Path,
+        columns: &[ColumnFamilySpec],
+        memory: &MemoryBudget,
+    ) -> Result<(), Error> {
+        self.copy_to(path)?;
+        let mut copy = Self::open(path, &self.0.columns, memory)?;
+        let Some(Inner { db, .. }) = Arc::get_mut(&mut copy.0) else { return Ok(()) };
+        let mut others = self.0.columns.iter().filter(|column| !columns.contains(column));
+        others.try_for_each(|column| db.drop_cf(column.name).map_err(|error| Error::rocksdb(path, &error)))
+    }
+
     /// How often it could not do what it does by itself, such as merging its files: as for lack of room. It does no more of that until it is opened anew.
     pub fn failures(&self) -> u64 {
         self.0.db.property_int_value("rocksdb.background-errors").ok().flatten().unwrap_or_default()

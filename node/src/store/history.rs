@@ -11,6 +11,8 @@
 //! | `index` | exchange | where its verdict is |
 //! | `epochs` | epoch | [`ArchivedEpochMetadata`] |
 //!
+//! The log of an epoch that this member took part in stays in that epoch's ledger (`linked_ledgers`).
+//!
 //! # Relies on
 //!
 //! Whoever writes has verified what it writes, or has it from this member's own ledger.
@@ -22,6 +24,7 @@
 //!   `a_diverging_log_loses_no_verdict`).
 
 mod import;
+mod linked_ledgers;
 mod retention;
 #[cfg(test)]
 mod tests;
@@ -37,14 +40,17 @@ use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use fairpost_proto::merkle::MerkleFrontier;
 use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
+use fairpost_proto::verdict_leaf::Leaf;
 use fairpost_proto::voting_round::CertificateAcknowledgement;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ColumnFamilySpec, Database, Durability, Error, IdPage, MemoryBudget, Order, WriteBatchSink as _, WriteOps,
+    ColumnFamilySpec, Database, Durability, Error, IdPage, Ledger, MemoryBudget, Order, WriteBatchSink as _,
+    WriteOps, without_caching,
 };
 pub use import::LogExtensionPolicy;
+pub use linked_ledgers::{LinkedLedger, MAX_LINKED_LEDGERS};
 
 const ENTRIES: ColumnFamilySpec = ColumnFamilySpec::unfiltered("entries");
 const KEPT: ColumnFamilySpec = ColumnFamilySpec::unfiltered("kept");
@@ -80,6 +86,22 @@ impl From<LeafRecord> for StoredVerdictRecord {
 }
 
 impl StoredVerdictRecord {
+    /// What the ledger keeps of this leaf; none if it no longer has the leaf.
+    pub(crate) fn from_ledger(
+        ledger: &Ledger,
+        leaf: &Leaf,
+        acknowledgements: Vec<Signed<CertificateAcknowledgement>>,
+    ) -> Result<Option<Self>, Error> {
+        let Some(exchange) = ledger.exchange_in(&leaf.exchange, leaf.round)? else { return Ok(None) };
+        Ok(Some(Self {
+            nro: exchange.dropped.is_none().then_some(exchange.nro),
+            evidence: exchange.evidence,
+            dropped: exchange.dropped,
+            token: ledger.token(&leaf.exchange, leaf.verdict)?.map(|token| token.to_bytes()),
+            acknowledgements,
+        }))
+    }
+
     /// Its record in an evidence log, for the leaf with this index.
     pub fn to_bytes(&self, index: u64) -> Vec<u8> {
         let Self { nro, evidence, dropped, token, acknowledgements } = self;
@@ -153,9 +175,20 @@ pub struct ArchivedEpochMetadata {
     /// The members of the epoch, by index, that are known to have erased their shares.
     pub erased: BTreeSet<u16>,
     retention: retention::Cursor,
+    /// A linked ledger supplies the entries up to this one; 0 without one.
+    #[serde(default)]
+    linked_until: u64,
+    /// How far the linked ledger is copied into the store's columns.
+    #[serde(default)]
+    copied_until: u64,
 }
 
 impl ArchivedEpochMetadata {
+    const fn end_with(&mut self, entry: &Entry) {
+        (self.sequence, self.log_size, self.log_root) =
+            (entry.sequence, entry.log_size, *entry.log_root.as_bytes());
+    }
+
     pub fn log_root(&self) -> Digest {
         if self.log_size == 0 { MerkleFrontier::new().root() } else { Digest::new(self.log_root) }
     }
@@ -180,6 +213,11 @@ impl Location {
         [&self.epoch.to_be_bytes()[..], &flag, &place.to_be_bytes(), &self.position.to_be_bytes()].concat()
     }
 
+    /// The value of an exchange in the index.
+    fn encode_all(locations: Vec<Self>) -> Vec<u8> {
+        locations.into_iter().flat_map(Self::to_bytes).collect()
+    }
+
     const fn parse(&[e0, e1, e2, e3, flag, p0, p1, ref position @ ..]: &[u8; Self::BYTES]) -> Self {
         let place = u16::from_be_bytes([p0, p1]);
         Self {
@@ -199,6 +237,11 @@ fn record_key(epoch: u32, millis: u64, exchange: &ExchangeId) -> Vec<u8> {
     [&key(epoch, millis)[..], exchange.as_bytes()].concat()
 }
 
+fn frontier_bytes(frontier: &MerkleFrontier) -> Vec<u8> {
+    let (size, nodes) = frontier.to_parts();
+    size.to_be_bytes().into_iter().chain(nodes.iter().flat_map(Digest::as_bytes).copied()).collect()
+}
+
 /// The database. Clones are the same.
 #[derive(Clone)]
 pub struct PastEpochStore(Arc<Inner>);
@@ -210,6 +253,9 @@ struct Inner {
     writing: Mutex<()>,
     /// The right edge of the log that was appended to last. Recomputing it rereads up to 255 entries.
     last_frontier: Mutex<MerkleFrontier>,
+    /// The linked ledgers that are open, by epoch.
+    linked: Mutex<BTreeMap<u32, Arc<LinkedLedger>>>,
+    memory: MemoryBudget,
 }
 
 impl PastEpochStore {
@@ -224,7 +270,8 @@ impl PastEpochStore {
         let database = Database::open(&Self::path(data), &columns, memory)?;
         let (epochs, writing, last_frontier) =
             (RwLock::default(), Mutex::default(), Mutex::new(MerkleFrontier::new()));
-        let store = Self(Arc::new(Inner { database, epochs, writing, last_frontier }));
+        let (linked, memory) = (Mutex::default(), memory.clone());
+        let store = Self(Arc::new(Inner { database, epochs, writing, last_frontier, linked, memory }));
         for stored in store.0.database.range(EPOCHS, &[], None, Order::Ascending)? {
             let (epoch, state) = stored?;
             let epoch = <[u8; 4]>::try_from(&*epoch).map_err(|error| store.corrupt(error))?;
@@ -249,7 +296,7 @@ impl PastEpochStore {
         };
         // The log may have been replaced since the index was read.
         let Some(entry) = self.entry(epoch, position)? else { return Ok(None) };
-        let kept = self.kept(epoch, entry.first() + u64::from(place))?;
+        let kept = self.kept(epoch, &entry, place.into())?;
         let record = kept.and_then(|kept| kept.into_record(epoch, &entry, place.into(), view.quorum().q()));
         Ok(record.filter(|record| record.leaf.exchange == *exchange))
     }
@@ -259,13 +306,21 @@ impl PastEpochStore {
         Ok(!self.locations(exchange)?.is_empty())
     }
 
-    /// The exchanges that have a token here, from `from` on.
+    /// The exchanges that have a token here, and those in linked ledgers, from `from` on.
     pub fn exchange_ids(&self, from: &ExchangeId) -> Result<IdPage, Error> {
-        self.0.database.exchange_ids(INDEX, &[], from)
+        let linked = self.linked_logs()?;
+        let mut page = self.0.database.exchange_ids(INDEX, &[], from)?;
+        for log in linked {
+            page = page.merge(log.source.ledger.exchange_ids(from)?);
+        }
+        Ok(page)
     }
 
     pub fn entry(&self, epoch: u32, sequence: u64) -> Result<Option<Entry>, Error> {
-        let Some(bytes) = self.0.database.get(ENTRIES, key(epoch, sequence))? else { return Ok(None) };
+        let linked = self.linked_log(epoch)?;
+        let Some(bytes) = self.0.database.get(ENTRIES, key(epoch, sequence))? else {
+            return linked.map_or(Ok(None), |log| log.entry(sequence));
+        };
         match Record::parse(&bytes).map_err(|error| self.corrupt(error))? {
             Record::Entry(entry) => Ok(Some(entry)),
             _ => Err(self.corrupt(format!(
@@ -281,28 +336,41 @@ impl PastEpochStore {
         Ok(self.entry(epoch, position)?.map(|entry| (entry, place.into())))
     }
 
-    /// The record of what is kept of the leaf with this index.
-    pub fn kept_bytes(&self, epoch: u32, index: u64) -> Result<Option<Vec<u8>>, Error> {
-        self.0.database.get_once(KEPT, key(epoch, index))
+    /// What is kept of the leaf at `place` in this entry.
+    pub fn kept(
+        &self,
+        epoch: u32,
+        entry: &Entry,
+        place: usize,
+    ) -> Result<Option<StoredVerdictRecord>, Error> {
+        let linked = self.linked_log(epoch)?.filter(|log| entry.sequence <= log.until);
+        let stored = self.kept_in_column(epoch, entry.first() + place as u64)?;
+        match (stored, linked.zip(entry.leaves.get(place))) {
+            (None, Some((log, leaf))) => without_caching(|| log.kept(leaf)),
+            (stored, _) => Ok(stored),
+        }
     }
 
-    fn kept(&self, epoch: u32, index: u64) -> Result<Option<StoredVerdictRecord>, Error> {
-        let bytes = self.kept_bytes(epoch, index)?;
+    fn kept_in_column(&self, epoch: u32, index: u64) -> Result<Option<StoredVerdictRecord>, Error> {
+        let bytes = self.0.database.get_once(KEPT, key(epoch, index))?;
         bytes.map(|bytes| StoredVerdictRecord::parse(&bytes).map_err(|error| self.corrupt(error))).transpose()
     }
 
     fn logged(&self, epoch: u32, sequence: u64) -> Result<ArchivedLogEntry, Error> {
         let missing = || self.corrupt(format!("a part of entry {sequence} of epoch {epoch} is missing"));
         let entry = self.entry(epoch, sequence)?.ok_or_else(missing)?;
-        let kept = (entry.first()..entry.log_size).map(|index| self.kept(epoch, index)?.ok_or_else(missing));
+        let kept = (0..entry.leaves.len()).map(|place| self.kept(epoch, &entry, place)?.ok_or_else(missing));
         Ok(ArchivedLogEntry { kept: kept.collect::<Result<_, _>>()?, entry })
     }
 
     /// The log's right edge after this entry; none if the log is shorter.
     pub fn frontier(&self, epoch: u32, sequence: u64) -> Result<Option<MerkleFrontier>, Error> {
-        let stored = sequence - sequence % FRONTIER_EVERY;
+        let mut stored = sequence - sequence % FRONTIER_EVERY;
         let mut frontier = MerkleFrontier::new();
-        if stored > 0 {
+        if let Some(log) = self.linked_log(epoch)?.filter(|log| stored <= log.until) {
+            stored = sequence.min(log.until);
+            frontier = log.frontier(stored)?;
+        } else if stored > 0 {
             let Some(bytes) = self.0.database.get(FRONTIERS, key(epoch, stored))? else { return Ok(None) };
             let (size, nodes) = bytes
                 .split_first_chunk()
@@ -372,8 +440,15 @@ impl PastEpochStore {
 
     /// One for each epoch that has a token for the exchange: nearly always one at most.
     fn locations(&self, exchange: &ExchangeId) -> Result<Vec<Location>, Error> {
+        let linked = self.linked_logs()?;
         let bytes = self.0.database.get(INDEX, exchange.as_bytes())?.unwrap_or_default();
-        Ok(bytes.as_chunks().0.iter().map(Location::parse).collect())
+        let mut locations: Vec<Location> = bytes.as_chunks().0.iter().map(Location::parse).collect();
+        for log in linked {
+            if locations.iter().all(|location| location.epoch != log.epoch) {
+                locations.extend(log.location(exchange)?);
+            }
+        }
+        Ok(locations)
     }
 
     fn parse_record(&self, bytes: &[u8]) -> Result<VerdictRecord, Error> {

@@ -38,6 +38,16 @@ impl IdPage {
         Ok(Self { ids, next: None })
     }
 
+    /// The union of two pages that begin at the same ID, up to where both are complete.
+    pub(super) fn merge(mut self, other: Self) -> Self {
+        let end = self.next.into_iter().chain(other.next).min();
+        self.ids.extend(other.ids);
+        self.ids.retain(|id| end.is_none_or(|end| *id < end));
+        self.ids.sort_unstable();
+        let Ok(page) = Self::of(self.ids.into_iter().map(Ok::<_, std::convert::Infallible>));
+        Self { next: page.next.or(end), ..page }
+    }
+
     /// The ids of all pages that `read` gives.
     pub fn chain<'a, E: std::error::Error + Send + Sync + 'static>(
         read: impl Fn(&ExchangeId) -> Result<Self, E> + 'a,
@@ -117,6 +127,20 @@ mod tests {
         ledger.write(ops, Durability::Buffered).await.unwrap();
         let far = 3 * IdPage::SIZE;
         assert_eq!(ledger.lacking([1, 2, 3, far, far + 1].map(id).into()).unwrap(), [1, 3, far + 1].map(id));
+    }
+
+    #[test]
+    fn merged_pages_skip_and_repeat_no_id() {
+        let multiples = |step: usize, from: &ExchangeId| {
+            let ids = (0..8 * IdPage::SIZE).step_by(step).map(id).filter(|id| id >= from);
+            IdPage::of(ids.map(Ok::<_, io::Error>))
+        };
+        for step in [3, 4, 1001] {
+            let merged =
+                IdPage::chain(|from| Ok::<_, io::Error>(multiples(2, from)?.merge(multiples(step, from)?)));
+            let expected = (0..8 * IdPage::SIZE).filter(|number| number % 2 == 0 || number % step == 0);
+            assert!(merged.map(Result::unwrap).eq(expected.map(id)), "{step}");
+        }
     }
 
     #[test]

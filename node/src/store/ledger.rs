@@ -16,8 +16,8 @@ pub(super) mod records;
 mod retention;
 
 use std::collections::HashSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -91,6 +91,8 @@ struct Inner {
     unused: parking_lot::Mutex<HashSet<Digest>>,
     /// Retention goes by this time, in milliseconds, where it is later than the ledger's.
     advanced: AtomicU64,
+    /// The ledger whose verdicts pace background work, if it is not this one.
+    paced_by: RwLock<Weak<Inner>>,
 }
 
 impl Ledger {
@@ -122,6 +124,7 @@ impl Ledger {
             revoked,
             unused: parking_lot::Mutex::default(),
             advanced: AtomicU64::default(),
+            paced_by: RwLock::default(),
         })))
     }
 
@@ -245,8 +248,13 @@ impl Ledger {
 
     /// Paces background work by this ledger's verdicts.
     pub(crate) fn pace(&self) -> BackgroundThrottle {
-        let ledger = self.clone();
-        BackgroundThrottle::new(move || ledger.state().log.size())
+        let ledger = Arc::downgrade(self.0.paced_by.read().upgrade().as_ref().unwrap_or(&self.0));
+        BackgroundThrottle::new(move || ledger.upgrade().map_or(0, |ledger| ledger.state.read().log.size()))
+    }
+
+    /// Makes background work on an archived ledger yield to the verdicts of the current one.
+    pub(crate) fn pace_by(&self, current: &Self) {
+        *self.0.paced_by.write() = Arc::downgrade(&current.0);
     }
 
     /// Sequence of the last entry that this node has from a snapshot; 0 if there is none. It never applied those.

@@ -49,9 +49,11 @@ mod ledger_replacement;
 mod legacy_archive;
 pub mod metrics;
 mod options;
+mod proof_summary;
 mod revocations;
 mod search;
 mod secure_deletion;
+pub(crate) mod stored_votes;
 mod torn_writes;
 mod undo_ledger_entries;
 mod write_batch;
@@ -65,8 +67,8 @@ pub use database::{ColumnFamilySpec, Database, KeyValue, KeyValueIterator, Order
 pub use disk_reserve::{DiskReserve, DiskSpace, LowDiskWritePolicy};
 pub use error::Error;
 pub use history::{
-    ArchivedEpochMetadata, ArchivedLogEntry, EpochImportStatus, LogExtensionPolicy, PastEpochStore,
-    StoredVerdictRecord,
+    ArchivedEpochMetadata, ArchivedLogEntry, EpochImportStatus, LinkedLedger, LogExtensionPolicy,
+    MAX_LINKED_LEDGERS, PastEpochStore, StoredVerdictRecord,
 };
 pub use id_pagination::IdPage;
 pub use ledger::{Ledger, LedgerReadView, Record, RetentionProgress, VerifiedVerdictSignature};
@@ -74,6 +76,7 @@ pub use ledger_replacement::{CompleteReplacementLedger, LedgerOpenOptions, Parti
 pub use legacy_archive::LegacyArchive;
 pub use options::MemoryBudget;
 pub use secure_deletion::LastSecureDeletion;
+pub use stored_votes::StoredVotes;
 pub use write_batch::WriteOps;
 pub(crate) use writer::WriteBatchSink;
 pub use writer::{Durability, Handle, Writer};

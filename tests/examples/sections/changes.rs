@@ -1,13 +1,14 @@
 //! What a reconfiguration costs, by the number of stored exchanges.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use fairpost_node::store::MAX_LINKED_LEDGERS;
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_tests::release::Release;
-use fairpost_tests::{Cluster, People, Settings, begun, open, peak_memory};
+use fairpost_tests::{Cluster, People, Settings, begun, disk_usage, open, peak_memory};
 use tokio::time::sleep;
 
 use super::{filled, launch};
@@ -26,82 +27,88 @@ struct Costs {
     retired: [f64; 2],
     /// The peak memory of any server in MB: before the changes, and with them.
     memory: [f64; 2],
+    /// The most that a server's data directory grows in the two changes, in MB.
+    disk: f64,
     /// Seconds that a server takes to stop, and to be ready again, after both changes.
     stop_and_start: [f64; 2],
 }
 
 pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String> {
     let mut clusters = Vec::new();
-    for (nodes, exchanges, is_control) in
-        [(4, small, false), (4, large, false), (4, small, true), (10, small, false)]
+    for (nodes, exchanges, past_epochs) in
+        [(4, small, 0), (4, large, 0), (4, small, MAX_LINKED_LEDGERS), (10, small, 0)]
     {
         let settings = Settings { nodes, skew_millis: 2000, ..Settings::default() };
-        clusters.push((exchanges, is_control, filled(settings, exchanges, true).await?));
+        clusters.push((exchanges, past_epochs, filled(settings, exchanges, true).await?));
     }
     eprintln!("the clusters are filled");
     let mut text = format!(
-        "## Reconfiguration\n\nOne client opens a mail every {} ms, each {OPEN} mails after it was sealed. Each \
-         cluster is \
-         restarted one server at a time, and then rotates its key shares twice. The first rotation copies all stored \
-         mails into the history database, whereas the second finds them there. Each reconfiguration is measured until \
-         the old epoch has retired, which deletes its databases. Serving mails \
-         for longer fills write buffers and caches, so a small *control* cluster stays under load after its first \
-         change \
-         for as long as the large cluster did.\n\n\
-         | servers | stored | longest wait in the restart (s) | in the two changes (s) | until retired (s) | \
-         peak memory before, with the changes (MB) | a server stops, starts (s) |\n| --- | --: | --: | --: | --: | --: | --: |\n",
+        "## Reconfiguration\n\nOne client opens a mail every {} ms, each {OPEN} mails after it was sealed. Each cluster \
+         is restarted one server at a time, and then rotates its key shares twice. Each rotation is measured until the \
+         old epoch has retired, which deletes its databases. One cluster has had {MAX_LINKED_LEDGERS} earlier \
+         rotations, so each further one also [merges a ledger](reconfiguration.md#epochs). The extra disk space is \
+         mostly the new epoch's reserve for a full disk.\n\n\
+         | servers | stored | past epochs | longest wait in the restart (s) | in the two changes (s) | \
+         until retired (s) | peak memory before, with the changes (MB) | peak extra disk (MB) | \
+         a server stops, starts (s) |\n| --- | --: | --: | --: | --: | --: | --: | --: | --: |\n",
         PAUSE.as_millis()
     );
-    let (mut worst, mut previous_duration) = (Vec::new(), Duration::ZERO);
-    for (exchanges, is_control, mut cluster) in clusters {
-        let (label, min_duration) =
-            if is_control { (" (control)", previous_duration) } else { ("", Duration::ZERO) };
+    let mut worst = Vec::new();
+    for (exchanges, past_epochs, mut cluster) in clusters {
         let Costs {
             restart,
             changes: [one, two],
             retired: [first, second],
             memory: [before, peak],
+            disk,
             stop_and_start: [stop, start],
-        } = Box::pin(measure(&mut cluster, min_duration)).await?;
-        previous_duration = Duration::from_secs_f64(first);
+        } = Box::pin(measure(&mut cluster, past_epochs)).await?;
         let row = format!(
-            "| {} | {exchanges}{label} | {restart:.2} | {one:.2}, {two:.2} | {first:.0}, {second:.0} | {before:.0}, {peak:.0} | {stop:.1}, {start:.1} |",
+            "| {} | {exchanges} | {past_epochs} | {restart:.2} | {one:.2}, {two:.2} | {first:.0}, {second:.0} | \
+             {before:.0}, {peak:.0} | {disk:.0} | {stop:.1}, {start:.1} |",
             cluster.nodes.len()
         );
         eprintln!("{row}");
         writeln!(text, "{row}")?;
-        worst.push((one.max(two), peak));
+        worst.push((one.max(two), peak, disk));
     }
-    if let [(wait, memory), (large_wait, large_memory), (control_wait, control_memory), ..] = worst[..] {
-        let (wait, memory) = (large_wait / wait, large_memory / memory);
-        let (control_wait, control_memory) = (large_wait / control_wait, large_memory / control_memory);
+    if let [(wait, memory, disk), (large_wait, large_memory, large_disk), ..] = worst[..] {
+        let (wait, memory, disk) = (large_wait / wait, large_memory / memory, large_disk / disk);
         writeln!(
             text,
-            "\nWith {large} exchanges the longest wait is {wait:.2} times that with {small}, and the peak memory \
-         {memory:.2} \
-             times. Compared with the control cluster, the ratios are {control_wait:.2} and {control_memory:.2}."
+            "\nWith {large} exchanges the longest wait is {wait:.2} times that with {small}, the peak memory \
+             {memory:.2} times, and the extra disk space {disk:.2} times."
         )?;
     }
     Ok(text)
 }
 
-/// The load continues for at least `min_duration` after the first change.
-async fn measure(cluster: &mut Cluster, min_duration: Duration) -> anyhow::Result<Costs> {
+async fn measure(cluster: &mut Cluster, past_epochs: usize) -> anyhow::Result<Costs> {
     launch(cluster).await?;
+    for _ in 0..past_epochs {
+        under_load(cluster, refresh).await?;
+    }
     let memory = |cluster: &Cluster| {
         let peaks = cluster.nodes.iter().filter_map(|node| peak_memory(node.process()?));
         peaks.max().unwrap_or_default() as f64 / 1e6
     };
     let restart = async |cluster: &mut Cluster| rolling_restart(cluster, &Release::today()).await;
     let ((), restart) = under_load(cluster, restart).await?;
-    let before = memory(cluster);
-    let first_change = async |cluster: &mut Cluster| {
-        let retired = refresh(cluster).await?;
-        sleep(min_duration.saturating_sub(Duration::from_secs_f64(retired))).await;
-        Ok(retired)
+    let (before, data) = (memory(cluster), cluster.data(0));
+    let disk_before = disk_usage(&data, &mut HashSet::new());
+    let mut disk_peak = disk_before;
+    let changes =
+        async { anyhow::Ok([under_load(cluster, refresh).await?, under_load(cluster, refresh).await?]) };
+    let watch_disk = async {
+        loop {
+            disk_peak = disk_peak.max(disk_usage(&data, &mut HashSet::new()));
+            sleep(Duration::from_millis(200)).await;
+        }
     };
-    let (first, one) = under_load(cluster, first_change).await?;
-    let (second, two) = under_load(cluster, refresh).await?;
+    let [(first, one), (second, two)] = tokio::select! {
+        changes = Box::pin(changes) => changes?,
+        never = watch_disk => never,
+    };
     let (peak, began) = (memory(cluster), Instant::now());
     cluster.stop(0).await?;
     let stopped = Instant::now();
@@ -113,6 +120,7 @@ async fn measure(cluster: &mut Cluster, min_duration: Duration) -> anyhow::Resul
         changes: [one, two],
         retired: [first, second],
         memory: [before, peak],
+        disk: (disk_peak - disk_before) as f64 / 1e6,
         stop_and_start,
     })
 }
@@ -122,10 +130,7 @@ async fn refresh(cluster: &mut Cluster) -> anyhow::Result<f64> {
     begun(&cluster.change(&["key", "refresh"]).await?).await;
     let began = Instant::now();
     for node in 0..cluster.nodes.len() {
-        // Archiving a large epoch takes longer than a test would wait.
-        while let Err(error) = cluster.retired(node).await {
-            ensure!(began.elapsed() < Duration::from_secs(3600), error);
-        }
+        cluster.retired(node).await?;
     }
     Ok(began.elapsed().as_secs_f64())
 }

@@ -1,5 +1,6 @@
 //! The history of past epochs where it is lost, damaged, or offered by a Byzantine member.
 
+use std::collections::HashSet;
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,15 +11,15 @@ use fairpost_api::tls::{Credentials, Incoming, IncomingOptions, server_config};
 use fairpost_api::v1::history_client::HistoryClient;
 use fairpost_api::v1::history_server::{History, HistoryServer};
 use fairpost_api::v1::{
-    ExportEvidenceResponse, ExportLogRequest, GetHoldingsRequest, Holdings, ListVerdictRecordsRequest,
-    ListVerdictRecordsResponse,
+    ExportEvidenceResponse, ExportLogRequest, GetHoldingsRequest, HoldingState, Holdings,
+    ListVerdictRecordsRequest, ListVerdictRecordsResponse,
 };
 use fairpost_node::config::Config;
 use fairpost_node::keys::read_private;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::{
-    Cluster, Filling, People, Settings, begun, eventually, fill_with_tokens, mail, member_channel, open,
-    prove,
+    Cluster, Filling, People, Settings, begun, disk_usage, eventually, fill_with_tokens, mail,
+    member_channel, open, prove,
 };
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
@@ -131,6 +132,44 @@ async fn a_damaged_old_epoch_stops_nothing() {
     let has_fetched = async || cluster.log(0).contains("fetched the history of a past epoch").then_some(());
     eventually("the history from the others", has_fetched).await.unwrap();
     proves_alone(&mut cluster, 0, &people, &mut sealed).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reconfiguration_copies_no_stored_mail() {
+    const EXCHANGES: usize = 3000;
+    let mut cluster =
+        Cluster::make(Settings { skew_millis: 2000, patient: true, ..Settings::default() }).unwrap();
+    let filling = Filling { exchanges: EXCHANGES, block: 16, people: 10, threads: 2 };
+    fill_with_tokens(&cluster.path(), filling).await.unwrap();
+    (0..4).for_each(|node| cluster.launch(node).unwrap());
+    for node in 0..4 {
+        cluster.ready(node).await.unwrap();
+    }
+    cluster.change(&["key", "refresh"]).await.unwrap();
+    // While a member is down, the others keep the old epoch's databases.
+    cluster.kill(3).unwrap();
+    cluster.handed_over(&["n4"]).await.unwrap();
+    let is_archived = async || {
+        let holding = cluster.status(0).await.ok()?.history?.epochs.into_iter().next()?;
+        (holding.state() == HoldingState::Archived && holding.proofs == EXCHANGES as u64).then_some(())
+    };
+    eventually("the archived epoch", is_archived).await.unwrap();
+    cluster.stop(0).await.unwrap();
+    let mut seen = HashSet::new();
+    let [ledger, _, history] = ["ledger", "witness", "history"]
+        .map(|database| disk_usage(&cluster.data(0).join(database), &mut seen));
+    // RocksDB's logs and options files take some hundred kilobytes.
+    assert!(ledger > 2_000_000 && history < ledger / 2, "{history} bytes beside a ledger of {ledger}");
+
+    [0, 3].into_iter().for_each(|node| cluster.launch(node).unwrap());
+    for node in 0..4 {
+        cluster.retired(node).await.unwrap();
+    }
+    let dir = cluster.path().display().to_string();
+    let backup = format!("{dir}/backup");
+    ctl(0, &["backup", "save", "--dir", &dir, "--timeout", "60", &backup]).await;
+    let verified = ctl(0, &["backup", "verify", "--cluster", &format!("{dir}/cluster.trust"), &backup]).await;
+    assert!(verified.contains(&EXCHANGES.to_string()), "{verified}");
 }
 
 /// Offers more than an honest member has, so that it is asked first.

@@ -20,10 +20,11 @@ pub(in crate::api) struct PastEpochLogExport {
     epoch: u32,
     /// The header, until it was sent.
     header: Option<Header>,
-    /// The next entry, the last one, and the leaves that come before the next one.
+    /// The next entry, and the last one.
     next: u64,
     until: u64,
-    leaves: std::ops::Range<u64>,
+    /// The entry that was sent last, and the place of its next leaf.
+    current: Option<(Entry, usize)>,
 }
 
 impl PastEpochLogExport {
@@ -56,7 +57,7 @@ impl PastEpochLogExport {
         let log = store.frontier(epoch, next - 1).map_err(failed)?.ok_or_else(replaced)?;
         let (cluster, view, size) = (view.cluster(), view.digest(), size_at(until)?);
         let header = Header { cluster, epoch, view, node, sequence: next - 1, log, until, size };
-        Ok(Self { history, store, epoch, header: Some(header), next, until, leaves: 0..0 })
+        Ok(Self { history, store, epoch, header: Some(header), next, until, current: None })
     }
 }
 
@@ -65,15 +66,18 @@ impl LogChunkReader for PastEpochLogExport {
         let mut records = self.header.take().map(|header| frame(&header.to_bytes())).unwrap_or_default();
         let failed = |error| failure(&self.history, error);
         while records.len() < PIECE {
-            if let Some(index) = self.leaves.next() {
-                records.extend(frame(
-                    &self.store.kept_bytes(self.epoch, index).map_err(failed)?.ok_or_else(replaced)?,
-                ));
+            if let Some((entry, place)) =
+                self.current.as_mut().filter(|(entry, place)| *place < entry.leaves.len())
+            {
+                let kept =
+                    self.store.kept(self.epoch, entry, *place).map_err(failed)?.ok_or_else(replaced)?;
+                records.extend(frame(&kept.to_bytes(entry.first() + *place as u64)));
+                *place += 1;
             } else if self.next <= self.until {
                 let entry: Entry =
                     self.store.entry(self.epoch, self.next).map_err(failed)?.ok_or_else(replaced)?;
                 records.extend(frame(&entry.to_bytes()));
-                (self.next, self.leaves) = (self.next + 1, entry.first()..entry.log_size);
+                (self.next, self.current) = (self.next + 1, Some((entry, 0)));
             } else {
                 break;
             }

@@ -103,7 +103,7 @@ impl StateImporter {
         held: &[LogPrefix],
     ) -> Result<(), Error> {
         let (epoch, last) = (self.before.epoch(), held.first().map_or(0, |longest| longest.sequence));
-        let mut next = store.state(epoch).proved_until + 1;
+        let mut next = store.skip_regular_entries(epoch, store.state(epoch).proved_until + 1)?;
         while next <= last {
             let store = store.clone();
             let read = background_work::spawn_for(last - next, move || {
@@ -113,7 +113,7 @@ impl StateImporter {
                         "the archived log of the previous cluster configuration was replaced while it was being read",
                     ))?;
                     leaves.extend(entry.leaves.iter().map(|leaf| leaf.exchange));
-                    sequence += 1;
+                    sequence = store.skip_regular_entries(epoch, sequence + 1)?;
                 }
                 Ok::<_, Error>((leaves, sequence))
             });

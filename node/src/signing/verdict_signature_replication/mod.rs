@@ -25,29 +25,32 @@ mod repair;
 mod verification;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::threshold_signing::Token;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::spawn_blocking;
-use tracing::debug;
+use tokio::time::sleep_until;
+use tracing::{debug, warn};
 
 use super::collect_signature_shares::SignatureShareCollector;
 use super::misbehavior;
-use crate::host::background_work;
 use crate::host::shutdown::halted;
+use crate::host::{background_work, ticker};
 use crate::ledger::MailOutcomeLookup as _;
 use crate::members::Members;
 use crate::messages::ReplicatedVerdictSignature;
 use crate::signing;
-use crate::store::{self, Ledger, VerifiedVerdictSignature};
+use crate::store::{self, Ledger, StoredVotes, VerifiedVerdictSignature};
 use pending::SignatureVerificationQueue;
 use repair::RepairScan;
 use verification::VerificationResult;
 
 /// How many tokens may wait to be handed to the others. Whoever misses one asks for it.
 const QUEUE: usize = 16 * 1024;
+const SUMMARIZE_EVERY: Duration = Duration::from_secs(5);
 
 struct Inner {
     view: Arc<View>,
@@ -215,6 +218,7 @@ impl Service {
         mut stop: watch::Receiver<bool>,
     ) {
         let Self { inner, made, index, members } = self;
+        let votes = witness.stored_votes();
         let survey = RepairScan::new(Arc::clone(&inner), index, Arc::clone(&members), collector, witness);
         let others = (0..inner.view.quorum().n() as u16).filter(|member| *member != index).collect();
         tokio::select! {
@@ -222,6 +226,22 @@ impl Service {
             () = broadcast::run(made, others, members, inner.ledger.tenure()) => {}
             () = verification::run(&inner) => {}
             () = survey.run() => {}
+            () = Box::pin(summarize_proofs(&inner, &votes)) => {}
+        }
+    }
+}
+
+/// Keeps the ledger's proof summary just behind the repair scan, so that little is left to read when the epoch ends.
+async fn summarize_proofs(inner: &Inner, votes: &StoredVotes) {
+    loop {
+        sleep_until(ticker::next(SUMMARIZE_EVERY)).await;
+        let summarizing = async {
+            let (_, unproved) = inner.ledger.proved_from()?;
+            inner.ledger.summarize_proofs(votes, inner.view.quorum().q(), unproved - 1).await
+        };
+        match summarizing.await {
+            Ok(()) | Err(store::Error::NoRoom { .. }) => {}
+            Err(error) => warn!(%error, "failed to count this server's proofs of delivery; will retry"),
         }
     }
 }

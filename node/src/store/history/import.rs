@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 
 use fairpost_proto::cluster_view::View;
-use fairpost_proto::evidence_log::{Entry, VerdictRecord};
-use fairpost_proto::ids::{Digest, ExchangeId};
+use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::ids::ExchangeId;
 
 use super::{
     ArchivedEpochMetadata, ArchivedLogEntry, ENTRIES, EpochImportStatus, FRONTIER_EVERY, FRONTIERS, INDEX,
-    KEPT, Location, PastEpochStore, RECORDS, key, record_key,
+    KEPT, Location, PastEpochStore, RECORDS, frontier_bytes, key, record_key,
 };
 use crate::store::{Error, WriteOps};
 
@@ -91,8 +91,7 @@ impl PastEpochStore {
             let mut import = Import { store: self, epoch, quorum, state, ops, indexed: HashMap::new() };
             let result = work(&mut import)?;
             for (exchange, locations) in import.indexed {
-                let bytes: Vec<u8> = locations.into_iter().flat_map(Location::to_bytes).collect();
-                import.ops.put(INDEX, exchange.as_bytes(), bytes);
+                import.ops.put(INDEX, exchange.as_bytes(), Location::encode_all(locations));
             }
             Ok(result)
         })
@@ -118,13 +117,10 @@ impl Import<'_> {
             return Ok(Some(logged));
         }
         if entry.sequence.is_multiple_of(FRONTIER_EVERY) {
-            let (size, nodes) = next.to_parts();
-            let nodes = nodes.iter().flat_map(Digest::as_bytes).copied();
-            let bytes: Vec<u8> = size.to_be_bytes().into_iter().chain(nodes).collect();
-            self.ops.put(FRONTIERS, key(self.epoch, entry.sequence), bytes);
+            self.ops.put(FRONTIERS, key(self.epoch, entry.sequence), frontier_bytes(&next));
         }
         *frontier = next;
-        self.ends_with(entry);
+        self.state.end_with(entry);
         self.ops.put(ENTRIES, key(self.epoch, entry.sequence), entry.to_bytes());
         for (kept, index) in logged.kept.iter().zip(entry.first()..) {
             self.ops.put(KEPT, key(self.epoch, index), kept.to_bytes(index));
@@ -155,15 +151,12 @@ impl Import<'_> {
         for ((kept, new), index) in own.kept.iter_mut().zip(new.kept).zip(own.entry.first()..) {
             if kept.token.is_none() && new.token.is_some() {
                 kept.token = new.token;
+                // Retention skips the leaves of a linked ledger.
+                self.state.retention.rewind_log(sequence - 1, own.entry.first());
                 self.ops.put(KEPT, key(self.epoch, index), kept.to_bytes(index));
             }
         }
         self.index_entry(&own).map(|()| None)
-    }
-
-    fn ends_with(&mut self, entry: &Entry) {
-        (self.state.sequence, self.state.log_size) = (entry.sequence, entry.log_size);
-        self.state.log_root = *entry.log_root.as_bytes();
     }
 
     fn index_entry(&mut self, ArchivedLogEntry { entry, kept }: &ArchivedLogEntry) -> Result<(), Error> {
@@ -178,7 +171,7 @@ impl Import<'_> {
             }
         }
         if is_proved && entry.sequence == self.state.proved_until + 1 {
-            self.state.proved_until = entry.sequence;
+            self.state.proved_until = self.store.skip_regular_entries(self.epoch, entry.sequence + 1)? - 1;
         }
         Ok(())
     }
@@ -255,11 +248,15 @@ impl Import<'_> {
             self.put_as_records(logged)?;
         }
         match self.store.entry(epoch, stays)? {
-            Some(entry) => self.ends_with(&entry),
+            Some(entry) => self.state.end_with(&entry),
             None => (self.state.origin, self.state.sequence, self.state.log_size) = (None, 0, 0),
         }
         self.state.completeness = EpochImportStatus::Unfinished;
-        self.state.proved_until = self.state.proved_until.min(stays);
+        for until in
+            [&mut self.state.proved_until, &mut self.state.linked_until, &mut self.state.copied_until]
+        {
+            *until = stays.min(*until);
+        }
         self.state.retention.rewind_log(stays, self.state.log_size);
         Ok(())
     }

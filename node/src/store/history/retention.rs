@@ -59,12 +59,19 @@ impl PastEpochStore {
         while cursor.sequence < *last
             && cursor.log_size + cursor.sequence < start.log_size + start.sequence + STEP
         {
+            // A linked ledger has its own retention, and the columns have nothing of its regular entries.
+            let last_skipped = self.skip_regular_entries(epoch, cursor.sequence + 1)? - 1;
+            if last_skipped > cursor.sequence {
+                let Some(entry) = self.entry(epoch, last_skipped)? else { break };
+                (cursor.sequence, cursor.log_size) = (entry.sequence, entry.log_size);
+                continue;
+            }
             let Some(entry) = self.entry(epoch, cursor.sequence + 1)? else { break };
             if !is_due(entry.leaves.iter().map(|leaf| leaf.time).fold(entry.time, Timestamp::max)) {
                 break;
             }
             for index in entry.first()..entry.log_size {
-                if let Some(kept) = self.kept(epoch, index)?.filter(|kept| kept.dropped.is_none()) {
+                if let Some(kept) = self.kept_in_column(epoch, index)?.filter(|kept| kept.dropped.is_none()) {
                     let kept = StoredVerdictRecord { nro: None, evidence: None, dropped: Some(now), ..kept };
                     ops.put(KEPT, key(epoch, index), kept.to_bytes(index));
                     dropped += 1;

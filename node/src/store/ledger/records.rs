@@ -221,7 +221,7 @@ fn round_key(exchange: &ExchangeId, round: VotingRound) -> Vec<u8> {
     [&exchange.as_bytes()[..], &round.get().to_be_bytes()].concat()
 }
 
-pub(super) fn token_key(exchange: &ExchangeId, verdict: Verdict) -> Vec<u8> {
+pub(in crate::store) fn token_key(exchange: &ExchangeId, verdict: Verdict) -> Vec<u8> {
     [&exchange.as_bytes()[..], &[verdict.code()]].concat()
 }
 

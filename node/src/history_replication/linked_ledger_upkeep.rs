@@ -1,0 +1,76 @@
+//! Background work on the history's linked ledgers: retention, and keeping their number bounded.
+
+use std::time::Duration;
+
+use fairpost_proto::cluster_view::View;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep_until;
+use tracing::{info, warn};
+
+use super::{Error, Handle, remove};
+use crate::host::{background_work, clock, ticker};
+use crate::reconfiguration::{directory_layout, gradual_file_deletion};
+use crate::recovery::evidence_retention;
+use crate::store;
+
+const RETENTION_EVERY: Duration = Duration::from_secs(1);
+const RETENTION_RETRY: Duration = Duration::from_secs(30);
+
+impl Handle {
+    /// Enforces retention in the linked ledgers. The first pass also opens them, so that neither the server's start nor
+    /// most requests wait for that.
+    pub(super) async fn retain_in_linked_ledgers(&self) {
+        loop {
+            let (trust, mut pause) = (self.trust(), RETENTION_EVERY);
+            for view in (0..trust.view().epoch()).filter_map(|epoch| trust.view_of(epoch)) {
+                if let Err(error) = self.retain_in_linked_ledger(view).await {
+                    error.downcast_ref::<store::Error>().inspect(|error| self.note_failure(error));
+                    warn!(%error, epoch = view.epoch(), "failed to enforce the retention period in an archived ledger");
+                    pause = RETENTION_RETRY;
+                }
+            }
+            sleep_until(ticker::next(pause)).await;
+        }
+    }
+
+    async fn retain_in_linked_ledger(&self, view: &View) -> anyhow::Result<()> {
+        let (epoch, Some(store)) = (view.epoch(), self.store()) else { return Ok(()) };
+        let Some(linked) = spawn_blocking(move || store.linked_ledger(epoch)).await?? else { return Ok(()) };
+        if self.check_room().is_err() {
+            return Ok(());
+        }
+        linked.ledger.advance_retention_time(self.ledger_time());
+        if let Some(current) = self.current_engine() {
+            linked.ledger.pace_by(&current.ledger);
+        }
+        let retention =
+            evidence_retention::Service::without_witness(linked.ledger.clone(), view.parameters().retention);
+        Box::pin(retention.drop_due(evidence_retention::STEP)).await?;
+        Box::pin(retention.erase_due(clock::now())).await.map(drop)
+    }
+
+    /// Does one step towards the limit on linked ledgers. Returns whether more are needed.
+    pub(super) async fn shrink_linked_ledgers(&self) -> Result<bool, Error> {
+        let Some(store) = self.store() else { return Ok(false) };
+        if let Some(epoch) = store.surplus_linked_epoch() {
+            self.check_room()?;
+            let size = store.state(epoch).log_size;
+            background_work::spawn_for(size, move || store.copy_linked_entries(epoch)).await??;
+            return Ok(true);
+        }
+        let data = self.0.options.data.clone();
+        let deleting = spawn_blocking(move || {
+            let unused = store.unused_ledgers();
+            for path in &unused {
+                directory_layout::delete_databases(path, &data)?;
+                remove(path)?;
+                info!(path = %path.display(), "deleted an archived ledger that the history store no longer needs");
+            }
+            Ok::<_, Error>(!unused.is_empty())
+        });
+        if deleting.await.map_err(std::io::Error::from)?? {
+            tokio::spawn(gradual_file_deletion::empty(self.0.options.data.clone()));
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,114 @@
+//! The two columns of the witness database that turn a ledger into an evidence log: the votes on each entry, and the
+//! acknowledgements of later voting rounds. [`crate::signing::store`] writes them.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use fairpost_proto::cbor::{self, Reader};
+use fairpost_proto::cose::{self, Signed};
+use fairpost_proto::evidence_log::Ballot;
+use fairpost_proto::ids::{Digest, ExchangeId};
+use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
+use fairpost_proto::voting_round::CertificateAcknowledgement;
+
+use super::{ColumnFamilySpec, Database, Error, MemoryBudget};
+use crate::ledger::AppliedEntryRecord;
+
+/// By [`certificate_key`]: the votes on an entry.
+pub(crate) const CERTIFICATES: ColumnFamilySpec = ColumnFamilySpec::new("certificates");
+/// By [`round_key`]: the acknowledgements of a quorum.
+pub(crate) const ACKNOWLEDGEMENTS: ColumnFamilySpec = ColumnFamilySpec::new("acknowledgements");
+const COLUMNS: &[ColumnFamilySpec] = &[CERTIFICATES, ACKNOWLEDGEMENTS];
+
+/// Identifies an entry by all that a vote on it means: the evidence log after it, and which leaves of that log are its
+/// own. Two forks can reach the same log by different entries, and a vote says only which of an entry's leaves it is for.
+pub fn name(block: &AppliedEntryRecord) -> Digest {
+    Digest::of_parts(&[block.log_root.as_bytes(), &(block.leaves.len() as u64).to_be_bytes()])
+}
+
+pub(crate) fn certificate_key(block: &AppliedEntryRecord) -> Vec<u8> {
+    [&block.sequence.to_be_bytes()[..], name(block).as_bytes()].concat()
+}
+
+/// Sorts the rounds of an exchange in their order.
+pub(crate) fn round_key(exchange: &ExchangeId, round: VotingRound) -> Vec<u8> {
+    [&exchange.as_bytes()[..], &round.get().to_be_bytes()].concat()
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MalformedVoteRecord {
+    #[error(transparent)]
+    Cbor(#[from] cbor::Error),
+    #[error(transparent)]
+    Cose(#[from] cose::Error),
+}
+
+/// A member can have two votes, of which the later one counts. They were verified before they were stored.
+pub(crate) fn parse_votes(bytes: &[u8]) -> Result<Vec<Ballot>, MalformedVoteRecord> {
+    let (mut reader, mut votes) = (Reader::new(bytes), Vec::new());
+    for _ in 0..reader.array("the votes", 128)? {
+        reader.array_of("a vote", 2, "2")?;
+        votes.push(Ballot { vote: Signed::parse(reader.bytes()?)?, leaves: reader.bytes()?.to_vec() });
+    }
+    reader.finish()?;
+    Ok(votes)
+}
+
+pub(crate) fn parse_acknowledgements(
+    bytes: &[u8],
+) -> Result<Vec<Signed<CertificateAcknowledgement>>, MalformedVoteRecord> {
+    let (mut reader, mut acknowledgements) = (Reader::new(bytes), Vec::new());
+    for _ in 0..reader.array("the acknowledgements", 64)? {
+        acknowledgements.push(Signed::parse(reader.bytes()?)?);
+    }
+    reader.finish()?;
+    Ok(acknowledgements)
+}
+
+/// Reads the votes in a witness database, or in a copy that has nothing else.
+#[derive(Clone)]
+pub struct StoredVotes(Database);
+
+impl StoredVotes {
+    pub(crate) const fn new(witness: Database) -> Self {
+        Self(witness)
+    }
+
+    /// Makes a copy that shares the files. It leaves out the other columns, some of which have personal data.
+    pub(super) fn link_to(&self, path: &Path, memory: &MemoryBudget) -> Result<(), Error> {
+        self.0.copy_columns_to(path, COLUMNS, memory)
+    }
+
+    pub(super) fn open_copy(path: &Path, memory: &MemoryBudget) -> Result<Self, Error> {
+        Database::open(path, COLUMNS, memory).map(Self)
+    }
+
+    /// The votes that count for this entry, sorted by signer as in an evidence log.
+    pub(super) fn ballots(&self, block: &AppliedEntryRecord) -> Result<Vec<Ballot>, Error> {
+        let Some(bytes) = self.0.get(CERTIFICATES, certificate_key(block))? else { return Ok(Vec::new()) };
+        let mut latest = BTreeMap::new();
+        for ballot in parse_votes(&bytes).map_err(|error| self.corrupt(&error))? {
+            latest.insert(*ballot.vote.signer(), ballot);
+        }
+        Ok(latest.into_values().collect())
+    }
+
+    pub(super) fn acknowledgements(
+        &self,
+        leaf: &Leaf,
+    ) -> Result<Vec<Signed<CertificateAcknowledgement>>, Error> {
+        if leaf.round == VotingRound::FIRST {
+            return Ok(Vec::new());
+        }
+        let bytes = self.0.get(ACKNOWLEDGEMENTS, round_key(&leaf.exchange, leaf.round))?;
+        let stored = bytes.map(|bytes| parse_acknowledgements(&bytes)).transpose();
+        let mut stored = stored.map_err(|error| self.corrupt(&error))?.unwrap_or_default();
+        // Another fork may have had another leaf in this round.
+        stored.retain(|signed| signed.payload().leaf == leaf.hash());
+        Ok(stored)
+    }
+
+    fn corrupt(&self, error: &MalformedVoteRecord) -> Error {
+        Error::Corrupt { path: self.0.path().to_owned(), reason: error.to_string() }
+    }
+}
