@@ -16,7 +16,7 @@ pub(crate) use asn1::{addresses, is_signed_with_rsa};
 use file_type_detection::FileContents;
 pub use file_type_detection::UnexpectedContent;
 
-use crate::{pem, saved_files};
+use crate::{file_import, pem};
 
 // The released name, which programs may use.
 #[doc(hidden)]
@@ -138,7 +138,7 @@ fn read(file: &[u8]) -> Result<(FileContents, Option<pem::Error>), Error> {
     let (mut found, mut damage) = (FileContents::default(), None);
     // What can't be looked into, such as PKCS #12, may still be known by its own bytes.
     found.add(file);
-    let walked = saved_files::pieces(file, |piece| {
+    let walked = file_import::pieces(file, |piece| {
         found.add(&piece.bytes);
         let text = piece.text();
         for (label, bytes) in armor::labelled(&text) {

@@ -39,7 +39,7 @@ use rcgen::{
 };
 use zeroize::Zeroizing;
 
-pub use install_certificate::{CertifyError, CertifyOutcome};
+pub use install_certificate::{CertifyError, InstallResult};
 pub use validity::{Problem, Summary, Validity};
 
 use crate::certificates::{self, CertificateBundle};
@@ -47,7 +47,7 @@ use crate::{pem, secret_file, x509};
 
 // The released names, which programs may use.
 #[doc(hidden)]
-pub use self::{CertifyOutcome as Certified, Validity as Standing};
+pub use self::{InstallResult as Certified, Validity as Standing};
 
 /// The label of the sealing key.
 const SEALING_KEY: &str = "FAIRPOST SEALING KEY";

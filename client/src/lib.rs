@@ -30,7 +30,7 @@
 //! | sender | prove when it was posted | [`Client::post`], [`PostingProof`] |
 //! | sender | prove its content, accepted or not | [`seal::seal_with_opening`], [`content_proof`] |
 //! | sender | withdraw it, or prove its verdict | [`Client::withdraw`], [`Client::proof`] |
-//! | everybody | extract a card, a certificate or a trust file from a saved mail | [`saved_files`] |
+//! | everybody | extract a card, a certificate or a trust file from a saved mail | [`file_import`] |
 //! | sender, recipient | query its status | [`Client::status`] |
 //! | judge | verify a proof offline | [`verify`] |
 //! | everybody | render a proof as a delivery certificate (PDF) | [`delivery_certificate`] |
@@ -52,8 +52,6 @@
 #![deny(missing_docs)]
 
 pub mod address;
-#[doc(hidden)]
-pub mod arguments;
 pub mod authentication;
 pub mod ca;
 pub mod certificates;
@@ -63,16 +61,18 @@ pub mod delivery_certificate;
 #[doc(hidden)]
 pub mod diagnosis;
 pub mod draft;
+pub mod file_import;
 pub mod identity;
 pub mod interrupt;
 #[doc(hidden)]
 pub mod local_cluster;
 pub mod mail;
 pub mod pades;
+#[doc(hidden)]
+pub mod path_args;
 pub mod pem;
 pub mod public_key_card;
 mod sanitize;
-pub mod saved_files;
 pub mod seal;
 pub mod sealed_mail;
 pub mod secret_file;
@@ -95,7 +95,7 @@ pub use trust::Trust;
 
 // The released names, which programs may use.
 #[doc(hidden)]
-pub use self::{delivery_certificate as certificate, public_key_card as card, saved_files as saved};
+pub use self::{delivery_certificate as certificate, file_import as saved, public_key_card as card};
 
 /// The current time, from the system clock.
 pub fn now() -> Timestamp {

@@ -12,7 +12,7 @@ use fairpost_proto::trust as proto;
 
 pub use fairpost_proto::trust::Trust;
 
-use crate::{pem, saved_files};
+use crate::{file_import, pem};
 
 /// Why a trust file can't be loaded.
 #[derive(Debug, thiserror::Error)]
@@ -42,8 +42,8 @@ pub enum Error {
 /// Reads and checks the trust file at `path`, or the one in a mail that was saved there.
 pub fn load(path: &Path) -> Result<Trust, Error> {
     let io = |source| Error::Io { path: path.to_owned(), source };
-    let text = saved_files::text(File::open(path).map_err(io)?).map_err(|error| match error {
-        saved_files::Error::Io(source) => io(source),
+    let text = file_import::text(File::open(path).map_err(io)?).map_err(|error| match error {
+        file_import::Error::Io(source) => io(source),
         other => io(io::Error::new(io::ErrorKind::InvalidData, other)),
     })?;
     parse(&text)

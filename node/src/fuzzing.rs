@@ -18,13 +18,13 @@ use prost::Message;
 use crate::config::Config;
 use crate::keys::KeyShareFile;
 use crate::ledger::tests::Memory as LedgerMemory;
-use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState, VotedMailIdFile};
+use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState, VoteIndexFile};
 use crate::signing;
-use crate::signing::misbehavior::{ClearedMisbehavior, Kind, Record};
+use crate::signing::misbehavior::{ClearedByOperator, Kind, Record};
 use crate::signing::store::{
-    Error as StoreError, PersistedRoundReport, SeenRecipientReceipt, Store as WitnessStore, stored_number,
+    Error as StoreError, SeenRecipientReceipt, Store as WitnessStore, StoredPriorVoteReport, stored_number,
 };
-use crate::signing::vote_tally::{CountedVote, EntryOutcomeBitmap, Tally};
+use crate::signing::vote_tally::{CountedVote, Tally, VoteBitmap};
 use crate::state_machine::{IntakeError, SnapshotReader};
 use crate::store::{
     self, ColumnFamilySpec, DataDir, DataDirOwner, Database, DatabaseKind, Durability, Handle, MemoryBudget,
@@ -216,7 +216,7 @@ fn values_in_the_witnesss_database() {
 
     let certificate = world.certificate(block.leaves[0], &[0, 1, 2]);
     let leaf = Leaf { round: VotingRound::new(2).unwrap(), ..block.leaves[0] };
-    let leaves = EntryOutcomeBitmap::of(block.leaves.len(), [0]);
+    let leaves = VoteBitmap::of(block.leaves.len(), [0]);
     let vote = world.ballot(0, &block, &leaves, 1).vote;
     let acknowledgement = world.acknowledgement(0, &leaf, |_| {});
     let statement = world.statement(0, (1, 2), after(4), |statement| {
@@ -231,7 +231,7 @@ fn values_in_the_witnesss_database() {
         tally.add(&world.view, CountedVote { vote: vote.clone(), leaves: leaves.clone() }).unwrap();
         store.put_certificates(&[(tally, leaves)]).await?;
         let (certificate, clock) = (Some(certificate.clone()), after(4));
-        let stated = PersistedRoundReport { number: 0, certificate, receipt: None, clock };
+        let stated = StoredPriorVoteReport { number: 0, certificate, receipt: None, clock };
         store.state(&leaf.exchange, leaf.round, stated, &[]).await?;
         store.acknowledge(&[leaf]).await?;
         store.put_acknowledgements(&[(leaf.exchange, leaf.round, vec![acknowledgement.clone()])]).await?;
@@ -282,7 +282,7 @@ fn values_in_the_witnesss_database() {
         subject: "exchange 07, Released".into(),
         evidence: b"share".to_vec(),
     };
-    let cleared = ClearedMisbehavior { time: after(5), by: KeyId::new([9; 32]), records: 2 };
+    let cleared = ClearedByOperator { time: after(5), by: KeyId::new([9; 32]), records: 2 };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     targets.extend([
         Target::one_encoding("witness-db-blame", move |bytes| {
@@ -292,7 +292,7 @@ fn values_in_the_witnesss_database() {
         .seed(blame.to_bytes())
         .places(places),
         Target::one_encoding("witness-db-cleared", |bytes| {
-            Ok::<_, StoreError>(ClearedMisbehavior::parse(bytes).map_err(StoreError::from)?.to_bytes())
+            Ok::<_, StoreError>(ClearedByOperator::parse(bytes).map_err(StoreError::from)?.to_bytes())
         })
         .seed(cleared.to_bytes())
         .places(places),
@@ -303,7 +303,7 @@ fn values_in_the_witnesss_database() {
             .places(places)
             .longest(300_000),
         stored("witness-db-counter", &disk, "meta", b"number", move || {
-            runtime.block_on(store.choose(&[(block.clone(), EntryOutcomeBitmap::none(3))], &[]))
+            runtime.block_on(store.choose(&[(block.clone(), VoteBitmap::none(3))], &[]))
         })
         .seed(7_u64.to_be_bytes())
         .places(places),
@@ -345,8 +345,8 @@ fn files_of_a_node() {
         file("share-file", "share.toml", move |path| KeyShareFile::open(path, &view, &name))
             .seed(fs::read(&path).unwrap())
             .memory(160, 512 << 10),
-        file("claims", "claims", VotedMailIdFile::open)
-            .seed(VotedMailIdFile::encode(after(0), vec![world.nro(1).payload().terms.exchange()]))
+        file("claims", "claims", VoteIndexFile::open)
+            .seed(VoteIndexFile::encode(after(0), vec![world.nro(1).payload().terms.exchange()]))
             .places(&["claimed exchanges"]),
         file("node-json", "node.json", move |path| {
             DataDir::open(path.parent().unwrap(), &identity).map(drop)

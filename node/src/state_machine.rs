@@ -22,7 +22,7 @@ use futures::future::BoxFuture;
 use prost::Message as _;
 
 use self::partial_snapshot::PartialSnapshot;
-pub use self::snapshot_boundary::SnapshotEndSelector;
+pub use self::snapshot_boundary::SnapshotIndexSelector;
 #[cfg(test)]
 pub(crate) use self::snapshot_import::SnapshotReader;
 use self::snapshot_import::{BLOCK, EXCHANGE, HELD, STATE};
@@ -45,7 +45,7 @@ pub struct LedgerStateMachine {
     vouchers: Arc<dyn Members>,
     strange: Arc<AtomicU64>,
     reported: Arc<LogThrottle<&'static str>>,
-    ends: Option<SnapshotEndSelector>,
+    ends: Option<SnapshotIndexSelector>,
     agreed: Option<UnverifiedSnapshotPosition>,
     unfinished: PartialSnapshot,
     clock: fn() -> Timestamp,
@@ -75,7 +75,7 @@ impl LedgerStateMachine {
     }
 
     /// The same, whose own snapshots go up to where these tell.
-    pub fn ending(self, ends: SnapshotEndSelector) -> Self {
+    pub fn ending(self, ends: SnapshotIndexSelector) -> Self {
         Self { ends: Some(ends), ..self }
     }
 

@@ -22,7 +22,7 @@ use fairpost_proto::trust::Trust;
 use fairpost_proto::upgrade::{ApprovedUpgrade, Upgrade};
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
-use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
+use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType};
@@ -30,7 +30,7 @@ use tonic::codegen::Bytes;
 
 use crate::ledger::{AppliedEntryRecord, LedgerState};
 use crate::messages::ReceivedVote;
-use crate::signing::vote_tally::{self, EntryOutcomeBitmap};
+use crate::signing::vote_tally::{self, VoteBitmap};
 use crate::store::{DataDir, DataDirOwner, Ledger, LedgerOpenOptions, MemoryBudget};
 
 /// How long a test waits for what must come.
@@ -209,7 +209,7 @@ impl World {
         &self,
         member: usize,
         block: &AppliedEntryRecord,
-        leaves: &EntryOutcomeBitmap,
+        leaves: &VoteBitmap,
         number: u64,
     ) -> ReceivedVote {
         let vote = self.vote(member, block.sequence, |vote| {
@@ -223,11 +223,11 @@ impl World {
         &self,
         member: usize,
         leaf: &Leaf,
-        change: impl FnOnce(&mut CertificateAcknowledgement),
-    ) -> Signed<CertificateAcknowledgement> {
+        change: impl FnOnce(&mut QuorumCertificateAck),
+    ) -> Signed<QuorumCertificateAck> {
         let Leaf { exchange, round, .. } = *leaf;
         let (cluster, leaf) = (self.view.cluster(), leaf.hash());
-        let mut said = CertificateAcknowledgement { cluster, epoch: 0, exchange, round, leaf, number: 1 };
+        let mut said = QuorumCertificateAck { cluster, epoch: 0, exchange, round, leaf, number: 1 };
         change(&mut said);
         self.sign(member, said)
     }

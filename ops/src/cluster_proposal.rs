@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use ed25519_dalek::pkcs8::DecodePublicKey as _;
 use ed25519_dalek::{SigningKey, VerifyingKey};
 use fairpost::certificates::CertificateBundle;
-use fairpost::saved_files;
+use fairpost::file_import;
 use fairpost_node::keys::non_secret_file;
 use fairpost_proto::armor;
 use fairpost_proto::cert_chain::{Anchor, key_id};
@@ -206,7 +206,7 @@ pub fn read_public_key(path: &Path) -> Result<VerifyingKey, Error> {
         expected: "an Ed25519 public key in PEM",
         problem,
     };
-    let text = saved_files::text(read_small(path)?.as_slice()).map_err(|error| wrong(error.to_string()))?;
+    let text = file_import::text(read_small(path)?.as_slice()).map_err(|error| wrong(error.to_string()))?;
     VerifyingKey::from_public_key_pem(&text).map_err(|error| wrong(error.to_string()))
 }
 

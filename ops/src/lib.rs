@@ -11,7 +11,7 @@
 //! - [`cluster`]: an operator's client for a cluster.
 //! - [`doctor`](mod@doctor): diagnoses problems and suggests fixes.
 //! - [`evidence`]: exports and verifies an evidence log.
-//! - [`exchange`]: inspects stored exchanges.
+//! - [`mail_lookup`]: inspects stored exchanges.
 //! - [`init`]: creates a whole cluster on one machine.
 //! - [`local_servers`]: finds a member's servers of several epochs on one machine.
 //! - [`member`]: leadership transfer and draining.
@@ -38,12 +38,12 @@ pub mod cluster;
 pub mod cluster_proposal;
 pub mod doctor;
 pub mod evidence;
-pub mod exchange;
 pub mod init;
 pub mod key_ceremony;
 pub mod key_share;
 pub mod local_servers;
 mod log_filter;
+pub mod mail_lookup;
 pub mod member;
 pub mod misbehavior;
 pub mod node;

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use clap::{ArgMatches, Command, Parser};
 use cli::{ERROR, ExitError, USAGE, tell};
-use fairpost::arguments::refuse_dash;
+use fairpost::path_args::refuse_dash;
 
 /// All subcommands.
 const VERBS: &[Entry] = &[

@@ -38,16 +38,16 @@ pub struct Report {
     /// The cluster's id.
     pub cluster: String,
     /// What each node blames members for.
-    pub blames: Vec<Accusation>,
+    pub blames: Vec<MisbehaviorRecord>,
     /// The last time that each node was told to clear a member.
-    pub cleared: Vec<ClearedAccusation>,
+    pub cleared: Vec<ClearedByOperator>,
     /// Nodes that did not answer.
     pub unreached: Vec<UnreachableServer>,
 }
 
 /// One server's accusation of one kind against a member.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Accusation {
+pub struct MisbehaviorRecord {
     /// The node that says so.
     pub node: String,
     /// Whom it blames: a name, or the identity of one who is no member any more.
@@ -67,7 +67,7 @@ pub struct Accusation {
 
 /// A record that an operator cleared a member on one server.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct ClearedAccusation {
+pub struct ClearedByOperator {
     pub node: String,
     pub member: String,
     /// When.
@@ -178,7 +178,7 @@ impl Report {
     pub fn new(view: &View, said: &[MemberResponse<Blames>]) -> Self {
         let (mut blames, mut clearings) = (Vec::new(), Vec::new());
         for (node, answer) in answers(said) {
-            blames.extend(answer.blames.iter().map(|blame| Accusation {
+            blames.extend(answer.blames.iter().map(|blame| MisbehaviorRecord {
                 node: node.to_owned(),
                 member: named(&blame.member, &blame.identity),
                 kind: render::kind(blame.kind()),
@@ -188,7 +188,7 @@ impl Report {
                 subject: printable(&blame.subject),
                 proof: blame.transferable,
             }));
-            clearings.extend(answer.cleared.iter().map(|cleared| ClearedAccusation {
+            clearings.extend(answer.cleared.iter().map(|cleared| ClearedByOperator {
                 node: node.to_owned(),
                 member: named(&cleared.member, &cleared.identity),
                 time: time(cleared.time_millis),

@@ -26,7 +26,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use ed25519_dalek::SigningKey;
-use fairpost::saved_files;
+use fairpost::file_import;
 use fairpost_api::tls::{Credentials, Target};
 use fairpost_node::config::{self, Config};
 use fairpost_node::keys::{BackupKey, KeyShareFile, read_passphrase, write_private};
@@ -297,8 +297,8 @@ fn configuration(new: &NewServer<'_>, joins: Option<config::ClusterJoinFiles>) -
 /// Reads a card from its file, or from a mail that was saved there, and checks it.
 pub fn read_card(path: &Path) -> Result<Member, Error> {
     let io = |source| Error::Io { path: path.to_owned(), source };
-    let text = saved_files::text(File::open(path).map_err(io)?).map_err(|error| match error {
-        saved_files::Error::Io(source) => io(source),
+    let text = file_import::text(File::open(path).map_err(io)?).map_err(|error| match error {
+        file_import::Error::Io(source) => io(source),
         other => io(io::Error::new(io::ErrorKind::InvalidData, other)),
     })?;
     let bytes = armor::decode(armor::NODE_CARD, &text)

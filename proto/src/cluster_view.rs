@@ -665,8 +665,8 @@ fn read_parameters(reader: &mut Reader<'_>) -> Result<Parameters, cbor::Error> {
 
 #[cfg(test)]
 mod tests {
+    use crate::test_vectors::load;
     use crate::trust::Trust;
-    use crate::vectors::load;
 
     #[test]
     fn share_keys_are_computed_for_who_asks_for_them_and_once() {

@@ -14,9 +14,9 @@ pub mod config_change;
 pub mod cose;
 pub mod election_vote;
 pub mod epoch;
+mod error_snippets;
 pub mod evidence;
 pub mod evidence_log;
-mod excerpt;
 pub mod exchange_terms;
 pub mod feature_level;
 pub mod ids;
@@ -39,12 +39,12 @@ pub mod quorum;
 pub mod request;
 pub mod revocation;
 pub mod sealed_mail_header;
+#[cfg(test)]
+mod test_vectors;
 pub mod threshold_signing;
 pub mod tls_binding;
 pub mod trust;
 pub mod upgrade;
-#[cfg(test)]
-mod vectors;
 pub mod verdict_leaf;
 pub mod verify;
 mod verify_cache;

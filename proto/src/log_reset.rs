@@ -4,7 +4,7 @@
 //!
 //! An **era** is one life of the log in which Raft orders requests. A Byzantine leader can leave honest members with
 //! logs in which they can't continue together. Then each of them signs a [`ResetVote`] for the next era, with
-//! [positions](LedgerPoint) in its ledger. One member, another in each era, signs a [`LogResetAnnouncement`] with the
+//! [positions](LedgerEntryId) in its ledger. One member, another in each era, signs a [`LogResetAnnouncement`] with the
 //! calls of a quorum, and names one that has come furthest. All truncate their ledgers to where they diverge from that
 //! one, and continue from there together.
 //!
@@ -140,7 +140,7 @@ impl EraId {
 
 /// An entry of a member's ledger, and all that led there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LedgerPoint {
+pub struct LedgerEntryId {
     /// The entry's sequence.
     pub sequence: u64,
     /// One digest for all entries up to it.
@@ -156,7 +156,7 @@ pub struct ResetVote {
     pub clock: Timestamp,
     /// The last entry of whose log a quorum has signed the root, and some before it, the last one first. None: there is
     /// no such entry yet.
-    pub landmarks: Vec<LedgerPoint>,
+    pub landmarks: Vec<LedgerEntryId>,
 }
 
 impl ResetVote {
@@ -193,7 +193,7 @@ impl Payload for ResetVote {
         })?;
         map.key(reader, 5)?;
         let count = reader.array("the list of log checkpoints (landmarks)", LANDMARKS as u64)?;
-        let mut landmarks: Vec<LedgerPoint> = Vec::new();
+        let mut landmarks: Vec<LedgerEntryId> = Vec::new();
         for _ in 0..count {
             reader.array_of("a landmark", 2, "2")?;
             let sequence = reader.uint()?;
@@ -201,7 +201,7 @@ impl Payload for ResetVote {
                 let (what, expected) = ("a landmark", "one before the last, and not 0");
                 return Err(cbor::Error::Value { what, expected, found: sequence.to_string() }.into());
             }
-            landmarks.push(LedgerPoint {
+            landmarks.push(LedgerEntryId {
                 sequence,
                 history: Digest::new(reader.bytes32("a log history digest")?),
             });
@@ -213,7 +213,7 @@ impl Payload for ResetVote {
         self.era.write(writer);
         writer.uint(4).uint(self.clock.millis());
         writer.uint(5).array(self.landmarks.len());
-        for LedgerPoint { sequence, history } in &self.landmarks {
+        for LedgerEntryId { sequence, history } in &self.landmarks {
             writer.array(2).uint(*sequence).bytes(history.as_bytes());
         }
     }
@@ -251,7 +251,7 @@ pub struct ResetStartingPoint {
     /// The era.
     pub era: u32,
     /// The entry at which it begins, and some before it, the last one first. None: it begins before the first entry.
-    pub landmarks: Vec<LedgerPoint>,
+    pub landmarks: Vec<LedgerEntryId>,
     /// The earliest clock in the calls.
     pub called: Timestamp,
 }

@@ -27,7 +27,7 @@ use crate::vote::{self, QuorumCertificate};
 
 // The released names, which programs may use.
 #[doc(hidden)]
-pub use self::{CertificateAcknowledgement as Acknowledgement, RoundChangeStatement as Statement};
+pub use self::{QuorumCertificateAck as Acknowledgement, RoundChangeStatement as Statement};
 
 /// The largest statement that is read: a certificate has a vote and its proof for each member at most.
 const MAX_STATEMENT: usize = (Quorum::MAX_SERVERS + 1) * 3 * 1024;
@@ -114,7 +114,7 @@ impl Payload for RoundChangeStatement {
 
 /// A member has a certificate of a later round on disk, and has promised no higher round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CertificateAcknowledgement {
+pub struct QuorumCertificateAck {
     /// The cluster.
     pub cluster: ClusterId,
     /// The view's epoch.
@@ -129,7 +129,7 @@ pub struct CertificateAcknowledgement {
     pub number: u64,
 }
 
-impl Payload for CertificateAcknowledgement {
+impl Payload for QuorumCertificateAck {
     const TYP: &'static str = "application/vnd.fairpost.acknowledgement+cose";
     const TAG: &'static str = "fairpost/acknowledgement/v1";
     const KEYS: usize = 7;

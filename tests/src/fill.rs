@@ -26,7 +26,7 @@ use fairpost_node::ledger::{
     RecordedMailOutcome,
 };
 use fairpost_node::signing::store::Store as WitnessStore;
-use fairpost_node::signing::vote_tally::{self, CountedVote, EntryOutcomeBitmap, Tally};
+use fairpost_node::signing::vote_tally::{self, CountedVote, Tally, VoteBitmap};
 use fairpost_node::store::{
     self, DataDir, Database, DatabaseKind, Ledger, LedgerOpenOptions, MemoryBudget, Writer,
 };
@@ -363,11 +363,11 @@ impl Witness {
         blocks: &[AppliedEntryRecord],
     ) -> anyhow::Result<()> {
         let all = |block: &AppliedEntryRecord| {
-            let mut leaves = EntryOutcomeBitmap::none(block.leaves.len());
+            let mut leaves = VoteBitmap::none(block.leaves.len());
             (0..block.leaves.len()).for_each(|place| leaves.insert(place));
             leaves
         };
-        let choices: Vec<(AppliedEntryRecord, EntryOutcomeBitmap)> =
+        let choices: Vec<(AppliedEntryRecord, VoteBitmap)> =
             blocks.iter().map(|block| (block.clone(), all(block))).collect();
         self.store.choose(&choices, &[]).await?;
         let voters = members.get(..view.quorum().q()).context("fewer members than a quorum")?;

@@ -12,7 +12,7 @@ use fairpost::{Timestamp, trust};
 use serde::Serialize;
 
 use crate::files::SpooledBuffer;
-use crate::model::{Mail, SenderScope, display_line};
+use crate::model::{AddressOrDomain, Mail, display_line};
 use crate::store::listing::MailFilter;
 use crate::store::millis;
 use crate::{Gateway, evidence};
@@ -51,7 +51,7 @@ pub struct ExportSummary {
 /// When the database can't be read, or the directory can't be written.
 pub async fn export(
     gateway: &Gateway,
-    owner: &SenderScope,
+    owner: &AddressOrDomain,
     filter: &MailFilter,
     has_content: bool,
     directory: &Path,

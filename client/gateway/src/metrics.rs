@@ -16,14 +16,14 @@ pub(crate) const TASKS: [&str; 7] = ["deliver", "post", "remind", "follow", "wit
 
 /// What recipients do on their pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PickupEvent {
+pub enum RecipientPageEvent {
     /// Looked at who writes.
     Seen,
     Accepted,
     Refused,
 }
 
-impl PickupEvent {
+impl RecipientPageEvent {
     pub(crate) const ALL: [Self; 3] = [Self::Seen, Self::Accepted, Self::Refused];
 
     const fn name(self) -> &'static str {
@@ -52,7 +52,7 @@ pub fn cluster_answered(took: Duration) {
 }
 
 /// A recipient has done this.
-pub fn picked_up(event: PickupEvent) {
+pub fn picked_up(event: RecipientPageEvent) {
     pickups(event).increment(1);
 }
 
@@ -114,7 +114,7 @@ fn failures(task: &'static str) -> ::metrics::Counter {
     counter!("fairpost_gateway_task_failures_total", "task" => task)
 }
 
-fn pickups(event: PickupEvent) -> ::metrics::Counter {
+fn pickups(event: RecipientPageEvent) -> ::metrics::Counter {
     counter!("fairpost_gateway_pickups_total", "event" => event.name())
 }
 
@@ -202,7 +202,7 @@ fn describe() {
     );
     ANSWERS.into_iter().for_each(|code| answers(code).increment(0));
     TASKS.into_iter().for_each(|task| failures(task).increment(0));
-    PickupEvent::ALL.into_iter().for_each(|event| pickups(event).increment(0));
+    RecipientPageEvent::ALL.into_iter().for_each(|event| pickups(event).increment(0));
     counter!("fairpost_gateway_relay_refusals_total").increment(0);
     ["sent", "bounced", "wrong"].into_iter().for_each(|event| codes(event).increment(0));
     [true, false].into_iter().for_each(|is_taken| {

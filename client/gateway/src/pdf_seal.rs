@@ -1,7 +1,7 @@
 //! The provider's PAdES seal on certificates.
 
 use anyhow::{Context as _, bail};
-use fairpost::pades::{Key, Sealer};
+use fairpost::pades::{Key, PdfSigner};
 use fairpost::{Timestamp, armor, secret_file};
 
 use crate::circuit_breaker::CircuitBreaker;
@@ -9,7 +9,7 @@ use crate::{config, metrics};
 
 /// Seals PDF files.
 pub struct PdfSealer {
-    sealer: Sealer,
+    sealer: PdfSigner,
     breaker: CircuitBreaker,
 }
 
@@ -33,7 +33,7 @@ impl PdfSealer {
         };
         let name = || format!("certificate: {}", settings.certificate.display());
         let chain = armor::text(&std::fs::read(&settings.certificate).with_context(name)?);
-        let mut sealer = Sealer::new(key, &chain).with_context(name)?;
+        let mut sealer = PdfSigner::new(key, &chain).with_context(name)?;
         if let Some(url) = &settings.timestamp_url {
             sealer = sealer.with_timestamps(url).context("timestamp_url")?;
         }

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use fairpost::client::{self, Reason};
 use fairpost::{
-    Verdict, address, ca, certificates, content_proof, delivery_certificate, draft, identity, mail,
-    public_key_card, saved_files, seal, sealed_mail, secret_file, trust, verify,
+    Verdict, address, ca, certificates, content_proof, delivery_certificate, draft, file_import, identity,
+    mail, public_key_card, seal, sealed_mail, secret_file, trust, verify,
 };
 use fairpost_proto::{evidence, mail_sealing, proof, proof_of_posting, request};
 use pyo3::exceptions::{PyOSError, PyRuntimeError, PyTimeoutError, PyValueError};
@@ -247,8 +247,8 @@ invalid! {
 
 /// The PEM blocks in a file as people save it. `reason` says what the file should be.
 pub(crate) fn saved_text(input: impl io::Read, reason: &str) -> Result<String> {
-    saved_files::text(input).map_err(|error| match error {
-        saved_files::Error::Io(error) => error.into(),
+    file_import::text(input).map_err(|error| match error {
+        file_import::Error::Io(error) => error.into(),
         other => Error::invalid(reason, other),
     })
 }

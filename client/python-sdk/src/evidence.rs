@@ -5,8 +5,8 @@ use std::io::{self, BufReader, BufWriter, Read as _, Seek as _};
 use std::path::PathBuf;
 
 use fairpost::delivery_certificate::{self, Brand, Certificate, Language, TimeZone};
+use fairpost::file_import::{self, Kind};
 use fairpost::pades::{self, Status, TrustedCas};
-use fairpost::saved_files::{self, Kind};
 use fairpost::secret_file::Destination;
 use fairpost::spool::Spool;
 use fairpost::verify::{self, ContentCheck};
@@ -37,11 +37,11 @@ impl Evidence {
         if Kind::of(untagged) == Some(Kind::Proof) {
             return Ok(Self { proof: untagged.to_vec(), ..Self::default() });
         }
-        let mut file = Spool::of(head.as_slice().chain(input.take(saved_files::MAX_MAIL)))?;
+        let mut file = Spool::of(head.as_slice().chain(input.take(file_import::MAX_MAIL)))?;
         let mut attached = BTreeSet::new();
         // Its other errors mean that this is no mail, and it may still be a PDF.
-        if let Err(saved_files::Error::Io(error)) =
-            saved_files::pieces(CancellableReader(&mut file, cancel), |piece| {
+        if let Err(file_import::Error::Io(error)) =
+            file_import::pieces(CancellableReader(&mut file, cancel), |piece| {
                 attached.extend((Kind::of(&piece.bytes) == Some(Kind::Proof)).then(|| piece.bytes.clone()));
             })
         {

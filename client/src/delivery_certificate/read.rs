@@ -10,11 +10,11 @@ use fairpost_proto::proof;
 use lopdf::{Dictionary, Document, Object, ObjectId, Stream};
 
 use super::SELF_DESCRIBED;
-use super::load::{CpuTimeBudget, MAX_BYTES, MAX_OBJECTS, is_too_large};
+use super::pdf_loader::{CpuTimeBudget, MAX_BYTES, MAX_OBJECTS, is_too_large};
 use crate::content_proof;
+use crate::file_import::Kind;
 use crate::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
 use crate::mail::{self, MAGIC};
-use crate::saved_files::Kind;
 
 /// Why a certificate can't be read from a PDF.
 #[derive(Debug, thiserror::Error)]

@@ -101,7 +101,7 @@ pub enum CertifyError {
 /// The result of installing a certificate.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct CertifyOutcome {
+pub struct InstallResult {
     /// The previous spelling of the address, if the certificate's differs in letter case. Older cards still have it.
     pub address_before: Option<Address>,
     /// The issuer of the last certificate, if the issuer's own certificate was missing and no cluster was given. In
@@ -123,13 +123,13 @@ impl Identity {
         certificates: &CertificateBundle,
         cluster: Option<&Trust>,
         now: Timestamp,
-    ) -> Result<CertifyOutcome, CertifyError> {
+    ) -> Result<InstallResult, CertifyError> {
         let anchors = cluster.map(|cluster| cluster.view().anchors());
         let (address, path) = self.find_path(certificates, anchors, now)?;
         self.chain = Some(path.chain);
         let before = mem::replace(&mut self.address, address);
         let address_before = Some(before).filter(|before| *before != self.address);
-        Ok(CertifyOutcome { address_before, unproven_issuer: path.unproven })
+        Ok(InstallResult { address_before, unproven_issuer: path.unproven })
     }
 
     /// The certificates to take, and how they write the address.

@@ -56,7 +56,7 @@ pub(super) fn recoded(mail: &[u8], sealed: &[u8], how: Reencoding) -> Vec<u8> {
 
 /// What happens to a mail on its way.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Mangle {
+pub(super) enum ChangeInTransit {
     RefoldHeaders,
     RewriteMessageId,
     ManyHeaders,
@@ -81,7 +81,7 @@ pub(super) const FILE_NAMES: [&str; 5] = [
     "filename=\"=?utf-8?B?RndkOiBLw7xuZGlndW5nLmU=?= =?utf-8?Q?ml?=\"",
 ];
 
-pub(super) fn mangled(mail: &[u8], how: Mangle) -> Vec<u8> {
+pub(super) fn mangled(mail: &[u8], how: ChangeInTransit) -> Vec<u8> {
     let lines = |change: &dyn Fn(&[u8]) -> Vec<u8>| -> Vec<u8> {
         mail.split_inclusive(|byte| *byte == b'\n').flat_map(change).collect()
     };
@@ -107,27 +107,29 @@ pub(super) fn mangled(mail: &[u8], how: Mangle) -> Vec<u8> {
         [start.as_bytes(), body, format!("\r\n--fwd{}--\r\n", mail.len()).as_bytes()].concat()
     };
     match how {
-        Mangle::RefoldHeaders => lines(&|line| {
+        ChangeInTransit::RefoldHeaders => lines(&|line| {
             if !prefixed(line, "Content-Type:") {
                 return line.to_vec();
             }
             String::from_utf8_lossy(line).replace(": ", ":\r\n\t (a \\) comment (nested))\r\n ").into_bytes()
         }),
-        Mangle::RewriteMessageId => lines(&|line| match prefixed(line, "Message-ID:") {
+        ChangeInTransit::RewriteMessageId => lines(&|line| match prefixed(line, "Message-ID:") {
             true => b"Message-ID: <another@relay.example>\r\n".to_vec(),
             false => line.to_vec(),
         }),
-        Mangle::ManyHeaders => {
+        ChangeInTransit::ManyHeaders => {
             let headers: String =
                 (0..10_000).map(|n| format!("X-Hop-{n}: {}\r\n\tfolded\r\n", n * n)).collect();
             [headers.as_bytes(), mail].concat()
         }
-        Mangle::MixedCase => lines(&|line| match prefixed(line, "Content-") && !line.contains(&b'=') {
-            true => line.to_ascii_uppercase(),
-            false => line.to_vec(),
-        }),
-        Mangle::LineFeedsOnly => everywhere("\r\n", "\n"),
-        Mangle::FooterPart => {
+        ChangeInTransit::MixedCase => {
+            lines(&|line| match prefixed(line, "Content-") && !line.contains(&b'=') {
+                true => line.to_ascii_uppercase(),
+                false => line.to_vec(),
+            })
+        }
+        ChangeInTransit::LineFeedsOnly => everywhere("\r\n", "\n"),
+        ChangeInTransit::FooterPart => {
             let tail = b"\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Transfer-Encoding: 8bit\r\n\r\nScanned \xC3\xBC\r\n";
             let Some(at) = mail.windows(3).rposition(|window| window == b"\n--") else {
                 return mail.to_vec();
@@ -136,15 +138,15 @@ pub(super) fn mangled(mail: &[u8], how: Mangle) -> Vec<u8> {
             let boundary = last.strip_suffix(b"--").unwrap_or(last);
             [&mail[..=at], boundary, tail, last, b"\r\n"].concat()
         }
-        Mangle::FooterText => [mail, b"\r\n-- \r\nThis list is run by nobody.\r\n"].concat(),
-        Mangle::NewBoundary => everywhere("=_fairpost_", "----=_Part 7?/'_"),
-        Mangle::MboxLine => [b"From sender@example.org Mon Nov 23 12:00:00 2026\n", mail].concat(),
-        Mangle::Forward { base64: false } => forwarded("Content-Type: message/rfc822\r\n", mail),
-        Mangle::Forward { base64: true } => {
+        ChangeInTransit::FooterText => [mail, b"\r\n-- \r\nThis list is run by nobody.\r\n"].concat(),
+        ChangeInTransit::NewBoundary => everywhere("=_fairpost_", "----=_Part 7?/'_"),
+        ChangeInTransit::MboxLine => [b"From sender@example.org Mon Nov 23 12:00:00 2026\n", mail].concat(),
+        ChangeInTransit::Forward { base64: false } => forwarded("Content-Type: message/rfc822\r\n", mail),
+        ChangeInTransit::Forward { base64: true } => {
             let (_, body) = encoded(mail, Reencoding::Base64 { width: 76, blank_lines: false });
             forwarded("Content-Type: message/rfc822\r\nContent-Transfer-Encoding: base64\r\n", &body)
         }
-        Mangle::ForwardAsFile { name } => {
+        ChangeInTransit::ForwardAsFile { name } => {
             let (_, body) = encoded(mail, Reencoding::Base64 { width: 72, blank_lines: false });
             let headers = format!(
                 "Content-Type: application/octet-stream\r\nContent-Transfer-Encoding: base64\r\n\
@@ -152,26 +154,26 @@ pub(super) fn mangled(mail: &[u8], how: Mangle) -> Vec<u8> {
             );
             forwarded(&headers, &body)
         }
-        Mangle::LoseMediaType => everywhere(MEDIA_TYPE, "application/octet-stream"),
-        Mangle::Rename => everywhere("message.fairpost\"", "attachment-1.bin\""),
+        ChangeInTransit::LoseMediaType => everywhere(MEDIA_TYPE, "application/octet-stream"),
+        ChangeInTransit::Rename => everywhere("message.fairpost\"", "attachment-1.bin\""),
     }
 }
 
-pub(super) fn any_mangle() -> impl Strategy<Value = Mangle> {
+pub(super) fn any_mangle() -> impl Strategy<Value = ChangeInTransit> {
     prop_oneof![
-        Just(Mangle::RefoldHeaders),
-        Just(Mangle::RewriteMessageId),
-        Just(Mangle::ManyHeaders),
-        Just(Mangle::MixedCase),
-        Just(Mangle::LineFeedsOnly),
-        Just(Mangle::FooterPart),
-        Just(Mangle::FooterText),
-        Just(Mangle::NewBoundary),
-        Just(Mangle::MboxLine),
-        any::<bool>().prop_map(|base64| Mangle::Forward { base64 }),
-        prop::sample::select(FILE_NAMES.to_vec()).prop_map(|name| Mangle::ForwardAsFile { name }),
-        Just(Mangle::LoseMediaType),
-        Just(Mangle::Rename),
+        Just(ChangeInTransit::RefoldHeaders),
+        Just(ChangeInTransit::RewriteMessageId),
+        Just(ChangeInTransit::ManyHeaders),
+        Just(ChangeInTransit::MixedCase),
+        Just(ChangeInTransit::LineFeedsOnly),
+        Just(ChangeInTransit::FooterPart),
+        Just(ChangeInTransit::FooterText),
+        Just(ChangeInTransit::NewBoundary),
+        Just(ChangeInTransit::MboxLine),
+        any::<bool>().prop_map(|base64| ChangeInTransit::Forward { base64 }),
+        prop::sample::select(FILE_NAMES.to_vec()).prop_map(|name| ChangeInTransit::ForwardAsFile { name }),
+        Just(ChangeInTransit::LoseMediaType),
+        Just(ChangeInTransit::Rename),
     ]
 }
 

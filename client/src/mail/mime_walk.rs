@@ -5,8 +5,8 @@
 use std::io::{self, BufReader, Read};
 
 use super::body::{Body, Encoding, begins_run};
-use super::fields::{self, Kind, Part};
 use super::lines::{Lines, MimePartTerminator};
+use super::mime_headers::{self, Kind, Part};
 use super::normalize::{peek, plain};
 use super::{Error, MAX_FORWARDED, MAX_NESTED, smime_opaque_signed, tnef};
 
@@ -63,7 +63,7 @@ pub(crate) fn walk(input: impl Read, visitor: &mut dyn Visitor) -> Result<SeenMe
 /// Whether a long text is a mail, or an mbox file.
 pub(crate) fn is_mail(text: &[u8]) -> io::Result<bool> {
     let head = peek(&mut plain(text)?)?;
-    Ok(head.starts_with(b"From ") || fields::begins_mail(&head))
+    Ok(head.starts_with(b"From ") || mime_headers::begins_mail(&head))
 }
 
 struct Walk<'v> {
@@ -93,7 +93,7 @@ impl Walk<'_> {
         depth: Depth,
         default: &str,
     ) -> Result<MimePartTerminator, Error> {
-        let (part, stop) = fields::read(lines, default)?;
+        let (part, stop) = mime_headers::read(lines, default)?;
         self.seen.add(if part.has_header || depth != Depth::default() {
             &part.media_type
         } else {
@@ -192,7 +192,7 @@ impl Walk<'_> {
             return self.encoded_message(&mut smime_opaque_signed::SignedContentReader::new(content), inner);
         }
         let mut input = BufReader::with_capacity(BUFFER, plain(content)?);
-        if fields::begins_mail(io::BufRead::fill_buf(&mut input)?) && depth.forwarded < MAX_FORWARDED {
+        if mime_headers::begins_mail(io::BufRead::fill_buf(&mut input)?) && depth.forwarded < MAX_FORWARDED {
             let inner = Depth { forwarded: depth.forwarded + 1, ..inner };
             self.message(&mut Lines::new(&mut input, false), inner)?;
             return Ok(());

@@ -27,13 +27,13 @@
 
 mod body;
 mod cover_mail;
-mod fields;
+mod find_sealed_part;
 mod lines;
 #[cfg(test)]
 mod mangler;
+mod mime_headers;
 pub(crate) mod mime_walk;
 mod normalize;
-mod search;
 mod smime_opaque_signed;
 #[cfg(test)]
 mod tests;
@@ -44,11 +44,11 @@ use std::io;
 use fairpost_proto::ids::Timestamp;
 
 pub use cover_mail::{Cover, pack};
-pub use search::{MatchedBy, SealedPart, find};
+pub use find_sealed_part::{DetectionMethod, SealedPart, find};
 
 // The released names, which programs may use.
 #[doc(hidden)]
-pub use self::{MatchedBy as Mark, SealedPart as Found};
+pub use self::{DetectionMethod as Mark, SealedPart as Found};
 
 /// The media type of a sealed part.
 pub const MEDIA_TYPE: &str = "application/vnd.fairpost.sealed+cose";

@@ -7,7 +7,9 @@ use fairpost_proto::ids::{ExchangeId, Protocol, Timestamp};
 use mail_parser::{MessageParser, MimeHeaders as _};
 use proptest::prelude::*;
 
-use super::mangler::{FILE_NAMES, Mangle, Reencoding, any_mangle, any_recoding, encoded, mangled, recoded};
+use super::mangler::{
+    ChangeInTransit, FILE_NAMES, Reencoding, any_mangle, any_recoding, encoded, mangled, recoded,
+};
 use super::*;
 
 fn packed_as(message_id: &str, sealed: &[u8]) -> Result<Vec<u8>, Error> {
@@ -45,7 +47,7 @@ proptest! {
     #[test]
     fn any_bytes_come_back_from_the_mail_as_they_went_in(bytes in prop::collection::vec(any::<u8>(), 0..70_000)) {
         let (found, out) = found(&packed(&bytes)).unwrap();
-        prop_assert_eq!(found.mark, MatchedBy::MediaType);
+        prop_assert_eq!(found.mark, DetectionMethod::MediaType);
         prop_assert!(out == bytes);
     }
 
@@ -59,7 +61,7 @@ proptest! {
         let mut mail = recoded(&packed(&sealed), &sealed, recoding);
         for mangle in mangles {
             // A relay that turns CRLF into LF has no way to keep binary content.
-            if !matches!((mangle, recoding), (Mangle::LineFeedsOnly, Reencoding::Binary)) {
+            if !matches!((mangle, recoding), (ChangeInTransit::LineFeedsOnly, Reencoding::Binary)) {
                 mail = mangled(&mail, mangle);
             }
         }
@@ -74,7 +76,7 @@ proptest! {
 
     #[test]
     fn any_damage_to_a_mail_is_survived(damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..40)) {
-        let mut mail = mangled(&packed(&sealed()), Mangle::Forward { base64: true });
+        let mut mail = mangled(&packed(&sealed()), ChangeInTransit::Forward { base64: true });
         for (place, byte) in damage {
             let at = place.index(mail.len());
             mail[at] = byte;
@@ -156,7 +158,7 @@ fn the_bare_attachment_is_known_by_its_first_bytes() {
     let (found, out) = found(&sealed()).unwrap();
     assert_eq!(
         (found.mark, found.media_type, found.size),
-        (MatchedBy::FirstBytes, None, sealed().len() as u64)
+        (DetectionMethod::FirstBytes, None, sealed().len() as u64)
     );
     assert!(out == sealed());
 }
@@ -187,9 +189,9 @@ fn the_media_type_goes_before_the_extension_and_the_extension_before_the_first_b
         "Content-Type: Application/Vnd.Fairpost.Sealed+COSE\r\n\r\nFPSEAL1\nmedia type",
     ];
     let marks = [
-        (MatchedBy::FirstBytes, "bytes"),
-        (MatchedBy::Extension, "extension"),
-        (MatchedBy::MediaType, "media type"),
+        (DetectionMethod::FirstBytes, "bytes"),
+        (DetectionMethod::Extension, "extension"),
+        (DetectionMethod::MediaType, "media type"),
     ];
     for (count, (mark, content)) in (1..).zip(marks) {
         let (found, out) = found(&multipart(&parts[..count])).unwrap();
@@ -228,7 +230,7 @@ fn more_than_one_sealed_part_is_an_error_that_counts_them() {
 
 #[test]
 fn all_mails_of_an_mbox_file_are_looked_at() {
-    let in_file = |mail: &[u8]| [mangled(mail, Mangle::MboxLine), b"\n".to_vec()].concat();
+    let in_file = |mail: &[u8]| [mangled(mail, ChangeInTransit::MboxLine), b"\n".to_vec()].concat();
     let (sealed_mail, plain) = (in_file(&packed(&sealed())), in_file(b"Subject: plain\n\ntext\n"));
     let other = in_file(&packed(&[sealed(), vec![0]].concat()));
     for mails in [[&sealed_mail, &other, &plain], [&sealed_mail, &plain, &other]] {
@@ -241,7 +243,7 @@ fn all_mails_of_an_mbox_file_are_looked_at() {
 #[test]
 fn a_sentence_that_begins_with_from_begins_no_mail() {
     let parts = ["\r\nDear Ben,\r\n\r\nFrom 12:30 on I am here.", "Content-Type: x/y\r\n\r\nFPSEAL1\nsealed"];
-    let mail = mangled(&multipart(&parts), Mangle::MboxLine);
+    let mail = mangled(&multipart(&parts), ChangeInTransit::MboxLine);
     assert!(found(&mail).unwrap().1 == b"FPSEAL1\nsealed");
 }
 
@@ -274,12 +276,12 @@ fn eight_levels_of_forwarding_are_followed_and_the_ninth_is_an_error() {
     for base64 in [false, true] {
         let mut mail = packed(&sealed());
         for level in 1..=MAX_FORWARDED {
-            mail = mangled(&mail, Mangle::Forward { base64 });
+            mail = mangled(&mail, ChangeInTransit::Forward { base64 });
             let (found, out) = found(&mail).unwrap();
             assert_eq!(found.forwarded, level);
             assert!(out == sealed());
         }
-        mail = mangled(&mail, Mangle::Forward { base64 });
+        mail = mangled(&mail, ChangeInTransit::Forward { base64 });
         assert!(matches!(found(&mail), Err(Error::ForwardedTooDeep { limit: MAX_FORWARDED })));
     }
 }
@@ -438,14 +440,15 @@ fn a_mail_that_a_library_forwards_is_found() {
         .write_to(&mut mail)
         .unwrap();
     let (found, out) = found(&mail).unwrap();
-    assert_eq!((found.forwarded, found.mark), (1, MatchedBy::MediaType));
+    assert_eq!((found.forwarded, found.mark), (1, DetectionMethod::MediaType));
     assert!(out == sealed());
 }
 
 #[test]
 fn a_mail_forwarded_as_a_file_is_found_however_its_name_is_written() {
     for name in FILE_NAMES {
-        let (found, out) = found(&mangled(&packed(&sealed()), Mangle::ForwardAsFile { name })).unwrap();
+        let (found, out) =
+            found(&mangled(&packed(&sealed()), ChangeInTransit::ForwardAsFile { name })).unwrap();
         assert!(found.forwarded == 1 && out == sealed(), "{name}");
     }
 }

@@ -16,7 +16,7 @@ const DAY: u64 = 86_400;
 pub struct TestCertificate {
     /// For [`Key::from_pem`](super::Key::from_pem).
     pub key_pem: String,
-    /// For [`Sealer::new`](super::Sealer::new).
+    /// For [`PdfSigner::new`](super::PdfSigner::new).
     pub chain_pem: String,
     /// For [`TrustedCas::from_pem`](super::TrustedCas::from_pem).
     pub ca_pem: String,

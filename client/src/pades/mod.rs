@@ -2,13 +2,13 @@
 //!
 //! # Specification
 //!
-//! [`Sealer::seal`] appends one incremental update with an invisible signature field (`ETSI.CAdES.detached`, SHA-256,
-//! RSA or ECDSA on P-256). A PDF/A-3 file stays one.
+//! [`PdfSigner::seal`] appends one incremental update with an invisible signature field (`ETSI.CAdES.detached`,
+//! SHA-256, RSA or ECDSA on P-256). A PDF/A-3 file stays one.
 //!
 //! | level | when | adds |
 //! |---|---|---|
 //! | B-B | always | the signature and the certificate chain |
-//! | B-T | [`Sealer::with_timestamps`] | an RFC 3161 time stamp of the signature |
+//! | B-T | [`PdfSigner::with_timestamps`] | an RFC 3161 time stamp of the signature |
 //! | B-LT | also, the certificates name an OCSP responder or a CRL | their answers, in the document security store |
 //!
 //! The store is part of the signed revision, so a seal covers the whole file, and [`verify()`] rejects any later
@@ -73,7 +73,7 @@ impl Error {
 
 /// Seals PDFs with one key. Clones share the HSM session and cached revocation data.
 #[derive(Clone)]
-pub struct Sealer {
+pub struct PdfSigner {
     key: Key,
     algorithm: Algorithm,
     /// In DER, the seal certificate first.
@@ -89,13 +89,13 @@ pub struct Sealer {
 type Cached = (Instant, Arc<ValidationData>);
 
 // The URL may contain a password.
-impl std::fmt::Debug for Sealer {
+impl std::fmt::Debug for PdfSigner {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Sealer").field("name", &self.name).field("key", &self.key).finish_non_exhaustive()
+        f.debug_struct("PdfSigner").field("name", &self.name).field("key", &self.key).finish_non_exhaustive()
     }
 }
 
-impl Sealer {
+impl PdfSigner {
     /// A sealer for `key`. `chain_pem` has its certificate, and those of its CAs up to the root. Makes no network
     /// request.
     ///
@@ -167,7 +167,7 @@ impl Sealer {
     ///
     /// # Errors
     ///
-    /// Those of [`Sealer::seal`].
+    /// Those of [`PdfSigner::seal`].
     pub async fn check(&self) -> Result<(), Error> {
         self.check_validity(crate::now())?;
         self.validation_data().await?;

@@ -68,7 +68,7 @@ impl TimestampServer {
         Ok(Self { url, ca_pem: generated.ca_pem, state, _task: task })
     }
 
-    /// For [`Sealer::with_timestamps`](super::Sealer::with_timestamps).
+    /// For [`PdfSigner::with_timestamps`](super::PdfSigner::with_timestamps).
     pub fn url(&self) -> &str {
         &self.url
     }

@@ -10,7 +10,7 @@ use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, ExtendedKeyUsageValidator, Ke
 use super::cms::{self, VerifiedSignature, VerifyError};
 use super::{Error, der, timestamp, x509};
 use crate::delivery_certificate::ReadError;
-use crate::delivery_certificate::load::CpuTimeBudget;
+use crate::delivery_certificate::pdf_loader::CpuTimeBudget;
 
 /// How far a time stamp may be from the signing time that the seal states, in seconds.
 const MAX_DELAY: u64 = 3600;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use fairpost::sealed_mail::SealedMail;
-use fairpost::{Card, ca, mail, saved_files, trust};
+use fairpost::{Card, ca, file_import, mail, trust};
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::proof::Claim;
 
@@ -94,7 +94,7 @@ fn a_card_is_found_however_it_was_saved() {
     let world = World::new();
     let text = world.recipient.card(fairpost::now()).unwrap();
     for (form, file) in forms(&text) {
-        let card = Card::parse(&saved_files::text(file.as_slice()).unwrap());
+        let card = Card::parse(&file_import::text(file.as_slice()).unwrap());
         assert_eq!(
             card.unwrap_or_else(|error| panic!("{form}: {error}")).key_id(),
             world.recipient.key_id(),
@@ -217,7 +217,7 @@ fn closed_files_are_named_with_advice() {
     for (file, name) in closed() {
         for error in [
             find(&file).unwrap_err().to_string(),
-            saved_files::text(file.as_slice()).unwrap_err().to_string(),
+            file_import::text(file.as_slice()).unwrap_err().to_string(),
         ] {
             assert!(error.contains(name) && error.contains(", and give "), "{error}");
         }
@@ -241,12 +241,12 @@ fn an_attachment_without_its_content_is_named() {
 #[test]
 fn what_is_too_long_is_refused() {
     let limit = |error| match error {
-        saved_files::Error::TooLong { limit } => limit,
+        file_import::Error::TooLong { limit } => limit,
         other => panic!("{other}"),
     };
-    assert_eq!(limit(saved_files::text(io::repeat(b'x')).unwrap_err()), saved_files::MAX_PIECE as u64);
+    assert_eq!(limit(file_import::text(io::repeat(b'x')).unwrap_err()), file_import::MAX_PIECE as u64);
     let mail = b"Content-Type: text/plain\n\n".as_slice().chain(io::repeat(b'x'));
-    assert_eq!(limit(saved_files::text(mail).unwrap_err()), saved_files::MAX_MAIL);
+    assert_eq!(limit(file_import::text(mail).unwrap_err()), file_import::MAX_MAIL);
 }
 
 /// A folder with all that the commands need.

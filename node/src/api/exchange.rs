@@ -3,7 +3,7 @@
 pub mod early_load_shedding;
 pub mod epoch_router;
 mod forward;
-mod unproven_answers;
+mod unverifiable_responses;
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -17,7 +17,7 @@ use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
 use fairpost_proto::log_entry::{self, Command, EntryHeader, NewRoundJustification};
 use fairpost_proto::threshold_signing::SignatureShare;
 use fairpost_proto::verdict_leaf::VotingRound;
-use fairpost_proto::voting_round::CertificateAcknowledgement;
+use fairpost_proto::voting_round::QuorumCertificateAck;
 use futures::stream::{BoxStream, FuturesUnordered, StreamExt as _};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
@@ -356,7 +356,7 @@ impl VoteReceiver for Handle {
         self.receive(member, votes);
     }
 
-    fn hear_acknowledgements(&self, member: u16, acknowledgements: Vec<Signed<CertificateAcknowledgement>>) {
+    fn hear_acknowledgements(&self, member: u16, acknowledgements: Vec<Signed<QuorumCertificateAck>>) {
         self.receive_acknowledgements(member, acknowledgements);
     }
 }
@@ -368,7 +368,7 @@ fn apart(sequences: Vec<u64>, held: impl Fn(&u64) -> bool) -> (Vec<u64>, Vec<u64
     (held, old)
 }
 
-type VotesAndAcks = (Vec<ReceivedVote>, Vec<Signed<CertificateAcknowledgement>>);
+type VotesAndAcks = (Vec<ReceivedVote>, Vec<Signed<QuorumCertificateAck>>);
 
 /// The votes on these entries, and the acknowledgements of their leaves, until it is enough for one answer.
 fn tell(witness: &Handle, sequences: Vec<u64>) -> Result<VotesAndAcks, signing::Error> {

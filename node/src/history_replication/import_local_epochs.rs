@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::{io, iter};
 
 use fairpost_proto::cluster_view::View;
-use fairpost_proto::evidence_log::{Ballot, Entry, VerdictRecord};
+use fairpost_proto::evidence_log::{Entry, VerdictRecord, VoteRecord};
 use fairpost_proto::ids::Timestamp;
 use tracing::{error, info};
 
@@ -43,8 +43,8 @@ pub(crate) fn entry_of(tally: &Tally) -> Entry {
     let AppliedEntryRecord { sequence, time, log_size, log_root, leaves, .. } = tally.block().clone();
     let votes = tally
         .votes()
-        .map(|counted| Ballot { vote: counted.vote.clone(), leaves: counted.leaves.as_bytes().to_vec() });
-    let mut votes: Vec<Ballot> = votes.collect();
+        .map(|counted| VoteRecord { vote: counted.vote.clone(), leaves: counted.leaves.as_bytes().to_vec() });
+    let mut votes: Vec<VoteRecord> = votes.collect();
     votes.sort_by_key(|ballot| *ballot.vote.signer());
     Entry { sequence, time, log_size, log_root, leaves, votes }
 }

@@ -10,11 +10,11 @@ use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
-use super::votes_at_epoch_end::{MailsOwnedByEarlierEpochs, VotedMailIdFile};
+use super::votes_at_epoch_end::{MailsOwnedByEarlierEpochs, VoteIndexFile};
 
 /// The time of an epoch, as far as it is known. It has neither beginning nor end at first.
 #[derive(Debug, Default)]
-pub struct EpochMailScope {
+pub struct EpochTimeRange {
     begins: OnceLock<Beginning>,
     ends: RwLock<Option<EpochEndTime>>,
     /// The earliest end that this server has signed, where a quorum may have agreed on that as well as on another.
@@ -22,7 +22,7 @@ pub struct EpochMailScope {
     /// Set if the epoch before has handed over by closings, and not by claims.
     closings: OnceLock<Weak<dyn PreviousEpochState>>,
     /// The claims of the members before, by their places in their view.
-    before: watch::Sender<BTreeMap<u16, Arc<VotedMailIdFile>>>,
+    before: watch::Sender<BTreeMap<u16, Arc<VoteIndexFile>>>,
     /// Whether a quorum of this epoch has enough of those to vote by them.
     is_taken_over: watch::Sender<bool>,
     stage: watch::Sender<EpochHandoverStage>,
@@ -63,7 +63,7 @@ pub enum EpochHandoverStage {
     /// Nor does it vote, until its claims are on disk.
     Closing,
     /// It votes for these exchanges, and never for another.
-    Closed(Arc<VotedMailIdFile>),
+    Closed(Arc<VoteIndexFile>),
     /// From level 4 on, in place of the last two: it gives no vote and no share any more.
     Frozen,
 }
@@ -90,7 +90,7 @@ pub enum EpochResponsibleForMail {
     Next,
 }
 
-impl EpochMailScope {
+impl EpochTimeRange {
     /// It begins behind this time, after an epoch with this quorum. Once that is known, it stays.
     pub fn begin(&self, behind: Timestamp, quorum: usize) {
         let _ = self.begins.set(Beginning { behind, quorum });
@@ -179,7 +179,7 @@ impl EpochMailScope {
 }
 
 /// What the epoch before leaves to this one.
-impl EpochMailScope {
+impl EpochTimeRange {
     /// Any quorum that has voted for an exchange has an honest member in common with a quorum that leaves it.
     fn was_left(&self, exchange: &ExchangeId, created: Timestamp) -> bool {
         if self.has_closings() {
@@ -190,13 +190,13 @@ impl EpochMailScope {
     }
 
     /// These are the claims of the member at this place of the view before.
-    pub fn hear(&self, member: u16, claims: VotedMailIdFile) {
+    pub fn hear(&self, member: u16, claims: VoteIndexFile) {
         self.before.send_modify(|before| {
             before.entry(member).or_insert_with(|| Arc::new(claims));
         });
     }
 
-    pub fn claims_before(&self, member: u16) -> Option<Arc<VotedMailIdFile>> {
+    pub fn claims_before(&self, member: u16) -> Option<Arc<VoteIndexFile>> {
         self.before.borrow().get(&member).cloned()
     }
 
@@ -259,7 +259,7 @@ impl EpochMailScope {
 }
 
 /// The same by closings.
-impl EpochMailScope {
+impl EpochTimeRange {
     /// Whoever calls this keeps them alive.
     pub fn inherit_by(&self, closings: Weak<dyn PreviousEpochState>) {
         let _ = self.closings.set(closings);
@@ -300,7 +300,7 @@ impl EpochMailScope {
 }
 
 /// What this epoch leaves to the next.
-impl EpochMailScope {
+impl EpochTimeRange {
     pub fn stage(&self) -> EpochHandoverStage {
         self.stage.borrow().clone()
     }
@@ -324,7 +324,7 @@ impl EpochMailScope {
     }
 
     /// This server's claims, once it has closed.
-    pub async fn closed(&self) -> Arc<VotedMailIdFile> {
+    pub async fn closed(&self) -> Arc<VoteIndexFile> {
         let mut stages = self.stage.subscribe();
         loop {
             if let EpochHandoverStage::Closed(claims) = self.stage() {
@@ -354,7 +354,7 @@ mod tests {
     #[test]
     fn each_exchange_has_one_epoch() {
         let (one, two, three) =
-            (EpochMailScope::default(), EpochMailScope::default(), EpochMailScope::default());
+            (EpochTimeRange::default(), EpochTimeRange::default(), EpochTimeRange::default());
         let end = |seconds, is_agreed| EpochEndTime { with: after(seconds), is_agreed };
         let nro = World::new().nro(1);
         assert_eq!(one.owner_of(nro.bytes()), EpochResponsibleForMail::This);
@@ -384,7 +384,7 @@ mod tests {
 
     #[test]
     fn a_promised_end_outlasts_a_later_agreement() {
-        let tenure = EpochMailScope::default();
+        let tenure = EpochTimeRange::default();
         tenure.keep_promised_end(after(5));
         tenure.end(EpochEndTime { with: after(10), is_agreed: true });
         assert_eq!(
@@ -403,7 +403,7 @@ mod tests {
 
     #[test]
     fn closed_servers_vote_for_their_claims_alone() {
-        let ([(claimed, id), (other, _)], tenure) = (exchanges(), EpochMailScope::default());
+        let ([(claimed, id), (other, _)], tenure) = (exchanges(), EpochTimeRange::default());
         tenure.end(EpochEndTime { with: after(10), is_agreed: true });
         let state = || [&claimed, &other].map(|nro| (tenure.votes_for(nro), tenure.rejects(nro)));
         assert_eq!(state(), [(true, false); 2]);
@@ -420,7 +420,7 @@ mod tests {
 
     #[test]
     fn only_a_quorum_leaves_an_exchange() {
-        let ([(voted, id), (other, unclaimed)], tenure) = (exchanges(), EpochMailScope::default());
+        let ([(voted, id), (other, unclaimed)], tenure) = (exchanges(), EpochTimeRange::default());
         tenure.begin(after(10), 3);
         let votes = || [&voted, &other].map(|nro| tenure.votes_for(nro));
         let kept = || (tenure.claimed_before().since, tenure.claimed_before().has(&id).unwrap());

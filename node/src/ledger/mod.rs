@@ -32,18 +32,18 @@ pub mod mail_to_epoch_assignment;
 pub mod metrics;
 mod record;
 mod revocation_check;
-#[cfg(test)]
-mod round_tests;
 mod snapshot_rebuild;
 #[cfg(test)]
 pub(crate) mod tests;
 pub mod votes_at_epoch_end;
 pub mod voting_round;
+#[cfg(test)]
+mod voting_round_tests;
 
 pub use apply::{AppliedEntry, CommandOutcome, InvalidEntry, MailOutcomeLookup, RecordedMailOutcome, apply};
 pub use decide::{CommandEffect, decide};
 pub use mail_to_epoch_assignment::{
-    EpochEndTime, EpochHandoverStage, EpochMailScope, EpochResponsibleForMail, OwningEpochOfOlderMail,
+    EpochEndTime, EpochHandoverStage, EpochResponsibleForMail, EpochTimeRange, OwningEpochOfOlderMail,
     PreviousEpochState, created,
 };
 pub use record::{AppliedEntryRecord, DecidedMailRecord, Error, LedgerState};
@@ -53,4 +53,4 @@ pub use snapshot_rebuild::{
     LedgerPosition, LedgerRebuilder, MerkleRootAtEntry, Progress, UnverifiedSnapshotPosition,
     VerifiedEntryRecord,
 };
-pub use votes_at_epoch_end::VotedMailIdFile;
+pub use votes_at_epoch_end::VoteIndexFile;

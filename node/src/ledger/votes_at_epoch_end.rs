@@ -29,7 +29,7 @@ const RECORD: u64 = 32;
 const TOGETHER: u64 = 2048;
 
 #[derive(Debug)]
-pub struct VotedMailIdFile {
+pub struct VoteIndexFile {
     file: File,
     since: Timestamp,
     count: u64,
@@ -44,7 +44,7 @@ fn damaged(problem: &str) -> io::Error {
     )
 }
 
-impl VotedMailIdFile {
+impl VoteIndexFile {
     /// Writes the file for these exchanges, which ascend, of all that were created after `since`.
     ///
     /// # Errors
@@ -194,7 +194,7 @@ pub fn merge(mut lists: Vec<SortedIds<'_>>, least: usize) -> SortedIds<'_> {
 /// What earlier epochs have kept: of all that was created after `since`, the exchanges that no quorum leaves.
 pub struct MailsOwnedByEarlierEpochs {
     pub since: Timestamp,
-    claims: Vec<Arc<VotedMailIdFile>>,
+    claims: Vec<Arc<VoteIndexFile>>,
     /// By so many of them an exchange is kept.
     least: usize,
 }
@@ -206,7 +206,7 @@ impl MailsOwnedByEarlierEpochs {
     }
 
     /// What these members' claims amount to; none if they are too few.
-    pub fn by(mut claims: Vec<Arc<VotedMailIdFile>>, quorum: usize) -> Option<Self> {
+    pub fn by(mut claims: Vec<Arc<VoteIndexFile>>, quorum: usize) -> Option<Self> {
         claims.sort_by_key(|claims| claims.since);
         let since = claims.get(quorum.checked_sub(1)?)?.since;
         claims.retain(|claims| claims.since <= since);
@@ -240,14 +240,14 @@ pub(crate) mod tests {
     use super::*;
     use crate::testing::after;
 
-    pub(crate) fn read(bytes: &[u8]) -> io::Result<VotedMailIdFile> {
+    pub(crate) fn read(bytes: &[u8]) -> io::Result<VoteIndexFile> {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         file.write_all(bytes).unwrap();
-        VotedMailIdFile::open(file.path())
+        VoteIndexFile::open(file.path())
     }
 
-    pub(crate) fn claims(since: Timestamp, exchanges: &[ExchangeId]) -> VotedMailIdFile {
-        read(&VotedMailIdFile::encode(since, exchanges.to_vec())).unwrap()
+    pub(crate) fn claims(since: Timestamp, exchanges: &[ExchangeId]) -> VoteIndexFile {
+        read(&VoteIndexFile::encode(since, exchanges.to_vec())).unwrap()
     }
 
     fn id(number: u16) -> ExchangeId {
@@ -266,7 +266,7 @@ pub(crate) mod tests {
                     let shown: Vec<String> = found.iter().map(|id| hex::encode(id.as_bytes())).collect();
                     assert_eq!(vector["exchanges"], serde_json::json!(shown));
                     assert_eq!(vector["since"], claims.since.millis());
-                    assert_eq!(VotedMailIdFile::encode(claims.since, found), bytes);
+                    assert_eq!(VoteIndexFile::encode(claims.since, found), bytes);
                 }
                 Err(error) => {
                     assert!(error.to_string().contains(vector["error"].as_str().unwrap()), "{error}")

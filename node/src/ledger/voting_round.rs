@@ -196,7 +196,7 @@ pub fn open(
 
 /// What a statement says, without its signatures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MemberRoundReport {
+pub struct PriorVoteReport {
     /// The leaf of the highest certificate that its author holds.
     pub certified: Option<Leaf>,
     /// The same, if that certificate is of an earlier epoch. It counts as its author's word and no more, since the
@@ -207,7 +207,7 @@ pub struct MemberRoundReport {
     pub clock: Timestamp,
 }
 
-impl MemberRoundReport {
+impl PriorVoteReport {
     pub fn of(view: &View, statement: &RoundChangeStatement) -> Self {
         let RoundChangeStatement { certificate, receipt, clock, .. } = statement;
         let is_inherited = |certificate: &&QuorumCertificate| {
@@ -230,7 +230,7 @@ pub enum OutcomeForNewRound {
 }
 
 /// The choice that is in the statements of a quorum, for terms that expire at `expires`.
-pub fn choose(stated: &[MemberRoundReport], expires: Timestamp, f: usize) -> OutcomeForNewRound {
+pub fn choose(stated: &[PriorVoteReport], expires: Timestamp, f: usize) -> OutcomeForNewRound {
     // Two certificates of one round have one leaf: any two quorums share an honest member.
     let highest = stated.iter().filter_map(|stated| stated.certified).max_by_key(|leaf| leaf.round);
     if let Some(certified) = highest {
@@ -263,13 +263,12 @@ fn statements(
     exchange: ExchangeId,
     round: VotingRound,
     statements: &[Vec<u8>],
-) -> Result<Vec<MemberRoundReport>, Error> {
+) -> Result<Vec<PriorVoteReport>, Error> {
     let (needed, found) = (view.quorum().q(), statements.len());
     if needed != found {
         return Err(Error::Count { needed, found });
     }
-    let (mut before, mut stated): (Option<KeyId>, Vec<MemberRoundReport>) =
-        (None, Vec::with_capacity(needed));
+    let (mut before, mut stated): (Option<KeyId>, Vec<PriorVoteReport>) = (None, Vec::with_capacity(needed));
     for (place, bytes) in statements.iter().enumerate() {
         let signed = Signed::<RoundChangeStatement>::parse(bytes)
             .map_err(|source| Error::Statement { place, source })?;
@@ -289,7 +288,7 @@ fn statement(
     round: VotingRound,
     place: usize,
     signed: &Signed<RoundChangeStatement>,
-) -> Result<MemberRoundReport, Error> {
+) -> Result<PriorVoteReport, Error> {
     let statement = signed.payload();
     signed_by(view, signed).map_err(|source| Error::Signer { place, source })?;
     let (expected, found) = (exchange, statement.exchange);
@@ -300,7 +299,7 @@ fn statement(
     if expected != found {
         return Err(Error::Round { place, expected, found });
     }
-    let known = MemberRoundReport::of(view, statement);
+    let known = PriorVoteReport::of(view, statement);
     if let Some(certificate) = statement.certificate.as_ref().filter(|_| known.certified.is_some()) {
         certificate.check(view).map_err(|source| Error::Certificate { place, source })?;
     }

@@ -22,7 +22,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::log_entry::{Command, EntryHeader};
 use fairpost_proto::verdict_leaf::VotingRound;
-use fairpost_proto::voting_round::CertificateAcknowledgement;
+use fairpost_proto::voting_round::QuorumCertificateAck;
 use futures::future::{BoxFuture, join_all};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -256,7 +256,7 @@ impl Members for MemberClients {
         }
     }
 
-    fn acknowledge(&self, acknowledgements: Vec<Signed<CertificateAcknowledgement>>) {
+    fn acknowledge(&self, acknowledgements: Vec<Signed<QuorumCertificateAck>>) {
         for (member, _) in self.others() {
             // Whoever misses them asks.
             let _ = member.votes.try_send(OutgoingVote::Acknowledgements(acknowledgements.clone()));

@@ -16,7 +16,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::log_entry::EntryHeader;
 use fairpost_proto::verdict_leaf::VotingRound;
-use fairpost_proto::voting_round::CertificateAcknowledgement;
+use fairpost_proto::voting_round::QuorumCertificateAck;
 use futures::future::BoxFuture;
 
 pub use self::calls::{EpochChannel, Error, MemberClients, for_epoch};
@@ -29,7 +29,7 @@ use crate::messages::{
 /// Whoever takes in what members say of entries.
 pub trait VoteReceiver: Send + Sync + 'static {
     fn hear_votes(&self, member: u16, votes: Vec<ReceivedVote>);
-    fn hear_acknowledgements(&self, member: u16, acknowledgements: Vec<Signed<CertificateAcknowledgement>>);
+    fn hear_acknowledgements(&self, member: u16, acknowledgements: Vec<Signed<QuorumCertificateAck>>);
 }
 
 /// What a member answers; an error says why there is no answer, for the log.
@@ -56,7 +56,7 @@ pub trait Members: Send + Sync + 'static {
     }
 
     /// Sends acknowledgements to all others. May drop them, too.
-    fn acknowledge(&self, acknowledgements: Vec<Signed<CertificateAcknowledgement>>) {
+    fn acknowledge(&self, acknowledgements: Vec<Signed<QuorumCertificateAck>>) {
         drop(acknowledgements);
     }
 

@@ -13,7 +13,7 @@ use fairpost_api::v1::{
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::threshold_signing::{self, SignatureShare, Token};
-use fairpost_proto::voting_round::CertificateAcknowledgement;
+use fairpost_proto::voting_round::QuorumCertificateAck;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -51,7 +51,7 @@ pub(super) struct SignatureShareRequest {
 
 pub(super) enum OutgoingVote {
     Votes(Vec<ReceivedVote>),
-    Acknowledgements(Vec<Signed<CertificateAcknowledgement>>),
+    Acknowledgements(Vec<Signed<QuorumCertificateAck>>),
 }
 
 /// A command on its way to whoever leads.

@@ -7,7 +7,7 @@ use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::log_entry;
 use fairpost_proto::quorum::Quorum;
 use fairpost_proto::vote::QuorumCertificate;
-use fairpost_proto::voting_round::CertificateAcknowledgement;
+use fairpost_proto::voting_round::QuorumCertificateAck;
 use tonic::Status;
 
 use super::error;
@@ -32,7 +32,7 @@ pub(crate) fn received(vote: BallotVote) -> Result<ReceivedVote, Status> {
 }
 
 /// An acknowledgement as it comes in: well-formed, not yet checked.
-pub(crate) fn acknowledgement(bytes: &[u8]) -> Result<Signed<CertificateAcknowledgement>, Status> {
+pub(crate) fn acknowledgement(bytes: &[u8]) -> Result<Signed<QuorumCertificateAck>, Status> {
     Signed::parse(bytes).map_err(|fault| error::bad_field("acknowledgements", "malformed", fault.to_string()))
 }
 

@@ -39,7 +39,7 @@ use fairpost_proto::ids::{Digest, KeyId};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{self, QuorumCertificate};
-use fairpost_proto::voting_round::CertificateAcknowledgement;
+use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use super::signer::{SignerError, signed_by};
 
@@ -72,7 +72,7 @@ pub enum Error {
 pub struct QuorumCertificateBundle {
     certificate: QuorumCertificate,
     demand: ClientCommand,
-    acknowledgements: Vec<Signed<CertificateAcknowledgement>>,
+    acknowledgements: Vec<Signed<QuorumCertificateAck>>,
 }
 
 impl QuorumCertificateBundle {
@@ -82,7 +82,7 @@ impl QuorumCertificateBundle {
         certificate: QuorumCertificate,
         nro: Vec<u8>,
         evidence: Option<Vec<u8>>,
-        acknowledgements: Vec<Signed<CertificateAcknowledgement>>,
+        acknowledgements: Vec<Signed<QuorumCertificateAck>>,
     ) -> Result<Self, Error> {
         certificate.check(view)?;
         let leaf = *certificate.leaf();
@@ -115,7 +115,7 @@ impl QuorumCertificateBundle {
         certificate: QuorumCertificate,
         nro: Vec<u8>,
         evidence: Option<Vec<u8>>,
-        acknowledgements: Vec<Signed<CertificateAcknowledgement>>,
+        acknowledgements: Vec<Signed<QuorumCertificateAck>>,
     ) -> Self {
         let demand = ClientCommand { verdict: certificate.leaf().verdict, nro, evidence };
         Self { certificate, demand, acknowledgements }
@@ -134,7 +134,7 @@ impl QuorumCertificateBundle {
         &self.demand
     }
 
-    pub fn acknowledgements(&self) -> &[Signed<CertificateAcknowledgement>] {
+    pub fn acknowledgements(&self) -> &[Signed<QuorumCertificateAck>] {
         &self.acknowledgements
     }
 }
@@ -170,7 +170,7 @@ mod tests {
 
         // Shares carry no round: in a later one they take acknowledgements of a quorum.
         let later = Leaf { round: VotingRound::new(2).unwrap(), ..leaf };
-        let acknowledged = |members: &[usize], leaf: Leaf| -> Vec<Signed<CertificateAcknowledgement>> {
+        let acknowledged = |members: &[usize], leaf: Leaf| -> Vec<Signed<QuorumCertificateAck>> {
             let said =
                 |member: &usize| world.acknowledgement(*member, &later, |said| said.leaf = leaf.hash());
             members.iter().map(said).collect()

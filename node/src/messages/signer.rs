@@ -5,7 +5,7 @@ use fairpost_proto::cose::{self, Payload, Signed};
 use fairpost_proto::ids::{ClusterId, KeyId};
 use fairpost_proto::log_entry::EntryHeader;
 use fairpost_proto::vote::Vote;
-use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
+use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 
 /// What members sign names its cluster and its view's epoch.
 pub trait EpochScopedMessage: Payload<Signer = KeyId> {
@@ -22,7 +22,7 @@ macro_rules! of_view {
     )*};
 }
 
-of_view!(Vote, CertificateAcknowledgement, RoundChangeStatement, EntryHeader);
+of_view!(Vote, QuorumCertificateAck, RoundChangeStatement, EntryHeader);
 
 /// Why something was not signed by a member of this view.
 #[derive(Debug, thiserror::Error)]

@@ -37,7 +37,7 @@ use super::next_epoch::{self, NextEpochPreparer};
 use super::sign_next_config::{self, ConfigSignatureShare, NextConfigSigner, ReconfigurationInitiator};
 use crate::host::shutdown::halted;
 use crate::host::{background_work, clock};
-use crate::ledger::{EpochEndTime, EpochHandoverStage, EpochMailScope, VotedMailIdFile};
+use crate::ledger::{EpochEndTime, EpochHandoverStage, EpochTimeRange, VoteIndexFile};
 use crate::members;
 use crate::members::calls::connect;
 
@@ -114,7 +114,7 @@ impl ReconfigurationDriver {
     }
 
     /// What this member has claimed at the end of that epoch: this server's, or the one before, whose server may have retired.
-    pub fn claims(&self, epoch: u32) -> Option<Arc<VotedMailIdFile>> {
+    pub fn claims(&self, epoch: u32) -> Option<Arc<VoteIndexFile>> {
         let NextConfigSigner { trust, ledger, witness, identity, .. } = &self.ending;
         match (trust.view().epoch().checked_sub(epoch)?, ledger.tenure().stage()) {
             // Whoever was set back does not know all that it has voted for.
@@ -290,7 +290,7 @@ impl ReconfigurationDriver {
 
 /// Tells the tenure when its epoch ends: by the view that this server has `signed`, and by the one that is agreed.
 pub fn end_epoch(
-    tenure: &EpochMailScope,
+    tenure: &EpochTimeRange,
     signed: Option<&epoch_files::SignedNextConfig>,
     next: Option<&ClusterSignedConfig>,
 ) {

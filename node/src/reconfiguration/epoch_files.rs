@@ -15,7 +15,7 @@ use fairpost_proto::trust::{self, Trust};
 use prost::Message as _;
 
 use crate::keys::non_secret_file;
-use crate::ledger::VotedMailIdFile;
+use crate::ledger::VoteIndexFile;
 use crate::ledger::votes_at_epoch_end::SortedIds;
 
 /// Why one of its files is not used.
@@ -185,16 +185,16 @@ impl EpochFilePaths {
     }
 
     /// This server's claims, once it has closed.
-    pub fn claims(&self) -> Result<Option<VotedMailIdFile>, Error> {
+    pub fn claims(&self) -> Result<Option<VoteIndexFile>, Error> {
         claims(&self.claims)
     }
 
     /// Keeps, synced, what this server claims.
-    pub fn put_claims(&self, since: Timestamp, exchanges: SortedIds<'_>) -> Result<VotedMailIdFile, Error> {
+    pub fn put_claims(&self, since: Timestamp, exchanges: SortedIds<'_>) -> Result<VoteIndexFile, Error> {
         let written =
-            non_secret_file::write_with(&self.claims, |file| VotedMailIdFile::write(file, since, exchanges));
+            non_secret_file::write_with(&self.claims, |file| VoteIndexFile::write(file, since, exchanges));
         written
-            .and_then(|()| VotedMailIdFile::open(&self.claims))
+            .and_then(|()| VoteIndexFile::open(&self.claims))
             .map_err(|source| Error::Io { path: self.claims.clone(), source })
     }
 
@@ -204,7 +204,7 @@ impl EpochFilePaths {
     }
 
     /// Those claims, once they are fetched.
-    pub fn claims_before(&self, member: u16) -> Result<Option<VotedMailIdFile>, Error> {
+    pub fn claims_before(&self, member: u16) -> Result<Option<VoteIndexFile>, Error> {
         claims(&self.path_of_claims_before(member))
     }
 
@@ -303,8 +303,8 @@ impl EpochFilePaths {
     }
 }
 
-fn claims(path: &Path) -> Result<Option<VotedMailIdFile>, Error> {
-    match VotedMailIdFile::open(path) {
+fn claims(path: &Path) -> Result<Option<VoteIndexFile>, Error> {
+    match VoteIndexFile::open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         opened => opened.map(Some).map_err(|source| Error::Io { path: path.to_owned(), source }),
     }

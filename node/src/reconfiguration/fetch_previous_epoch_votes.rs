@@ -32,7 +32,7 @@ use super::backoff::Backoff;
 use super::driver::timed;
 use super::epoch_files::EpochFilePaths;
 use crate::keys::secret_file::sync_names;
-use crate::ledger::{EpochMailScope, VotedMailIdFile};
+use crate::ledger::{EpochTimeRange, VoteIndexFile};
 use crate::members::calls::connect;
 
 /// How many bytes of a member's claims come with one call.
@@ -62,7 +62,7 @@ pub(super) struct PreviousEpochVoteFetcher<'a> {
     pub(super) before: &'a View,
     pub(super) own: &'a View,
     pub(super) files: &'a EpochFilePaths,
-    pub(super) tenure: &'a EpochMailScope,
+    pub(super) tenure: &'a EpochTimeRange,
     pub(super) credentials: &'a Credentials,
 }
 
@@ -110,7 +110,7 @@ impl PreviousEpochVoteFetcher<'_> {
         place: u16,
         server: EpochsClient<Channel>,
         sizes: &watch::Sender<Sizes>,
-    ) -> Result<VotedMailIdFile, Error> {
+    ) -> Result<VoteIndexFile, Error> {
         let size = self.ask(&server, u64::MAX).await?.0;
         sizes.send_modify(|sizes| {
             sizes.insert(place, size);
@@ -125,7 +125,7 @@ impl PreviousEpochVoteFetcher<'_> {
         }
         let kept = spawn_blocking(move || {
             let claims =
-                VotedMailIdFile::open(&partial).inspect_err(|_| drop(std::fs::remove_file(&partial)))?;
+                VoteIndexFile::open(&partial).inspect_err(|_| drop(std::fs::remove_file(&partial)))?;
             std::fs::rename(&partial, &path)?;
             sync_names(&path).map(|()| claims)
         });

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
-use fairpost_proto::log_reset::{self, LedgerPoint, ResetStartingPoint};
+use fairpost_proto::log_reset::{self, LedgerEntryId, ResetStartingPoint};
 use tracing::warn;
 
 use super::log_fork;
@@ -138,8 +138,8 @@ pub(super) fn progressed_since_reset(parts: &LogResetContext<'_>) -> Result<bool
 }
 
 /// The entry behind which an era begins.
-pub fn first(beginning: &ResetStartingPoint) -> LedgerPoint {
-    let none = LedgerPoint { sequence: 0, history: LedgerState::empty().history };
+pub fn first(beginning: &ResetStartingPoint) -> LedgerEntryId {
+    let none = LedgerEntryId { sequence: 0, history: LedgerState::empty().history };
     beginning.landmarks.first().copied().unwrap_or(none)
 }
 
@@ -149,14 +149,14 @@ pub fn first(beginning: &ResetStartingPoint) -> LedgerPoint {
 ///
 /// If a member's name is longer than any is.
 pub fn agreed(beginning: &ResetStartingPoint) -> Result<UnverifiedSnapshotPosition, CodecError> {
-    let LedgerPoint { sequence, history } = first(beginning);
+    let LedgerEntryId { sequence, history } = first(beginning);
     let position = PositionAfterLogReset::new(beginning.era, true, BTreeMap::new())?.position;
     Ok(UnverifiedSnapshotPosition { position, sequence, history })
 }
 
 /// The last landmark that this ledger has, too.
 fn common(ledger: &Ledger, beginning: &ResetStartingPoint) -> Result<u64, Error> {
-    for LedgerPoint { sequence, history } in &beginning.landmarks {
+    for LedgerEntryId { sequence, history } in &beginning.landmarks {
         if self::history(ledger, *sequence)? == Some(*history) {
             return Ok(*sequence);
         }

@@ -41,7 +41,7 @@ use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::feature_level::FeatureLevel;
-use fairpost_proto::log_reset::{self, EraId, LANDMARKS, LedgerPoint, ResetStartingPoint, ResetVote};
+use fairpost_proto::log_reset::{self, EraId, LANDMARKS, LedgerEntryId, ResetStartingPoint, ResetVote};
 use futures::future::join_all;
 use metrics::{Unit, describe_gauge, gauge};
 use parking_lot::Mutex;
@@ -314,7 +314,7 @@ impl Handle {
     }
 
     /// The last entry that is vouched for, and some before it, each further back.
-    fn landmarks(&self) -> Result<Vec<LedgerPoint>, Problem> {
+    fn landmarks(&self) -> Result<Vec<LedgerEntryId>, Problem> {
         let Options { ledger, witness, .. } = &self.0.options;
         let last = witness.checkpoint().min(ledger.last());
         let places = std::iter::once(0).chain((0..u64::BITS).map(|power| 1_u64 << power));
@@ -322,7 +322,7 @@ impl Handle {
         let mut landmarks = Vec::new();
         for sequence in places.take(LANDMARKS) {
             if let Some(history) = history(ledger, sequence)? {
-                landmarks.push(LedgerPoint { sequence, history });
+                landmarks.push(LedgerEntryId { sequence, history });
             }
         }
         Ok(landmarks)
@@ -332,7 +332,7 @@ impl Handle {
     async fn start(&self, now: Instant) -> Result<(), Problem> {
         let Options { index, identity, ledger, .. } = &self.0.options;
         let Some((own, _)) = self.0.own.lock().clone() else { return Ok(()) };
-        let has = |landmark: &LedgerPoint| {
+        let has = |landmark: &LedgerEntryId| {
             history(ledger, landmark.sequence).is_ok_and(|history| history == Some(landmark.history))
         };
         let Some(start) = self.0.calls.lock().start(&own, has, now) else { return Ok(()) };

@@ -10,7 +10,7 @@
 //!   (`what_nobody_else_has_is_left_out`).
 
 #[cfg(test)]
-mod model;
+mod model_check;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, Span, Timestamp};
 use fairpost_proto::log_reset::{
-    self, EraId, LAST, LedgerPoint, LogResetAnnouncement, ResetStartingPoint, ResetVote,
+    self, EraId, LAST, LedgerEntryId, LogResetAnnouncement, ResetStartingPoint, ResetVote,
 };
 
 /// How long a stall with a sign of a fork may last before this node calls for another era, if none was begun in vain.
@@ -190,7 +190,7 @@ impl LogResetVotes {
     pub(super) fn start(
         &self,
         own: &Signed<ResetVote>,
-        has: impl Fn(&LedgerPoint) -> bool,
+        has: impl Fn(&LedgerEntryId) -> bool,
         now: Instant,
     ) -> Option<LogResetAnnouncement> {
         let (number, since) = self.wanted;
@@ -253,8 +253,8 @@ mod tests {
     use super::*;
     use crate::testing::{World, after};
 
-    fn landmark(sequence: u64, kind: u8) -> LedgerPoint {
-        LedgerPoint { sequence, history: Digest::new([kind; 32]) }
+    fn landmark(sequence: u64, kind: u8) -> LedgerEntryId {
+        LedgerEntryId { sequence, history: Digest::new([kind; 32]) }
     }
 
     struct Members {
@@ -271,14 +271,14 @@ mod tests {
             LogResetVotes::new(Arc::new(self.world.view.clone()), own, 0)
         }
 
-        fn call(&self, member: u16, number: u32, last: LedgerPoint) -> Signed<ResetVote> {
+        fn call(&self, member: u16, number: u32, last: LedgerEntryId) -> Signed<ResetVote> {
             let era = EraId::new(&self.world.view, number);
             let call = ResetVote { era, clock: after(0), landmarks: vec![last] };
             let member = usize::from(member);
             Signed::sign(call, self.world.key(member), &self.world.identities[member])
         }
 
-        fn says(&self, calls: &mut LogResetVotes, member: u16, number: u32, last: LedgerPoint) {
+        fn says(&self, calls: &mut LogResetVotes, member: u16, number: u32, last: LedgerEntryId) {
             calls.hear(member, self.call(member, number, last), after(1), self.now);
         }
 

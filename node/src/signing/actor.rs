@@ -14,7 +14,7 @@ use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::threshold_signing::SignatureShare;
 use fairpost_proto::verdict_leaf::VotingRound;
-use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
+use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::future::join_all;
@@ -107,7 +107,7 @@ pub(super) struct SharedState {
     /// The last entry all of whose leaves are certified.
     pub(super) certified: watch::Sender<u64>,
     pub(super) received: PerMemberQueueSenders<ReceivedVote>,
-    pub(super) acknowledged: PerMemberQueueSenders<Cose<CertificateAcknowledgement>>,
+    pub(super) acknowledged: PerMemberQueueSenders<Cose<QuorumCertificateAck>>,
     pub(super) asked: mpsc::Sender<NewVotingRoundRequest>,
     pub(super) handed: mpsc::Sender<StoreQuorumCertRequest>,
     pub(super) clock: fn() -> Timestamp,
@@ -212,7 +212,7 @@ impl SharedState {
 pub struct Actor {
     pub(super) shared: Arc<SharedState>,
     received: Inbox<ReceivedVote>,
-    acknowledged: Inbox<Cose<CertificateAcknowledgement>>,
+    acknowledged: Inbox<Cose<QuorumCertificateAck>>,
     asked: mpsc::Receiver<NewVotingRoundRequest>,
     handed: mpsc::Receiver<StoreQuorumCertRequest>,
 }
@@ -442,7 +442,7 @@ impl Actor {
     /// Counts acknowledgements, each with the member that sent it. Gives the members that sent some that no honest one sends.
     pub(super) async fn confirm(
         &self,
-        received: Vec<(u16, Cose<CertificateAcknowledgement>)>,
+        received: Vec<(u16, Cose<QuorumCertificateAck>)>,
     ) -> Result<BTreeSet<u16>, Error> {
         let (mut quorums, mut forgers) = (Vec::new(), BTreeSet::new());
         for (from, signed) in received {

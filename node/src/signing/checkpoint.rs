@@ -10,7 +10,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::vote::Vote;
 
 use super::store;
-use super::vote_tally::{CountedVote, EntryOutcomeBitmap, ReceivedVote, Tally};
+use super::vote_tally::{CountedVote, ReceivedVote, Tally, VoteBitmap};
 use crate::ledger::{AppliedEntryRecord, MerkleRootAtEntry};
 use crate::messages::signer::{author, signed_by};
 
@@ -41,7 +41,7 @@ pub fn keep(view: &View, last: AppliedEntryRecord, votes: &[ReceivedVote]) -> Ve
     let (root, count) = (MerkleRootAtEntry::from(&last), last.leaves.len());
     let mut tally = Tally::new(last);
     for ReceivedVote { vote, leaves } in votes.iter().filter(|received| names(&root, &received.vote)) {
-        if let Some(leaves) = EntryOutcomeBitmap::parse(leaves, count) {
+        if let Some(leaves) = VoteBitmap::parse(leaves, count) {
             // One that does not hold is left out: whoever passed it on may have changed it.
             let _ = tally.add(view, CountedVote { vote: vote.clone(), leaves });
         }
@@ -88,8 +88,8 @@ mod tests {
         let (world, mut ledger) = (World::new(), Memory::new());
         ledger.order(&world, after(11), &[world.command(1, Verdict::Released)]);
         let block = ledger.blocks.remove(0);
-        let (all, none) = (EntryOutcomeBitmap::of(1, [0]), EntryOutcomeBitmap::none(1));
-        let vote = |member, leaves: &EntryOutcomeBitmap, number, size, root| CountedVote {
+        let (all, none) = (VoteBitmap::of(1, [0]), VoteBitmap::none(1));
+        let vote = |member, leaves: &VoteBitmap, number, size, root| CountedVote {
             vote: world.vote(member, 1, |vote| {
                 (vote.ballot, vote.number) = (vote_tally::root(&block, leaves), number);
                 (vote.log_size, vote.log_root) = (size, root);

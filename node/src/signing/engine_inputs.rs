@@ -11,14 +11,14 @@ use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp};
 use fairpost_proto::log_entry::{ClientCommand, Entry};
 use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::vote::QuorumCertificate;
-use fairpost_proto::voting_round::CertificateAcknowledgement;
+use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use super::engine::{EngineInputs, SigningDisabled};
 use super::log_fork_signals::LogDivergenceSignals;
 use super::quorum_waiters::QuorumCertificateWaiters;
 use super::records::{
-    InheritedMailState, PersistedRoundReport, PersistedVoteBatch, QuorumCertificateLocation,
-    SeenRecipientReceipt,
+    PersistedVoteBatch, PreviousEpochMailState, QuorumCertificateLocation, SeenRecipientReceipt,
+    StoredPriorVoteReport,
 };
 use super::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
 use super::store::{self, Store};
@@ -129,7 +129,7 @@ impl EngineInputs for DiskBackedEngineInputs {
         Ok(tenure.has_closings() && self.ledger.exchange(exchange)?.is_some_and(is_earlier))
     }
 
-    fn inherited(&self, exchange: &ExchangeId) -> Result<Option<InheritedMailState>, Error> {
+    fn inherited(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Error> {
         if self.ledger.tenure().has_closings() { Ok(self.store.inherited(exchange)?) } else { Ok(None) }
     }
 
@@ -165,7 +165,7 @@ impl EngineInputs for DiskBackedEngineInputs {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Option<PersistedRoundReport>, Error> {
+    ) -> Result<Option<StoredPriorVoteReport>, Error> {
         Ok(self.store.stated(exchange, round)?)
     }
 
@@ -197,7 +197,7 @@ impl EngineInputs for DiskBackedEngineInputs {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Vec<Cose<CertificateAcknowledgement>>, Error> {
+    ) -> Result<Vec<Cose<QuorumCertificateAck>>, Error> {
         Ok(self.store.acknowledgements(exchange, round)?)
     }
 

@@ -14,7 +14,7 @@ use fairpost_proto::misconduct::{Equivocation, VerdictVote};
 use fairpost_proto::threshold_signing::{Message, SignatureShare};
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::QuorumCertificate;
-use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
+use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use tokio::sync::{MutexGuard, oneshot, watch};
 use tokio::time::timeout;
 use tracing::debug;
@@ -234,7 +234,7 @@ impl Handle {
         &self,
         from: u16,
         votes: Vec<ReceivedVote>,
-        acknowledgements: Vec<Cose<CertificateAcknowledgement>>,
+        acknowledgements: Vec<Cose<QuorumCertificateAck>>,
     ) {
         for vote in votes {
             self.0.received.send(from, vote).await;
@@ -254,11 +254,7 @@ impl Handle {
     }
 
     /// Hands in acknowledgements, which this member sent. They are checked before they count; when too many wait, they are dropped.
-    pub fn receive_acknowledgements(
-        &self,
-        from: u16,
-        acknowledgements: Vec<Cose<CertificateAcknowledgement>>,
-    ) {
+    pub fn receive_acknowledgements(&self, from: u16, acknowledgements: Vec<Cose<QuorumCertificateAck>>) {
         for acknowledgement in acknowledgements {
             if !self.0.acknowledged.push(from, acknowledgement) {
                 debug!(
@@ -455,7 +451,7 @@ impl Handle {
         self.0.engine(|engine| engine.is_held(sequence))
     }
 
-    pub fn acknowledgements(&self, sequence: u64) -> Result<Vec<Cose<CertificateAcknowledgement>>, Error> {
+    pub fn acknowledgements(&self, sequence: u64) -> Result<Vec<Cose<QuorumCertificateAck>>, Error> {
         if let Some(held) = self.0.engine(|engine| engine.held_acknowledgements(sequence)) {
             return Ok(held);
         }

@@ -29,7 +29,7 @@ use fairpost_proto::cluster_view::View;
 use fairpost_proto::cose::{self, Payload, Signed};
 use fairpost_proto::ids::KeyId;
 use fairpost_proto::vote::Vote;
-use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
+use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 
 use crate::messages::signer::{SignerError, signed_by};
 
@@ -49,7 +49,7 @@ pub enum Error {
 pub enum SequencedSignedMessage {
     Vote(Signed<Vote>),
     Statement(Box<Signed<RoundChangeStatement>>),
-    Acknowledgement(Signed<CertificateAcknowledgement>),
+    Acknowledgement(Signed<QuorumCertificateAck>),
 }
 
 impl SequencedSignedMessage {

@@ -46,7 +46,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::sleep_until;
 use tracing::{debug, warn};
 
-pub use record::{ClearedMisbehavior, Kind, Record};
+pub use record::{ClearedByOperator, Kind, Record};
 
 use super::metrics;
 use super::store::misbehavior::MisbehaviorRecordUpdate;
@@ -78,7 +78,7 @@ pub struct Options {
 #[derive(Default)]
 struct State {
     records: BTreeMap<(KeyId, Kind), Record>,
-    cleared: BTreeMap<KeyId, ClearedMisbehavior>,
+    cleared: BTreeMap<KeyId, ClearedByOperator>,
     places: Places,
     changed: BTreeSet<(KeyId, Kind)>,
     newly_cleared: BTreeSet<KeyId>,
@@ -180,7 +180,7 @@ impl Service {
                 }
             }
             let newly = std::mem::take(&mut state.newly_cleared);
-            let cleared: Vec<(KeyId, ClearedMisbehavior)> =
+            let cleared: Vec<(KeyId, ClearedByOperator)> =
                 newly.iter().filter_map(|member| Some((*member, *state.cleared.get(member)?))).collect();
             (records, gone, cleared, std::mem::take(&mut state.waiting))
         };
@@ -216,7 +216,7 @@ impl Handle {
     }
 
     /// Who was cleared, the last time of each.
-    pub fn cleared(&self) -> Vec<(KeyId, ClearedMisbehavior)> {
+    pub fn cleared(&self) -> Vec<(KeyId, ClearedByOperator)> {
         self.0.state.lock().cleared.iter().map(|(member, cleared)| (*member, *cleared)).collect()
     }
 
@@ -255,7 +255,7 @@ impl Handle {
                 state.changed.extend(keys);
                 state
                     .cleared
-                    .insert(member, ClearedMisbehavior { time: (self.0.options.clock)(), by, records });
+                    .insert(member, ClearedByOperator { time: (self.0.options.clock)(), by, records });
                 state.newly_cleared.insert(member);
             }
             records

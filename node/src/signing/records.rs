@@ -5,7 +5,7 @@ use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::vote::QuorumCertificate;
 
-use super::vote_tally::{self, EntryOutcomeBitmap};
+use super::vote_tally::{self, VoteBitmap};
 use crate::ledger::AppliedEntryRecord;
 pub use crate::store::stored_votes::name;
 
@@ -69,7 +69,7 @@ impl SigningState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PersistedVoteBatch {
     pub number: u64,
-    pub leaves: EntryOutcomeBitmap,
+    pub leaves: VoteBitmap,
 }
 
 impl PersistedVoteBatch {
@@ -79,7 +79,7 @@ impl PersistedVoteBatch {
     pub(super) fn of(
         block: &AppliedEntryRecord,
         number: u64,
-        leaves: EntryOutcomeBitmap,
+        leaves: VoteBitmap,
         ballot: Digest,
         log: Option<Digest>,
     ) -> Option<Self> {
@@ -101,7 +101,7 @@ pub struct QuorumCertificateLocation {
 
 /// What a statement says beside where it belongs: stored before it was signed.
 #[derive(Clone, Debug)]
-pub struct PersistedRoundReport {
+pub struct StoredPriorVoteReport {
     pub number: u64,
     /// The certificate of the highest round.
     pub certificate: Option<QuorumCertificate>,
@@ -120,7 +120,7 @@ pub struct SeenRecipientReceipt {
 
 /// What an exchange without a token brings from earlier epochs.
 #[derive(Clone, Debug)]
-pub struct InheritedMailState {
+pub struct PreviousEpochMailState {
     /// It can't be decided if it was created until this time.
     pub since: Timestamp,
     /// Whether an epoch has kept it by claims.
@@ -131,7 +131,7 @@ pub struct InheritedMailState {
     pub certificate: Option<QuorumCertificate>,
 }
 
-impl InheritedMailState {
+impl PreviousEpochMailState {
     pub const fn nothing(since: Timestamp) -> Self {
         Self { since, is_blocked: false, voted: None, certificate: None }
     }

@@ -40,22 +40,22 @@ use std::sync::Arc;
 use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence::Nro;
-use fairpost_proto::evidence_log::Ballot;
+use fairpost_proto::evidence_log::VoteRecord;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
 use fairpost_proto::log_entry::NewRoundJustification;
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::QuorumCertificate;
-use fairpost_proto::voting_round::CertificateAcknowledgement;
+use fairpost_proto::voting_round::QuorumCertificateAck;
 use parking_lot::Mutex;
 use rand::RngCore as _;
 
 use super::latest_signatures::{LatestSignatures, SequencedSignedMessage};
 pub use super::records::{
-    PersistedRoundReport, PersistedVoteBatch, QuorumCertificateLocation, SeenRecipientReceipt, SigningState,
+    PersistedVoteBatch, QuorumCertificateLocation, SeenRecipientReceipt, SigningState, StoredPriorVoteReport,
     name,
 };
 use super::safety_rules::{MerkleTreeHead, PriorSignatures};
-use super::vote_tally::{self, CountedVote, EntryOutcomeBitmap, Tally};
+use super::vote_tally::{self, CountedVote, Tally, VoteBitmap};
 use crate::host::background_work::BackgroundThrottle;
 use crate::keys::{self, KeyShareProvider};
 use crate::ledger::{AppliedEntryRecord, read_time};
@@ -134,7 +134,7 @@ impl From<MalformedVoteRecord> for Error {
     }
 }
 
-impl PersistedRoundReport {
+impl StoredPriorVoteReport {
     fn to_bytes(&self) -> Vec<u8> {
         let certificate = self.certificate.as_ref().map(QuorumCertificate::to_bytes);
         let mut writer = Writer::new();
@@ -473,7 +473,7 @@ impl Store {
             }
         };
         let number = reader.uint()?;
-        let leaves = EntryOutcomeBitmap::parse(reader.bytes()?, block.leaves.len());
+        let leaves = VoteBitmap::parse(reader.bytes()?, block.leaves.len());
         let ballot = Digest::new(reader.bytes32("the Merkle root of a batch of votes")?);
         let log = if named { Some(Digest::new(reader.bytes32("the log's Merkle root")?)) } else { None };
         reader.finish()?;
@@ -504,7 +504,7 @@ impl Store {
     /// receipts that are among those that it does not vote for.
     pub async fn choose(
         &self,
-        choices: &[(AppliedEntryRecord, EntryOutcomeBitmap)],
+        choices: &[(AppliedEntryRecord, VoteBitmap)],
         receipts: &[(ExchangeId, Timestamp)],
     ) -> Result<(), Error> {
         let mut ops = WriteOps::new();
@@ -571,9 +571,9 @@ impl Store {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Option<PersistedRoundReport>, Error> {
+    ) -> Result<Option<StoredPriorVoteReport>, Error> {
         let bytes = self.database.get(STATEMENTS, round_key(exchange, round))?;
-        bytes.map(|bytes| PersistedRoundReport::parse(&bytes)).transpose()
+        bytes.map(|bytes| StoredPriorVoteReport::parse(&bytes)).transpose()
     }
 
     /// Writes, synced and as a whole, what will be stated for an exchange and round, the promise that goes with it, and what opened
@@ -582,11 +582,11 @@ impl Store {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-        stated: PersistedRoundReport,
+        stated: StoredPriorVoteReport,
         openings: &[NewRoundJustification],
-    ) -> Result<PersistedRoundReport, Error> {
+    ) -> Result<StoredPriorVoteReport, Error> {
         let number = self.number()?.checked_add(1).ok_or_else(|| damaged("the signature counter"))?;
-        let stated = PersistedRoundReport { number, ..stated };
+        let stated = StoredPriorVoteReport { number, ..stated };
         let mut ops = WriteOps::new();
         ops.put(PROMISED, exchange.as_bytes(), round.get().to_be_bytes().to_vec());
         ops.put(STATEMENTS, round_key(exchange, round), stated.to_bytes());
@@ -629,7 +629,7 @@ impl Store {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Vec<Cose<CertificateAcknowledgement>>, Error> {
+    ) -> Result<Vec<Cose<QuorumCertificateAck>>, Error> {
         let Some(bytes) = self.database.get(ACKNOWLEDGEMENTS, round_key(exchange, round))? else {
             return Ok(Vec::new());
         };
@@ -639,7 +639,7 @@ impl Store {
     /// Writes, synced and as a whole, for each of these exchanges and rounds the acknowledgements of a quorum.
     pub async fn put_acknowledgements(
         &self,
-        quorums: &[(ExchangeId, VotingRound, Vec<Cose<CertificateAcknowledgement>>)],
+        quorums: &[(ExchangeId, VotingRound, Vec<Cose<QuorumCertificateAck>>)],
     ) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for (exchange, round, acknowledgements) in quorums {
@@ -651,7 +651,7 @@ impl Store {
 
     /// Writes, synced and as a whole, the votes of these entries that certify these of their leaves, if any, and then their blocks. From then on the log counts as
     /// checkpointed up to the sequence that was set ([`Self::set_checkpoint`]).
-    pub async fn put_certificates(&self, tallies: &[(Tally, EntryOutcomeBitmap)]) -> Result<(), Error> {
+    pub async fn put_certificates(&self, tallies: &[(Tally, VoteBitmap)]) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for (tally, certified) in tallies {
             let (sequence, entry) = (tally.block().sequence, name(tally.block()));
@@ -674,7 +674,7 @@ impl Store {
     }
 }
 
-fn write_acknowledgements(acknowledgements: &[Cose<CertificateAcknowledgement>]) -> Vec<u8> {
+fn write_acknowledgements(acknowledgements: &[Cose<QuorumCertificateAck>]) -> Vec<u8> {
     let mut writer = Writer::new();
     writer.array(acknowledgements.len());
     for signed in acknowledgements {
@@ -695,9 +695,8 @@ pub(super) fn write_votes(tally: &Tally) -> Vec<u8> {
 
 /// The votes on this block, from what is stored. They were checked before.
 pub(super) fn read_votes(bytes: &[u8], block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Error> {
-    let counted = parse_votes(bytes)?.into_iter().map(|Ballot { vote, leaves }| {
-        let leaves =
-            EntryOutcomeBitmap::parse(&leaves, block.leaves.len()).ok_or_else(|| damaged("a vote"))?;
+    let counted = parse_votes(bytes)?.into_iter().map(|VoteRecord { vote, leaves }| {
+        let leaves = VoteBitmap::parse(&leaves, block.leaves.len()).ok_or_else(|| damaged("a vote"))?;
         Ok(CountedVote { vote, leaves })
     });
     counted.collect()

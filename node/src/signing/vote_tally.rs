@@ -20,7 +20,7 @@ use fairpost_proto::merkle::{self, InclusionProof};
 use fairpost_proto::misconduct::VerdictVote;
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
-use fairpost_proto::voting_round::CertificateAcknowledgement;
+use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
 pub use crate::messages::ReceivedVote;
@@ -28,9 +28,9 @@ use crate::messages::signer::{self, SignerError};
 
 /// Which leaves of an entry: bit `i` stands for leaf `i`.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct EntryOutcomeBitmap(Vec<u8>);
+pub struct VoteBitmap(Vec<u8>);
 
-impl EntryOutcomeBitmap {
+impl VoteBitmap {
     pub fn none(count: usize) -> Self {
         Self(vec![0; count.div_ceil(8)])
     }
@@ -78,7 +78,7 @@ impl EntryOutcomeBitmap {
 }
 
 /// The root of a ballot with these leaves (RFC 9162 §2.1.1).
-pub fn root(block: &AppliedEntryRecord, leaves: &EntryOutcomeBitmap) -> Digest {
+pub fn root(block: &AppliedEntryRecord, leaves: &VoteBitmap) -> Digest {
     let chosen = block.leaves.iter().enumerate().filter(|(place, _)| leaves.contains(*place));
     merkle::root(&chosen.map(|(_, leaf)| leaf.hash()).collect::<Vec<_>>())
 }
@@ -140,7 +140,7 @@ impl From<&CountedVote> for ReceivedVote {
 #[derive(Clone, Debug)]
 pub struct CountedVote {
     pub vote: Signed<Vote>,
-    pub leaves: EntryOutcomeBitmap,
+    pub leaves: VoteBitmap,
 }
 
 /// The votes on one entry, by the member's index.
@@ -153,18 +153,18 @@ pub struct Tally {
     /// Empty votes on just this log, in whose place their authors' later ones count.
     replaced: BTreeMap<u16, CountedVote>,
     /// The leaves whose certificates lie in the store, synced.
-    stored: EntryOutcomeBitmap,
+    stored: VoteBitmap,
     /// The leaves whose exchange has had a further round since.
-    superseded: EntryOutcomeBitmap,
+    superseded: VoteBitmap,
     /// For leaves of later rounds: who has acknowledged the certificate, by place and member's index.
-    acknowledged: BTreeMap<usize, BTreeMap<u16, Signed<CertificateAcknowledgement>>>,
+    acknowledged: BTreeMap<usize, BTreeMap<u16, Signed<QuorumCertificateAck>>>,
     /// The leaves of later rounds of which the acknowledgements of a quorum lie in the store, synced.
-    confirmed: EntryOutcomeBitmap,
+    confirmed: VoteBitmap,
 }
 
 impl Tally {
     pub fn new(block: AppliedEntryRecord) -> Self {
-        let stored = EntryOutcomeBitmap::none(block.leaves.len());
+        let stored = VoteBitmap::none(block.leaves.len());
         let (superseded, confirmed) = (stored.clone(), stored.clone());
         let hashes = block.leaves.iter().map(Leaf::hash).collect();
         let (votes, replaced, acknowledged) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
@@ -230,14 +230,14 @@ impl Tally {
     }
 
     /// The root of a ballot with these leaves: most members vote for the same ones.
-    fn root(&self, leaves: &EntryOutcomeBitmap) -> Digest {
+    fn root(&self, leaves: &VoteBitmap) -> Digest {
         match self.votes.values().find(|counted| counted.leaves == *leaves) {
             Some(counted) => counted.vote.payload().ballot,
             None => merkle::root(&self.ballot(leaves)),
         }
     }
 
-    fn ballot(&self, leaves: &EntryOutcomeBitmap) -> Vec<Digest> {
+    fn ballot(&self, leaves: &VoteBitmap) -> Vec<Digest> {
         let chosen = self.hashes.iter().enumerate().filter(|(place, _)| leaves.contains(*place));
         chosen.map(|(_, hash)| *hash).collect()
     }
@@ -263,7 +263,7 @@ impl Tally {
     pub fn restore_acknowledgements(
         &mut self,
         view: &View,
-        stored: Vec<(usize, Vec<Signed<CertificateAcknowledgement>>)>,
+        stored: Vec<(usize, Vec<Signed<QuorumCertificateAck>>)>,
     ) {
         for (place, acknowledgements) in stored {
             for signed in acknowledgements {
@@ -275,13 +275,13 @@ impl Tally {
     }
 
     /// The leaves that a quorum voted for and whose certificates are not stored yet; none if there is none.
-    pub fn unstored(&self, view: &View) -> Option<EntryOutcomeBitmap> {
+    pub fn unstored(&self, view: &View) -> Option<VoteBitmap> {
         let certified = self.certified(view);
         (!self.stored.covers(&certified)).then_some(certified)
     }
 
     /// The certificates of these leaves are stored, with the votes of `written`. Gives those of them that were not before.
-    pub fn keep(&mut self, written: Self, certified: EntryOutcomeBitmap) -> Vec<Leaf> {
+    pub fn keep(&mut self, written: Self, certified: VoteBitmap) -> Vec<Leaf> {
         // This tally may have come into memory anew while they were written.
         for (member, counted) in written.votes {
             self.votes.entry(member).or_insert(counted);
@@ -297,7 +297,7 @@ impl Tally {
     }
 
     /// Those of `certified` whose certificates are not stored yet.
-    pub fn fresh(&self, certified: &EntryOutcomeBitmap) -> Vec<(usize, &Leaf)> {
+    pub fn fresh(&self, certified: &VoteBitmap) -> Vec<(usize, &Leaf)> {
         let leaves = self.block.leaves.iter().enumerate();
         leaves.filter(|(place, _)| certified.contains(*place) && !self.stored.contains(*place)).collect()
     }
@@ -344,7 +344,7 @@ impl Tally {
     pub fn acknowledge(
         &mut self,
         view: &View,
-        signed: Signed<CertificateAcknowledgement>,
+        signed: Signed<QuorumCertificateAck>,
     ) -> Result<Option<usize>, InvalidVoteReason> {
         let (index, member) = signer::author(view, &signed)?;
         let acknowledgement = signed.payload();
@@ -363,14 +363,11 @@ impl Tally {
         Ok(Some(place))
     }
 
-    pub fn acknowledgements(
-        &self,
-        place: usize,
-    ) -> impl Iterator<Item = &Signed<CertificateAcknowledgement>> {
+    pub fn acknowledgements(&self, place: usize) -> impl Iterator<Item = &Signed<QuorumCertificateAck>> {
         self.acknowledged.get(&place).into_iter().flat_map(BTreeMap::values)
     }
 
-    pub fn all_acknowledgements(&self) -> impl Iterator<Item = &Signed<CertificateAcknowledgement>> {
+    pub fn all_acknowledgements(&self) -> impl Iterator<Item = &Signed<QuorumCertificateAck>> {
         self.acknowledged.values().flat_map(BTreeMap::values)
     }
 
@@ -432,8 +429,8 @@ impl Tally {
         (0..view.quorum().n() as u16).filter(|index| !self.votes.contains_key(index)).collect()
     }
 
-    pub fn certified(&self, view: &View) -> EntryOutcomeBitmap {
-        let mut certified = EntryOutcomeBitmap::none(self.block.leaves.len());
+    pub fn certified(&self, view: &View) -> VoteBitmap {
+        let mut certified = VoteBitmap::none(self.block.leaves.len());
         for place in 0..self.block.leaves.len() {
             if self.votes.values().filter(|counted| counted.leaves.contains(place)).count()
                 >= view.quorum().q()
@@ -450,7 +447,7 @@ impl Tally {
         let q = view.quorum().q();
         let mut votes = Vec::with_capacity(q);
         // Most members vote for the same leaves, and so with the same proof.
-        let mut last: Option<(&EntryOutcomeBitmap, InclusionProof)> = None;
+        let mut last: Option<(&VoteBitmap, InclusionProof)> = None;
         for counted in self.votes.values().filter(|counted| counted.leaves.contains(place)).take(q) {
             let proof = match last.take().filter(|(leaves, _)| **leaves == counted.leaves) {
                 Some((_, proof)) => proof,

@@ -50,7 +50,7 @@ use super::{metrics, voting_round_validation};
 use crate::host::shutdown::halted;
 use crate::host::ticker;
 use crate::ledger::MailOutcomeLookup as _;
-use crate::ledger::voting_round::{self, MemberRoundReport, OutcomeForNewRound};
+use crate::ledger::voting_round::{self, OutcomeForNewRound, PriorVoteReport};
 use crate::members::Members;
 use crate::messages::{EVIDENCE, NewVotingRoundReply};
 use crate::signing;
@@ -214,7 +214,7 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
     }
     // What is here is evidence even where the own statement is refused.
     let evidence = options.witness.evidence(&exchange).map_err(|error| fail(&error))?;
-    let mut collected = CollectedRoundReports { evidence, ..CollectedRoundReports::default() };
+    let mut collected = PriorVoteReports { evidence, ..PriorVoteReports::default() };
     let q = view.quorum().q();
     // Those who don't answer are not waited for where they would be too few; but this node itself is: it tries to get the token first.
     let mut is_own_due = true;
@@ -271,13 +271,13 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
 
 /// What came for one round.
 #[derive(Clone, Debug, Default)]
-pub struct CollectedRoundReports {
+pub struct PriorVoteReports {
     /// Statements that hold, by their authors' indices.
     statements: BTreeMap<u16, Signed<RoundChangeStatement>>,
     evidence: Vec<ClientCommand>,
 }
 
-impl CollectedRoundReports {
+impl PriorVoteReports {
     /// Adds an answer, if its statement holds for this exchange and round, with the first [`EVIDENCE`] of its evidence.
     pub fn add(
         &mut self,
@@ -311,7 +311,7 @@ pub fn assemble(
     view: &View,
     exchange: ExchangeId,
     last: VotingRound,
-    collected: &CollectedRoundReports,
+    collected: &PriorVoteReports,
     now: Timestamp,
 ) -> Option<(NewRoundJustification, Leaf)> {
     let q = view.quorum().q();
@@ -332,7 +332,7 @@ pub fn assemble(
     let shown: Vec<_> = all.iter().copied().filter(is_shown).collect();
     let all = if shown.len() < q { all } else { shown };
     let certified = |statement: &Signed<RoundChangeStatement>| {
-        let MemberRoundReport { certified, inherited, .. } = MemberRoundReport::of(view, statement.payload());
+        let PriorVoteReport { certified, inherited, .. } = PriorVoteReport::of(view, statement.payload());
         certified.map_or(inherited.is_some().into(), |leaf| leaf.round.get().saturating_add(1))
     };
     let receipt =
@@ -392,8 +392,8 @@ fn openings(
             nros.push((demand.nro.as_slice(), terms.expires));
         }
     }
-    let known: Vec<MemberRoundReport> =
-        set.iter().map(|statement| MemberRoundReport::of(view, statement.payload())).collect();
+    let known: Vec<PriorVoteReport> =
+        set.iter().map(|statement| PriorVoteReport::of(view, statement.payload())).collect();
     let statements: Vec<Vec<u8>> = set.iter().map(|statement| statement.bytes().to_vec()).collect();
     let opening = |(nro, expires): (&[u8], Timestamp)| {
         let (certified, time) = match voting_round::choose(&known, expires, view.quorum().f()) {
@@ -438,8 +438,8 @@ mod tests {
         world: &World,
         statements: Vec<Signed<RoundChangeStatement>>,
         verdicts: &[Verdict],
-    ) -> CollectedRoundReports {
-        let mut collected = CollectedRoundReports::default();
+    ) -> PriorVoteReports {
+        let mut collected = PriorVoteReports::default();
         let exchange = world.exchange(1);
         let evidence: Vec<ClientCommand> =
             verdicts.iter().map(|verdict| world.command(1, *verdict)).collect();
@@ -451,11 +451,11 @@ mod tests {
     }
 
     /// The leaf that they make when it has long been due.
-    fn assembled(world: &World, collected: &CollectedRoundReports) -> Option<Leaf> {
+    fn assembled(world: &World, collected: &PriorVoteReports) -> Option<Leaf> {
         assembled_at(world, collected, 3 * DUE)
     }
 
-    fn assembled_at(world: &World, collected: &CollectedRoundReports, seconds: u64) -> Option<Leaf> {
+    fn assembled_at(world: &World, collected: &PriorVoteReports, seconds: u64) -> Option<Leaf> {
         let (exchange, now) = (world.exchange(1), after(seconds));
         let found = assemble(FeatureLevel::NEWEST, &world.view, exchange, VotingRound::FIRST, collected, now);
         found.map(|(opening, leaf)| {
@@ -477,7 +477,7 @@ mod tests {
     }
 
     /// What comes if members state when they first saw a receipt, and their clocks, and have evidence for this verdict.
-    fn said(world: &World, verdict: Verdict, said: &[(Option<u64>, u64)]) -> CollectedRoundReports {
+    fn said(world: &World, verdict: Verdict, said: &[(Option<u64>, u64)]) -> PriorVoteReports {
         let state = |(member, (receipt, clock)): (usize, &(Option<u64>, u64))| {
             world.statement(member, (1, 2), after(*clock), |statement| {
                 statement.receipt = receipt.map(after);
@@ -517,7 +517,7 @@ mod tests {
         for verdict in [Verdict::Released, Verdict::Withdrawn, Verdict::Refused] {
             let real = world.command(1, verdict);
             let lie = ClientCommand { evidence: world.command(2, verdict).evidence, ..real.clone() };
-            let mut collected = CollectedRoundReports::default();
+            let mut collected = PriorVoteReports::default();
             for (member, demand) in [(3, &lie), (0, &real), (1, &real)] {
                 let statement = world.statement(member, (1, 2), after(20), |statement| {
                     statement.receipt = (verdict == Verdict::Released).then(|| after(10));
@@ -558,7 +558,7 @@ mod tests {
     fn a_statement_that_does_not_hold_is_not_taken() {
         let world = World::new();
         let exchange = world.exchange(1);
-        let mut collected = CollectedRoundReports::default();
+        let mut collected = PriorVoteReports::default();
         let statement = world.statement(0, (1, 3), after(10), |_| {});
         let answer = NewVotingRoundReply { statement, evidence: vec![world.command(1, Verdict::Withdrawn)] };
         let refused = collected.add(&world.view, exchange, VotingRound::new(2).unwrap(), answer).unwrap_err();
@@ -570,7 +570,7 @@ mod tests {
     fn no_member_can_send_evidence_without_end() {
         let world = World::new();
         let exchange = world.exchange(1);
-        let mut collected = CollectedRoundReports::default();
+        let mut collected = PriorVoteReports::default();
         for member in 0..2_usize {
             let demand = |number: usize| ClientCommand {
                 verdict: Verdict::Withdrawn,

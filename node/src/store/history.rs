@@ -35,13 +35,13 @@ use std::sync::Arc;
 
 use fairpost_proto::cbor::{self, Reader};
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence_log::{Entry, LeafRecord, RawLeafRecord, Record, VerdictRecord};
+use fairpost_proto::evidence_log::{Entry, RawVerdictEvidence, Record, VerdictEvidence, VerdictRecord};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use fairpost_proto::merkle::MerkleFrontier;
 use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verdict_leaf::Leaf;
-use fairpost_proto::voting_round::CertificateAcknowledgement;
+use fairpost_proto::voting_round::QuorumCertificateAck;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
@@ -69,18 +69,20 @@ pub struct ArchivedLogEntry {
     pub kept: Vec<StoredVerdictRecord>,
 }
 
-/// A [`LeafRecord`] whose token is not parsed: that takes longer than all the rest.
+/// A [`VerdictEvidence`] whose token is not parsed: that takes longer than all the rest.
 #[derive(Clone, Debug)]
 pub struct StoredVerdictRecord {
     pub nro: Option<Vec<u8>>,
     pub evidence: Option<Vec<u8>>,
     pub dropped: Option<Timestamp>,
     pub token: Option<[u8; Token::SIZE]>,
-    pub acknowledgements: Vec<Signed<CertificateAcknowledgement>>,
+    pub acknowledgements: Vec<Signed<QuorumCertificateAck>>,
 }
 
-impl From<LeafRecord> for StoredVerdictRecord {
-    fn from(LeafRecord { nro, evidence, dropped, token, acknowledgements, .. }: LeafRecord) -> Self {
+impl From<VerdictEvidence> for StoredVerdictRecord {
+    fn from(
+        VerdictEvidence { nro, evidence, dropped, token, acknowledgements, .. }: VerdictEvidence,
+    ) -> Self {
         Self { nro, evidence, dropped, token: token.map(|token| token.to_bytes()), acknowledgements }
     }
 }
@@ -90,7 +92,7 @@ impl StoredVerdictRecord {
     pub(crate) fn from_ledger(
         ledger: &Ledger,
         leaf: &Leaf,
-        acknowledgements: Vec<Signed<CertificateAcknowledgement>>,
+        acknowledgements: Vec<Signed<QuorumCertificateAck>>,
     ) -> Result<Option<Self>, Error> {
         let Some(exchange) = ledger.exchange_in(&leaf.exchange, leaf.round)? else { return Ok(None) };
         Ok(Some(Self {
@@ -107,7 +109,7 @@ impl StoredVerdictRecord {
         let Self { nro, evidence, dropped, token, acknowledgements } = self;
         let (nro, evidence) = (nro.as_deref(), evidence.as_deref());
         let token = token.as_ref().map(<[u8; Token::SIZE]>::as_slice);
-        RawLeafRecord { index, nro, evidence, dropped: *dropped, token, acknowledgements }.to_bytes()
+        RawVerdictEvidence { index, nro, evidence, dropped: *dropped, token, acknowledgements }.to_bytes()
     }
 
     fn parse(bytes: &[u8]) -> Result<Self, cbor::Error> {

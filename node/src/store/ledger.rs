@@ -45,7 +45,7 @@ use super::{
 };
 use crate::host::background_work::BackgroundThrottle;
 use crate::ledger::{
-    AppliedEntry, AppliedEntryRecord, DecidedMailRecord, EpochMailScope, LedgerPosition, LedgerState,
+    AppliedEntry, AppliedEntryRecord, DecidedMailRecord, EpochTimeRange, LedgerPosition, LedgerState,
     MailOutcomeLookup, Progress, RecordedMailOutcome,
 };
 
@@ -85,7 +85,7 @@ struct Inner {
     changing: Mutex<()>,
     /// For what there is room, and how many MiB are free.
     room: RwLock<(LowDiskWritePolicy, u64)>,
-    tenure: EpochMailScope,
+    tenure: EpochTimeRange,
     revoked: RevokedCertificates,
     /// While certificates are swept: those for which no record has been found yet.
     unused: parking_lot::Mutex<HashSet<Digest>>,
@@ -120,7 +120,7 @@ impl Ledger {
             staging,
             changing,
             room,
-            tenure: EpochMailScope::default(),
+            tenure: EpochTimeRange::default(),
             revoked,
             unused: parking_lot::Mutex::default(),
             advanced: AtomicU64::default(),
@@ -147,7 +147,7 @@ impl Ledger {
     }
 
     /// Which exchanges it decides.
-    pub fn tenure(&self) -> &EpochMailScope {
+    pub fn tenure(&self) -> &EpochTimeRange {
         &self.0.tenure
     }
 

@@ -6,10 +6,10 @@ use std::path::Path;
 
 use fairpost_proto::cbor::{self, Reader};
 use fairpost_proto::cose::{self, Signed};
-use fairpost_proto::evidence_log::Ballot;
+use fairpost_proto::evidence_log::VoteRecord;
 use fairpost_proto::ids::{Digest, ExchangeId};
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
-use fairpost_proto::voting_round::CertificateAcknowledgement;
+use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use super::{ColumnFamilySpec, Database, Error, MemoryBudget};
 use crate::ledger::AppliedEntryRecord;
@@ -44,11 +44,11 @@ pub(crate) enum MalformedVoteRecord {
 }
 
 /// A member can have two votes, of which the later one counts. They were verified before they were stored.
-pub(crate) fn parse_votes(bytes: &[u8]) -> Result<Vec<Ballot>, MalformedVoteRecord> {
+pub(crate) fn parse_votes(bytes: &[u8]) -> Result<Vec<VoteRecord>, MalformedVoteRecord> {
     let (mut reader, mut votes) = (Reader::new(bytes), Vec::new());
     for _ in 0..reader.array("the votes", 128)? {
         reader.array_of("a vote", 2, "2")?;
-        votes.push(Ballot { vote: Signed::parse(reader.bytes()?)?, leaves: reader.bytes()?.to_vec() });
+        votes.push(VoteRecord { vote: Signed::parse(reader.bytes()?)?, leaves: reader.bytes()?.to_vec() });
     }
     reader.finish()?;
     Ok(votes)
@@ -56,7 +56,7 @@ pub(crate) fn parse_votes(bytes: &[u8]) -> Result<Vec<Ballot>, MalformedVoteReco
 
 pub(crate) fn parse_acknowledgements(
     bytes: &[u8],
-) -> Result<Vec<Signed<CertificateAcknowledgement>>, MalformedVoteRecord> {
+) -> Result<Vec<Signed<QuorumCertificateAck>>, MalformedVoteRecord> {
     let (mut reader, mut acknowledgements) = (Reader::new(bytes), Vec::new());
     for _ in 0..reader.array("the acknowledgements", 64)? {
         acknowledgements.push(Signed::parse(reader.bytes()?)?);
@@ -84,7 +84,7 @@ impl StoredVotes {
     }
 
     /// The votes that count for this entry, sorted by signer as in an evidence log.
-    pub(super) fn ballots(&self, block: &AppliedEntryRecord) -> Result<Vec<Ballot>, Error> {
+    pub(super) fn ballots(&self, block: &AppliedEntryRecord) -> Result<Vec<VoteRecord>, Error> {
         let Some(bytes) = self.0.get(CERTIFICATES, certificate_key(block))? else { return Ok(Vec::new()) };
         let mut latest = BTreeMap::new();
         for ballot in parse_votes(&bytes).map_err(|error| self.corrupt(&error))? {
@@ -93,10 +93,7 @@ impl StoredVotes {
         Ok(latest.into_values().collect())
     }
 
-    pub(super) fn acknowledgements(
-        &self,
-        leaf: &Leaf,
-    ) -> Result<Vec<Signed<CertificateAcknowledgement>>, Error> {
+    pub(super) fn acknowledgements(&self, leaf: &Leaf) -> Result<Vec<Signed<QuorumCertificateAck>>, Error> {
         if leaf.round == VotingRound::FIRST {
             return Ok(Vec::new());
         }

@@ -17,14 +17,14 @@ use super::AuditInput;
 use crate::backup::verdict_records;
 
 #[derive(Default)]
-pub(super) struct SignedOutcomeIndex {
+pub(super) struct ConflictingVerdictDetector {
     /// Exchanges with a token.
     verdicts: HashMap<ExchangeId, Verdict>,
     /// Exchanges with tokens for two verdicts, as some file says.
     twice: HashSet<ExchangeId>,
 }
 
-impl SignedOutcomeIndex {
+impl ConflictingVerdictDetector {
     /// Notes that some file has a token for this leaf.
     pub(super) fn add(&mut self, leaf: &Leaf) {
         if *self.verdicts.entry(leaf.exchange).or_insert(leaf.verdict) != leaf.verdict {

@@ -114,11 +114,11 @@ pub struct FetchedLogs {
     /// Current members that say that they have no copy.
     pub not_held_by: Vec<String>,
     /// What the members say of it, if it has ended.
-    pub(super) past: Option<PastEpochLogExtent>,
+    pub(super) past: Option<PastEpochLogSize>,
 }
 
 #[derive(Debug)]
-pub(super) struct PastEpochLogExtent {
+pub(super) struct PastEpochLogSize {
     pub(super) final_size: Option<u64>,
     /// Whether all copies are of a backup that ends before the epoch did.
     pub(super) is_partial: bool,
@@ -220,7 +220,7 @@ async fn fetch_past(
         }
     }
     Ok(FetchedLogs {
-        past: Some(PastEpochLogExtent { final_size: holders.final_size(epoch), is_partial }),
+        past: Some(PastEpochLogSize { final_size: holders.final_size(epoch), is_partial }),
         ..fetched
     })
 }

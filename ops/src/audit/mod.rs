@@ -60,7 +60,7 @@ pub use report::{AuditResult, AuditedEpoch, AuditedLog, AuditedOutcomeRecords, M
 use crate::backup::verdict_records;
 use crate::evidence::IncompleteEpoch;
 use compare::{LogComparator, LogComparison};
-use conflicting_verdicts::SignedOutcomeIndex;
+use conflicting_verdicts::ConflictingVerdictDetector;
 use log_reader::LogReader;
 
 /// A log to audit, or a file of verdict records.
@@ -140,7 +140,8 @@ fn audit_epochs(
     mut gaps: Vec<IncompleteEpoch>,
     progress: &dyn Fn(u64),
 ) -> Result<Report, Error> {
-    let (mut decided, mut audited, mut convicted) = (SignedOutcomeIndex::default(), Vec::new(), Vec::new());
+    let (mut decided, mut audited, mut convicted) =
+        (ConflictingVerdictDetector::default(), Vec::new(), Vec::new());
     for fetched in epochs {
         let (record_files, log_files): (Vec<_>, Vec<_>) =
             fetched.sources.iter().partition(|source| verdict_records::is_named_so(&source.path));
@@ -162,7 +163,7 @@ fn compare_logs(
     trust: &Trust,
     epoch: u32,
     sources: &[&AuditInput],
-    decided: &mut SignedOutcomeIndex,
+    decided: &mut ConflictingVerdictDetector,
     progress: &dyn Fn(u64),
 ) -> Result<(Vec<AuditedLog>, LogComparison), Error> {
     let mut tokens = PendingSignatures::new(trust.cluster(), trust.public_key());
@@ -196,7 +197,7 @@ fn compare_logs(
 fn verify_records(
     trust: &Trust,
     source: &AuditInput,
-    decided: &mut SignedOutcomeIndex,
+    decided: &mut ConflictingVerdictDetector,
 ) -> Result<AuditedOutcomeRecords, Error> {
     let verified = verdict_records::verify(&source.path, trust, |record| decided.add(&record.leaf));
     let verdict_records::VerifiedRecords { records, replaces_log, problem } = verified.map_err(|error| {

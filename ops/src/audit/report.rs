@@ -61,7 +61,7 @@ pub struct Report {
     /// Who is convicted, in any epoch.
     pub convicted: Vec<ProvenMisconduct>,
     /// What nodes blame members for; null where no node was asked.
-    pub blames: Option<Vec<misbehavior::Accusation>>,
+    pub blames: Option<Vec<misbehavior::MisbehaviorRecord>>,
 }
 
 /// One epoch.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ed25519_dalek::SigningKey;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence_log::{Ballot, Entry, Header, LeafRecord, VerdictRecord, Writer};
+use fairpost_proto::evidence_log::{Entry, Header, VerdictEvidence, VerdictRecord, VoteRecord, Writer};
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::merkle::{self, MerkleFrontier};
 use fairpost_proto::threshold_signing::{Message, Token};
@@ -71,7 +71,7 @@ fn written_with(
         for (leaf, index) in entry.leaves.iter().zip(entry.first()..) {
             let dropped = Some(leaf.time.plus(trust.view().parameters().retention));
             let (nro, evidence, token, acknowledgements) = (None, None, token(leaf), vec![]);
-            let kept = LeafRecord { index, nro, evidence, dropped, token, acknowledgements };
+            let kept = VerdictEvidence { index, nro, evidence, dropped, token, acknowledgements };
             writer.put(&kept.to_bytes()).unwrap();
         }
     }
@@ -123,7 +123,7 @@ fn with(entry: &Entry, vote: Vote, key: &SigningKey) -> Entry {
     let mut leaves = vec![0_u8; entry.leaves.len().div_ceil(8)];
     (0..entry.leaves.len()).for_each(|place| leaves[place / 8] |= 1 << (place % 8));
     let vote = Signed::sign(vote, key_id(&identity(1).verifying_key()), key);
-    Entry { votes: vec![Ballot { vote, leaves }], ..entry.clone() }
+    Entry { votes: vec![VoteRecord { vote, leaves }], ..entry.clone() }
 }
 
 /// Who is convicted of what.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence_log::Ballot;
+use fairpost_proto::evidence_log::VoteRecord;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId};
 use fairpost_proto::merkle;
 use fairpost_proto::misconduct::{Equivocation, VerdictVote};
@@ -112,7 +112,7 @@ impl<'t> ConflictingVoteDetector<'t> {
     /// Keeps what a ballot that these logs have is for, unless its signer has voted for another leaf of the same exchange and round.
     fn choice(
         &mut self,
-        ballot: &Ballot,
+        ballot: &VoteRecord,
         leaves: &[Leaf],
         hashes: &[Digest],
         logs: &[&str],

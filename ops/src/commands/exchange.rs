@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, ValueEnum};
 use fairpost_ops::evidence::parse_time;
-use fairpost_ops::exchange::{self, ListFilter, list_table, show_table};
+use fairpost_ops::mail_lookup::{self, ListFilter, list_table, show_table};
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 
 use crate::RunCommand;
@@ -86,7 +86,7 @@ impl RunCommand for InspectMailsCommand {
         match self {
             Self::Show { cluster, exchange, addresses, output } => {
                 let cluster = cluster.open()?;
-                let show = block_on(exchange::show(&cluster, &exchange, addresses))??;
+                let show = block_on(mail_lookup::show(&cluster, &exchange, addresses))??;
                 output.show(&show, show_table)?;
                 Ok(show.outcome().exit_code().into())
             }
@@ -95,7 +95,7 @@ impl RunCommand for InspectMailsCommand {
                 let cursor = cursor.map(|cursor| cursor.0).unwrap_or_default();
                 let verdict = verdict.map(Into::into);
                 let list = ListFilter { node, undecided, verdict, since, until, limit, cursor };
-                let listed = block_on(exchange::list(&cluster, &list))?.map_err(|(problem, again)| {
+                let listed = block_on(mail_lookup::list(&cluster, &list))?.map_err(|(problem, again)| {
                     let stranger = |name: &String| cluster.view().member_by_name(name).is_none();
                     let code = match (list.node.as_ref().is_some_and(stranger), again) {
                         (true, _) => USAGE,

@@ -14,7 +14,7 @@ mod past_epoch_replicas;
 mod render;
 mod report;
 mod spill_to_disk;
-mod time;
+mod time_args;
 mod trust_file;
 mod verify;
 
@@ -25,7 +25,7 @@ pub(crate) use past_epoch_replicas::{EpochReplicas, StoredEpochSize, is_archived
 pub use render::table;
 pub(crate) use render::{findings_text, numbered};
 pub use report::{Checkpoint, PerCheckStatistics, Report, ReportedProblem, VerifiedLogSummary};
-pub use time::parse_time;
+pub use time_args::parse_time;
 pub use trust_file::newer_trust;
 pub(crate) use trust_file::{TRUST, keep as keep_trust};
 #[cfg(test)]

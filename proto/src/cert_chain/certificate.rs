@@ -11,7 +11,7 @@ use super::constraints::{ADDRESS, DNS, URI, X400};
 use super::der::{self, OBJECT_IDENTIFIER, sequence};
 use super::fields::{BASIC_CONSTRAINTS, Fields, KEY_USAGE, PURPOSES};
 use super::{Chain, Error, names};
-use crate::excerpt;
+use crate::error_snippets;
 use crate::feature_level::FeatureLevel;
 use crate::ids::Timestamp;
 
@@ -90,7 +90,7 @@ impl Certificate {
         if self.addresses.iter().any(is_expected) {
             return Ok(());
         }
-        Err(Error::Address { expected: expected.to_owned(), found: excerpt::list(&self.addresses) })
+        Err(Error::Address { expected: expected.to_owned(), found: error_snippets::list(&self.addresses) })
     }
 
     /// That it is valid at this time.
@@ -136,7 +136,7 @@ impl Certificate {
         match &self.purposes {
             Some(purposes) if !purposes.iter().any(is_for_mail) => {
                 let found: Vec<String> = purposes.iter().map(|purpose| oid_text(purpose)).collect();
-                let found = excerpt::list(&found);
+                let found = error_snippets::list(&found);
                 Err(Error::Purpose { place, expected: "1.3.6.1.5.5.7.3.4 (emailProtection)", found })
             }
             _ => Ok(()),

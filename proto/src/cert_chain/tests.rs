@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::ids::{Digest, KeyId};
-use crate::vectors::{Vector, load};
+use crate::test_vectors::{Vector, load};
 
 static CHAINS: LazyLock<Vec<Vector>> = LazyLock::new(|| load("chain/chains.json"));
 static ANCHORS: LazyLock<Vec<Vector>> = LazyLock::new(|| load("chain/anchors.json"));

@@ -7,7 +7,7 @@ use crate::verdict_leaf::VotingRound;
 
 /// What is remembered of a leaf for the checks that need the whole log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LeafSummary {
+pub struct VerdictSummary {
     pub(super) exchange: ExchangeId,
     pub(super) index: u64,
     pub(super) round: VotingRound,
@@ -18,7 +18,7 @@ pub struct LeafSummary {
     pub(super) certified: bool,
 }
 
-impl LeafSummary {
+impl VerdictSummary {
     /// The length of its encoding.
     pub const SIZE: usize = 46;
 
@@ -54,22 +54,22 @@ impl LeafSummary {
 impl Verifier<'_> {
     /// Removes what is remembered of the leaves so far, whose tokens must have been verified. The caller passes all
     /// of it to [`check_once`](Self::check_once) after the last record, and can keep it on disk until then.
-    pub fn take_seen(&mut self) -> Vec<LeafSummary> {
+    pub fn take_seen(&mut self) -> Vec<VerdictSummary> {
         std::mem::take(&mut self.seen)
     }
 
     /// Looks for exchanges that are decided twice. All leaves of one exchange must come in the same call.
-    pub fn check_once(&mut self, mut seen: Vec<LeafSummary>) {
+    pub fn check_once(&mut self, mut seen: Vec<VerdictSummary>) {
         let vouched = self.verified.vouched.map_or(0, |vouched| vouched.size);
         let is_unproven =
-            |seen: &&LeafSummary| seen.dropped && !seen.certified && !seen.token && seen.index >= vouched;
+            |seen: &&VerdictSummary| seen.dropped && !seen.certified && !seen.token && seen.index >= vouched;
         self.verified.counts.unproven += seen.iter().filter(is_unproven).count() as u64;
         seen.sort_unstable_by_key(|seen| (seen.exchange, seen.index));
         seen.chunk_by(|one, other| one.exchange == other.exchange).for_each(|leaves| self.exchange(leaves));
     }
 
     /// Checks the leaves of one exchange.
-    fn exchange(&mut self, leaves: &[LeafSummary]) {
+    fn exchange(&mut self, leaves: &[VerdictSummary]) {
         let Some((first, last)) = leaves.first().zip(leaves.last()) else { return };
         self.verified.counts.exchanges += 1;
         if let Some(count) = self.verified.counts.verdicts.get_mut(usize::from(last.verdict.code()) - 1) {

@@ -9,8 +9,8 @@
 //!
 //! 1. one [`Header`]: of which cluster, which server, from where to where;
 //! 2. for each entry of the server's ledger an [`Entry`]: its leaves, the log after them, and the votes that the server
-//!    has; and right after it, for each of its leaves, a [`LeafRecord`]: what persons signed, and the token, as far as
-//!    the server has them;
+//!    has; and right after it, for each of its leaves, a [`VerdictEvidence`]: what persons signed, and the token, as
+//!    far as the server has them;
 //! 3. one [`FileTrailer`]: how far it goes, and the digest of all before it.
 //!
 //! A file without an end is the beginning of one: an export that was interrupted resumes after its last whole entry.
@@ -32,11 +32,13 @@ mod verdict;
 mod verifier;
 
 pub use batch_verification::{InvalidVerdictSignature, PendingSignatures};
-pub use duplicate_verdicts::LeafSummary;
+pub use duplicate_verdicts::VerdictSummary;
 pub use error::{Error, Problem};
 pub use file::{Position, Reader, Writer, frame, split};
 pub use findings::{CheckKind, Counts, Finding, Findings, Location, SignedRoot, VerificationResult};
-pub use record::{Ballot, EncodedToken, Entry, FileTrailer, Header, LeafRecord, RawLeafRecord, Record};
+pub use record::{
+    EncodedToken, Entry, FileTrailer, Header, RawVerdictEvidence, Record, VerdictEvidence, VoteRecord,
+};
 pub use verdict::VerdictRecord;
 pub use verifier::Verifier;
 
@@ -45,6 +47,7 @@ pub use verifier::Verifier;
 pub use self::{
     CheckKind as Check, FileTrailer as End, InvalidVerdictSignature as InvalidToken,
     PendingSignatures as Tokens, PendingSignatures as PendingTokens, VerificationResult as Verified,
+    VoteRecord as Ballot,
 };
 
 /// Key 0 of the header.

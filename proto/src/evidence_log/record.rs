@@ -10,7 +10,7 @@ use crate::quorum::Quorum;
 use crate::threshold_signing::Token;
 use crate::verdict_leaf::Leaf;
 use crate::vote::{self, QuorumCertificate, Vote};
-use crate::voting_round::CertificateAcknowledgement;
+use crate::voting_round::QuorumCertificateAck;
 use crate::{exchange_terms, merkle, threshold_signing};
 
 const ENTRY: u64 = 1;
@@ -40,14 +40,14 @@ pub struct Header {
 
 /// A vote, and which of the entry's leaves are in its ballot.
 #[derive(Clone, Debug)]
-pub struct Ballot {
+pub struct VoteRecord {
     /// The vote.
     pub vote: Signed<Vote>,
     /// Bit `i` (of byte `i / 8`, least significant first) stands for leaf `i`.
     pub leaves: Vec<u8>,
 }
 
-impl Ballot {
+impl VoteRecord {
     /// Whether the ballot includes the leaf at `place`.
     pub fn has(&self, place: usize) -> bool {
         self.leaves.get(place / 8).is_some_and(|byte| byte >> (place % 8) & 1 == 1)
@@ -74,7 +74,7 @@ pub struct Entry {
     /// Its leaves.
     pub leaves: Vec<Leaf>,
     /// The votes on it, by ascending signer.
-    pub votes: Vec<Ballot>,
+    pub votes: Vec<VoteRecord>,
 }
 
 /// A token that is not parsed yet: parsing takes ten times as long as reading the rest of a leaf.
@@ -82,7 +82,7 @@ pub type EncodedToken = [u8; Token::SIZE];
 
 /// What the node keeps of one leaf.
 #[derive(Clone, Debug)]
-pub struct LeafRecord<T = Token> {
+pub struct VerdictEvidence<T = Token> {
     /// The leaf's index in the log.
     pub index: u64,
     /// The sender's NRO, as it came; none once it was dropped.
@@ -94,12 +94,12 @@ pub struct LeafRecord<T = Token> {
     /// The token for the leaf's verdict, if the node has it.
     pub token: Option<T>,
     /// Of a leaf of a later round: who has acknowledged its certificate.
-    pub acknowledgements: Vec<Signed<CertificateAcknowledgement>>,
+    pub acknowledgements: Vec<Signed<QuorumCertificateAck>>,
 }
 
-/// A [`LeafRecord`] as its parts lie on the node's disk: it was checked before, and is not parsed to be written.
+/// A [`VerdictEvidence`] as its parts lie on the node's disk: it was checked before, and is not parsed to be written.
 #[derive(Clone, Copy, Debug)]
-pub struct RawLeafRecord<'b> {
+pub struct RawVerdictEvidence<'b> {
     /// The leaf's index in the log.
     pub index: u64,
     /// The NRO.
@@ -111,7 +111,7 @@ pub struct RawLeafRecord<'b> {
     /// The token.
     pub token: Option<&'b [u8]>,
     /// The acknowledgements.
-    pub acknowledgements: &'b [Signed<CertificateAcknowledgement>],
+    pub acknowledgements: &'b [Signed<QuorumCertificateAck>],
 }
 
 /// The end of a file.
@@ -137,7 +137,7 @@ pub enum Record<T = Token> {
     /// An entry.
     Entry(Entry),
     /// What is kept of a leaf.
-    Kept(LeafRecord<T>),
+    Kept(VerdictEvidence<T>),
     /// The last.
     End(FileTrailer),
 }
@@ -220,7 +220,7 @@ impl Entry {
     pub fn certificate(&self, place: usize, q: usize) -> Option<QuorumCertificate> {
         let (leaf, hashes) =
             (*self.leaves.get(place)?, self.leaves.iter().map(Leaf::hash).collect::<Vec<_>>());
-        let proved = |ballot: &Ballot| {
+        let proved = |ballot: &VoteRecord| {
             let index = (0..place).filter(|before| ballot.has(*before)).count();
             let proof = merkle::inclusion(&ballot.chosen(&hashes), index as u64).ok()?;
             Some((ballot.vote.clone(), proof))
@@ -249,7 +249,7 @@ impl Entry {
         }
         map.key(reader, 6)?;
         let count = reader.array("the votes", Quorum::MAX_SERVERS as u64)?;
-        let mut votes: Vec<Ballot> = Vec::new();
+        let mut votes: Vec<VoteRecord> = Vec::new();
         for place in 0..count as usize {
             reader.array_of("a vote with its bitmap", 2, "2")?;
             let vote = Signed::<Vote>::parse(reader.bytes()?)?;
@@ -258,7 +258,7 @@ impl Entry {
             }
             let bits = reader.bytes()?;
             let (expected, found) = (leaves.len(), bits.len());
-            let ballot = Ballot { vote, leaves: bits.to_vec() };
+            let ballot = VoteRecord { vote, leaves: bits.to_vec() };
             if found != expected.div_ceil(8) || (expected..found * 8).any(|place| ballot.has(place)) {
                 return Err(Problem::Ballot { expected, found });
             }
@@ -268,7 +268,7 @@ impl Entry {
     }
 }
 
-impl RawLeafRecord<'_> {
+impl RawVerdictEvidence<'_> {
     /// Its one encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
@@ -286,11 +286,11 @@ impl RawLeafRecord<'_> {
     }
 }
 
-impl LeafRecord {
+impl VerdictEvidence {
     /// Its one encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let token = self.token.as_ref().map(Token::to_bytes);
-        RawLeafRecord {
+        RawVerdictEvidence {
             index: self.index,
             nro: self.nro.as_deref(),
             evidence: self.evidence.as_deref(),
@@ -302,7 +302,7 @@ impl LeafRecord {
     }
 }
 
-impl LeafRecord<EncodedToken> {
+impl VerdictEvidence<EncodedToken> {
     fn parse(map: &mut cbor::Map, reader: &mut Reader<'_>) -> Result<Self, Problem> {
         map.key(reader, 1)?;
         let index = reader.uint()?;
@@ -408,9 +408,9 @@ impl Record<EncodedToken> {
             Self::Header(header) => Record::Header(header),
             Self::Entry(entry) => Record::Entry(entry),
             Self::End(end) => Record::End(end),
-            Self::Kept(LeafRecord { index, nro, evidence, dropped, token, acknowledgements }) => {
+            Self::Kept(VerdictEvidence { index, nro, evidence, dropped, token, acknowledgements }) => {
                 let token = token.map(|token| Token::parse(&token)).transpose()?;
-                Record::Kept(LeafRecord { index, nro, evidence, dropped, token, acknowledgements })
+                Record::Kept(VerdictEvidence { index, nro, evidence, dropped, token, acknowledgements })
             }
         })
     }
@@ -432,7 +432,7 @@ impl Record<EncodedToken> {
         }
         let record = match reader.uint()? {
             ENTRY => Self::Entry(Entry::parse(&mut map, &mut reader)?),
-            KEPT => Self::Kept(LeafRecord::parse(&mut map, &mut reader)?),
+            KEPT => Self::Kept(VerdictEvidence::parse(&mut map, &mut reader)?),
             END => Self::End(FileTrailer::parse(&mut map, &mut reader)?),
             found => {
                 let (what, expected) = ("the record's kind", "1 to 3");

@@ -25,10 +25,10 @@
 
 use std::collections::HashMap;
 
-use super::duplicate_verdicts::LeafSummary;
+use super::duplicate_verdicts::VerdictSummary;
 use super::{
-    CheckKind, Counts, Entry, FileTrailer, Findings, Header, InvalidVerdictSignature, LeafRecord, Location,
-    PendingSignatures, Record, SignedRoot, VerificationResult,
+    CheckKind, Counts, Entry, FileTrailer, Findings, Header, InvalidVerdictSignature, Location,
+    PendingSignatures, Record, SignedRoot, VerdictEvidence, VerificationResult,
 };
 use crate::cluster_view::View;
 use crate::cose::{Payload, Signed};
@@ -38,7 +38,7 @@ use crate::merkle;
 use crate::trust::Trust;
 use crate::verdict_leaf::{Leaf, VotingRound};
 use crate::verify;
-use crate::voting_round::CertificateAcknowledgement;
+use crate::voting_round::QuorumCertificateAck;
 
 /// The entry whose leaves' records come.
 struct Open {
@@ -55,7 +55,7 @@ pub struct Verifier<'t> {
     log: usize,
     pub(super) verified: VerificationResult,
     entry: Option<Open>,
-    pub(super) seen: Vec<LeafSummary>,
+    pub(super) seen: Vec<VerdictSummary>,
     /// The last time at which statements are said to have been dropped, and whose.
     dropped: Option<(Timestamp, Location)>,
 }
@@ -153,7 +153,7 @@ impl<'t> Verifier<'t> {
         self.verified.findings.add(CheckKind::Token, mark, problem);
     }
 
-    fn seen_at(&mut self, index: u64) -> Option<&mut LeafSummary> {
+    fn seen_at(&mut self, index: u64) -> Option<&mut VerdictSummary> {
         let place = index.checked_sub(self.seen.first()?.index)?;
         self.seen.get_mut(usize::try_from(place).ok()?)
     }
@@ -201,7 +201,7 @@ impl<'t> Verifier<'t> {
         self.verified.counts.leaves += entry.leaves.len() as u64;
         let certified = self.votes(&entry, &hashes, mark);
         let first = size.saturating_sub(entry.leaves.len() as u64);
-        let seen = entry.leaves.iter().enumerate().map(|(place, leaf)| LeafSummary {
+        let seen = entry.leaves.iter().enumerate().map(|(place, leaf)| VerdictSummary {
             exchange: leaf.exchange,
             index: first.saturating_add(place as u64),
             round: leaf.round,
@@ -297,7 +297,7 @@ impl<'t> Verifier<'t> {
         Ok(member.name.clone())
     }
 
-    fn kept(&mut self, kept: &LeafRecord, tokens: &mut PendingSignatures) {
+    fn kept(&mut self, kept: &VerdictEvidence, tokens: &mut PendingSignatures) {
         // A reader lets none through without its entry.
         let Some(open) = &mut self.entry else { return };
         let (sequence, place) = (open.entry.sequence, open.place);
@@ -343,7 +343,7 @@ impl<'t> Verifier<'t> {
     }
 
     /// Whether what persons signed is what the leaf rests on.
-    fn statements(&mut self, leaf: &Leaf, kept: &LeafRecord) -> Result<(), String> {
+    fn statements(&mut self, leaf: &Leaf, kept: &VerdictEvidence) -> Result<(), String> {
         let Some(nro) = &kept.nro else {
             self.verified.counts.dropped += 1;
             let due = leaf.time.plus(self.view.parameters().retention);
@@ -378,7 +378,7 @@ impl<'t> Verifier<'t> {
         &self,
         leaf: &Leaf,
         hash: Digest,
-        signed: &Signed<CertificateAcknowledgement>,
+        signed: &Signed<QuorumCertificateAck>,
     ) -> Result<(), String> {
         let said = signed.payload();
         self.member(*signed.signer(), said.epoch, said.cluster, signed)?;

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::message::{AttemptContext, digest_of_dealings, digest_of_set};
 use super::plan::{ContributionValidity, KeyGenerationPlan, NewKeyOrNewShares};
 use super::{
-    AttemptFailure, AwaitedMessage, BeginAttempt, ComplaintAboutDealer, ComplaintAnswer, Dealing,
-    DealingReport, JoinAttempt, KeyShareProof, Kind, MisbehaviorKind, QualifiedSetVote, Refusal, Step,
+    AcceptedDealersVote, AttemptFailure, AwaitedMessage, BadShareComplaint, BeginAttempt,
+    DisputedShareReveal, JoinAttempt, KeyShareDealing, KeyShareProof, Kind, MisbehaviorKind, Refusal,
+    ShareCheckReport, Step,
 };
 use crate::cose::{Payload, Signed};
 use crate::ids::{Digest, KeyId};
@@ -16,11 +17,11 @@ use crate::threshold_signing::{self, PolynomialRow, SignatureShare, Token, combi
 #[derive(Clone)]
 pub(super) struct LoggedKeyContribution {
     pub(super) dealer: u16,
-    pub(super) signed: Signed<Dealing>,
+    pub(super) signed: Signed<KeyShareDealing>,
     pub(super) digest: Digest,
     /// Who complained, in the log's order.
     complaints: Vec<u16>,
-    opened: BTreeMap<u16, Signed<ComplaintAnswer>>,
+    opened: BTreeMap<u16, Signed<DisputedShareReveal>>,
     /// It is no part of the key: its dealer was convicted, too many complained, or the set was closed without it.
     out: bool,
 }
@@ -45,9 +46,9 @@ pub(super) struct Attempt {
     pub(super) dealings: Vec<LoggedKeyContribution>,
     /// The digest of all dealings, once they are all there.
     pub(super) dealings_digest: Option<Digest>,
-    pub(super) reports: BTreeMap<u16, Signed<DealingReport>>,
+    pub(super) reports: BTreeMap<u16, Signed<ShareCheckReport>>,
     pub(super) set: Option<AcceptedKeyContributions>,
-    pub(super) signatures: BTreeMap<u16, Signed<QualifiedSetVote>>,
+    pub(super) signatures: BTreeMap<u16, Signed<AcceptedDealersVote>>,
     /// What the signed set makes, or why it makes nothing.
     pub(super) made: Option<Result<NewKeyOrNewShares, String>>,
     pub(super) proofs: BTreeMap<u16, Signed<KeyShareProof>>,
@@ -133,7 +134,7 @@ impl Attempt {
         &mut self,
         plan: &KeyGenerationPlan,
         author: u16,
-        signed: &Signed<Dealing>,
+        signed: &Signed<KeyShareDealing>,
     ) -> MessageCheckResult {
         let member = name(plan, author);
         if !self.all_joined() {
@@ -142,7 +143,7 @@ impl Attempt {
         if !plan.may_deal(author) {
             return Err(Refusal::NothingToDeal { member });
         }
-        let Dealing { commitment, rows, .. } = signed.payload();
+        let KeyShareDealing { commitment, rows, .. } = signed.payload();
         let (expected, found) = (plan.proposal.quorum().q(), commitment.threshold());
         if expected != found {
             return Err(Refusal::Threshold { member, expected, found });
@@ -182,13 +183,13 @@ impl Attempt {
         &mut self,
         plan: &KeyGenerationPlan,
         author: u16,
-        signed: &Signed<DealingReport>,
+        signed: &Signed<ShareCheckReport>,
     ) -> MessageCheckResult {
         let member = name(plan, author);
         let Some(expected) = self.dealings_digest else {
             return Err(Refusal::Early { kind: Kind::Report, member, step: self.step() });
         };
-        let DealingReport { dealings: found, complaints, .. } = signed.payload();
+        let ShareCheckReport { dealings: found, complaints, .. } = signed.payload();
         let dealings = self.dealings.len();
         if let Some(found) = complaints.iter().find(|place| usize::from(**place) >= dealings) {
             return Err(Refusal::NoSuchPlace { member, dealings, found: *found });
@@ -237,10 +238,10 @@ impl Attempt {
         &mut self,
         plan: &KeyGenerationPlan,
         author: u16,
-        signed: &Signed<ComplaintAnswer>,
+        signed: &Signed<DisputedShareReveal>,
     ) -> MessageCheckResult {
         let (member, kind) = (name(plan, author), Kind::Opening);
-        let ComplaintAnswer { dealing, reader, row, .. } = signed.payload();
+        let DisputedShareReveal { dealing, reader, row, .. } = signed.payload();
         let place = self.dealings.iter().position(|dealt| dealt.dealer == author && dealt.digest == *dealing);
         let Some(dealt) = place.and_then(|place| self.dealings.get_mut(place)) else {
             return Err(Refusal::NotItsDealing { member, found: *dealing });
@@ -275,7 +276,7 @@ impl Attempt {
     fn reporters(&self) -> impl Iterator<Item = u16> {
         let digest = self.dealings_digest;
         let agrees =
-            move |(_, report): &(&u16, &Signed<DealingReport>)| Some(report.payload().dealings) == digest;
+            move |(_, report): &(&u16, &Signed<ShareCheckReport>)| Some(report.payload().dealings) == digest;
         self.reports.iter().filter(agrees).map(|(member, _)| *member)
     }
 
@@ -321,7 +322,7 @@ impl Attempt {
         &mut self,
         plan: &KeyGenerationPlan,
         author: u16,
-        signed: &Signed<QualifiedSetVote>,
+        signed: &Signed<AcceptedDealersVote>,
     ) -> MessageCheckResult {
         let (member, kind) = (name(plan, author), Kind::Qualified);
         let Some(expected) = self.set.as_ref().map(|set| set.digest) else {
@@ -351,7 +352,7 @@ impl Attempt {
     fn signers(&self) -> impl Iterator<Item = u16> {
         let digest = self.set.as_ref().map(|set| set.digest);
         let agrees =
-            move |(_, signed): &(&u16, &Signed<QualifiedSetVote>)| Some(signed.payload().set) == digest;
+            move |(_, signed): &(&u16, &Signed<AcceptedDealersVote>)| Some(signed.payload().set) == digest;
         self.signatures.iter().filter(agrees).map(|(member, _)| *member)
     }
 
@@ -501,9 +502,9 @@ impl Attempt {
         (left < needed).then_some(AttemptFailure::Members { kind, needed, left })
     }
 
-    pub(super) fn complaints(&self) -> Vec<ComplaintAboutDealer> {
+    pub(super) fn complaints(&self) -> Vec<BadShareComplaint> {
         let of = |dealt: &LoggedKeyContribution| {
-            let complaint = |by: &u16| ComplaintAboutDealer {
+            let complaint = |by: &u16| BadShareComplaint {
                 by: *by,
                 dealer: dealt.dealer,
                 opened: dealt.opened.contains_key(by),

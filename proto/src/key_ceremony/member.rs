@@ -9,8 +9,8 @@ use super::message::AttemptContext;
 use super::plan::KeyGenerationPlan;
 use super::secrets::SeededRng;
 use super::{
-    Ceremony, ComplaintAnswer, Dealing, DealingReport, JoinAttempt, KeyShareProof, Kind, MemberSecrets,
-    QualifiedSetVote,
+    AcceptedDealersVote, Ceremony, DisputedShareReveal, JoinAttempt, KeyShareDealing, KeyShareProof, Kind,
+    MemberSecrets, ShareCheckReport,
 };
 use crate::cert_chain::key_id;
 use crate::cose::{Payload, Signed};
@@ -177,7 +177,7 @@ impl Turn<'_> {
             return Ok(());
         }
         if !attempt.signatures.contains_key(&me) {
-            let qualified = QualifiedSetVote { context: attempt.context, set: set.digest };
+            let qualified = AcceptedDealersVote { context: attempt.context, set: set.digest };
             self.say(Kind::Qualified, |_| Ok(qualified))?;
         }
         if let Some(Ok(made)) = &attempt.made
@@ -223,7 +223,7 @@ impl Turn<'_> {
         self.kept.polynomial(self.plan.proposal.quorum().q(), self.secret.as_ref())
     }
 
-    fn deal(&self) -> Result<Dealing, MemberError> {
+    fn deal(&self) -> Result<KeyShareDealing, MemberError> {
         let context = self.attempt.context;
         let polynomial = self.polynomial()?;
         let seal = |member: &u16| {
@@ -243,7 +243,7 @@ impl Turn<'_> {
             .map_err(|error| MemberError::Arithmetic(error.to_string()))
         };
         let rows = self.attempt.participants.iter().map(seal).collect::<Result<_, _>>()?;
-        Ok(Dealing { context, commitment: polynomial.commitment()?, rows })
+        Ok(KeyShareDealing { context, commitment: polynomial.commitment()?, rows })
     }
 
     /// This member's row of a dealing: published, or sealed to it, and checked against the commitment.
@@ -251,16 +251,16 @@ impl Turn<'_> {
         if let Some(row) = Attempt::opened_row(dealt, self.me) {
             return Some(row);
         }
-        let Dealing { context, commitment, rows } = dealt.signed.payload();
+        let KeyShareDealing { context, commitment, rows } = dealt.signed.payload();
         let info = info(context, self.key_id(dealt.dealer), self.key_id(self.me));
         let bytes = Zeroizing::new(self.kept.one_time().open_for(&info, rows.get(self.place)?)?);
         PolynomialRow::parse(&bytes).ok().filter(|row| commitment.holds(self.me, row))
     }
 
-    fn report(&self, dealings: Digest) -> DealingReport {
+    fn report(&self, dealings: Digest) -> ShareCheckReport {
         let without = |(_, dealt): &(u16, &LoggedKeyContribution)| self.row(dealt).is_none();
         let complaints = (0..).zip(&self.attempt.dealings).filter(without).map(|(place, _)| place).collect();
-        DealingReport { context: self.attempt.context, dealings, complaints }
+        ShareCheckReport { context: self.attempt.context, dealings, complaints }
     }
 
     /// Opens the rows of those that complain. At most `f` of each dealing, which is for the log to say:
@@ -275,7 +275,7 @@ impl Turn<'_> {
         }
         for (dealt, reader) in asked {
             let (context, dealing) = (self.attempt.context, dealt.digest);
-            let opening = ComplaintAnswer { context, dealing, reader, row: polynomial.row(reader) };
+            let opening = DisputedShareReveal { context, dealing, reader, row: polynomial.row(reader) };
             let message = self.sign(opening);
             self.messages.push(message);
         }

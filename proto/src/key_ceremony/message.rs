@@ -20,13 +20,13 @@ pub enum Kind {
     Begin,
     /// [`JoinAttempt`].
     Join,
-    /// [`Dealing`].
+    /// [`KeyShareDealing`].
     Dealing,
-    /// [`DealingReport`].
+    /// [`ShareCheckReport`].
     Report,
-    /// [`ComplaintAnswer`].
+    /// [`DisputedShareReveal`].
     Opening,
-    /// [`QualifiedSetVote`].
+    /// [`AcceptedDealersVote`].
     Qualified,
     /// [`KeyShareProof`].
     Proof,
@@ -148,7 +148,7 @@ pub struct JoinAttempt {
 
 /// A member deals.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Dealing {
+pub struct KeyShareDealing {
     /// What it belongs to.
     pub context: AttemptContext,
     /// The commitment to the dealer's polynomial.
@@ -159,7 +159,7 @@ pub struct Dealing {
 
 /// A member says which of the dealings gave it a right row.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DealingReport {
+pub struct ShareCheckReport {
     /// What it belongs to.
     pub context: AttemptContext,
     /// [`digest_of_dealings`] of all of them, in the log's order.
@@ -170,7 +170,7 @@ pub struct DealingReport {
 
 /// A dealer publishes the row of a member that complained.
 #[derive(Clone)]
-pub struct ComplaintAnswer {
+pub struct DisputedShareReveal {
     /// What it belongs to.
     pub context: AttemptContext,
     /// SHA-256 of the signed dealing, as it came.
@@ -183,7 +183,7 @@ pub struct ComplaintAnswer {
 
 /// A member signs the qualified set, every row of which it has.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct QualifiedSetVote {
+pub struct AcceptedDealersVote {
     /// What it belongs to.
     pub context: AttemptContext,
     /// [`digest_of_set`] of the qualified dealings, in the log's order.
@@ -201,12 +201,12 @@ pub struct KeyShareProof {
     pub share: SignatureShare,
 }
 
-/// SHA-256("fairpost/dealings/v1" ‖ digests): what a [`DealingReport`] is about.
+/// SHA-256("fairpost/dealings/v1" ‖ digests): what a [`ShareCheckReport`] is about.
 pub fn digest_of_dealings(digests: &[Digest]) -> Digest {
     digest_of(b"fairpost/dealings/v1", digests)
 }
 
-/// SHA-256("fairpost/qualified-set/v1" ‖ digests): what [`QualifiedSetVote`] signs.
+/// SHA-256("fairpost/qualified-set/v1" ‖ digests): what [`AcceptedDealersVote`] signs.
 pub fn digest_of_set(digests: &[Digest]) -> Digest {
     digest_of(b"fairpost/qualified-set/v1", digests)
 }
@@ -259,7 +259,7 @@ impl Payload for JoinAttempt {
     }
 }
 
-impl Payload for Dealing {
+impl Payload for KeyShareDealing {
     const TYP: &'static str = "application/vnd.fairpost.ceremony-dealing+cose";
     const TAG: &'static str = "fairpost/ceremony-dealing/v1";
     const KEYS: usize = 6;
@@ -300,7 +300,7 @@ impl Payload for Dealing {
     }
 }
 
-impl Payload for DealingReport {
+impl Payload for ShareCheckReport {
     const TYP: &'static str = "application/vnd.fairpost.ceremony-report+cose";
     const TAG: &'static str = "fairpost/ceremony-report/v1";
     const KEYS: usize = 6;
@@ -322,7 +322,7 @@ impl Payload for DealingReport {
     }
 }
 
-impl Payload for ComplaintAnswer {
+impl Payload for DisputedShareReveal {
     const TYP: &'static str = "application/vnd.fairpost.ceremony-opening+cose";
     const TAG: &'static str = "fairpost/ceremony-opening/v1";
     const KEYS: usize = 7;
@@ -346,7 +346,7 @@ impl Payload for ComplaintAnswer {
     }
 }
 
-impl Payload for QualifiedSetVote {
+impl Payload for AcceptedDealersVote {
     const TYP: &'static str = "application/vnd.fairpost.ceremony-set+cose";
     const TAG: &'static str = "fairpost/ceremony-set/v1";
     const KEYS: usize = 5;
@@ -395,20 +395,20 @@ pub enum Message {
     /// A member takes part.
     Join(Signed<JoinAttempt>),
     /// A member deals.
-    Dealing(Signed<Dealing>),
+    Dealing(Signed<KeyShareDealing>),
     /// A member confirms and complains.
-    Report(Signed<DealingReport>),
+    Report(Signed<ShareCheckReport>),
     /// A dealer opens a row.
-    Opening(Signed<ComplaintAnswer>),
+    Opening(Signed<DisputedShareReveal>),
     /// A member signs the qualified set.
-    Qualified(Signed<QualifiedSetVote>),
+    Qualified(Signed<AcceptedDealersVote>),
     /// A member's share of the token over the genesis.
     Proof(Signed<KeyShareProof>),
 }
 
 impl Message {
     /// The largest message that is read at all.
-    pub const MAX_BYTES: usize = Dealing::MAX_BYTES;
+    pub const MAX_BYTES: usize = KeyShareDealing::MAX_BYTES;
 
     /// The maximum size of a message, for `n` members and the threshold `q`: that of a dealing's commitment and rows,
     /// plus 1 kB for its other fields. Parsing a larger one could take a hundred times as long.
@@ -425,10 +425,10 @@ impl Message {
         match cose::typ(bytes)? {
             BeginAttempt::TYP => Signed::parse(bytes).map(Self::Begin),
             JoinAttempt::TYP => Signed::parse(bytes).map(Self::Join),
-            Dealing::TYP => Signed::parse(bytes).map(Self::Dealing),
-            DealingReport::TYP => Signed::parse(bytes).map(Self::Report),
-            ComplaintAnswer::TYP => Signed::parse(bytes).map(Self::Opening),
-            QualifiedSetVote::TYP => Signed::parse(bytes).map(Self::Qualified),
+            KeyShareDealing::TYP => Signed::parse(bytes).map(Self::Dealing),
+            ShareCheckReport::TYP => Signed::parse(bytes).map(Self::Report),
+            DisputedShareReveal::TYP => Signed::parse(bytes).map(Self::Opening),
+            AcceptedDealersVote::TYP => Signed::parse(bytes).map(Self::Qualified),
             KeyShareProof::TYP => Signed::parse(bytes).map(Self::Proof),
             found => Err(cose::Error::Typ {
                 expected: "application/vnd.fairpost.ceremony-…",

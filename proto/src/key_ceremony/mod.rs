@@ -78,13 +78,13 @@ mod transcript;
 use attempt::Attempt;
 pub use member::{Action, MemberError};
 pub use message::{
-    AttemptContext, BeginAttempt, ComplaintAnswer, Dealing, DealingReport, JoinAttempt, KeyShareProof, Kind,
-    Message, QualifiedSetVote, digest_of_dealings, digest_of_set,
+    AcceptedDealersVote, AttemptContext, BeginAttempt, DisputedShareReveal, JoinAttempt, KeyShareDealing,
+    KeyShareProof, Kind, Message, ShareCheckReport, digest_of_dealings, digest_of_set,
 };
 use plan::{KeyGenerationPlan, NewKeyOrNewShares};
 pub use progress::{
-    AttemptFailure, AwaitedMessage, ComplaintAboutDealer, KeyGenerationProgress, Misbehavior,
-    MisbehaviorKind, Step,
+    AttemptFailure, AwaitedMessage, BadShareComplaint, KeyGenerationProgress, Misbehavior, MisbehaviorKind,
+    Step,
 };
 pub use refusal::Refusal;
 pub use resharing::{NewShares, NewSharesError, Resharing, ResharingTranscript};
@@ -100,10 +100,10 @@ use crate::threshold_signing::Token;
 // The released names, which programs may use.
 #[doc(hidden)]
 pub use self::{
-    AttemptContext as Context, BeginAttempt as Begin, CeremonyOutput as Outcome,
-    ComplaintAboutDealer as Complaint, ComplaintAnswer as Opening, DealingReport as Report,
-    JoinAttempt as Join, KeyGenerationProgress as Progress, KeyShareProof as Proof,
-    MisbehaviorKind as Offence, QualifiedSetVote as Qualified,
+    AcceptedDealersVote as Qualified, AttemptContext as Context, BadShareComplaint as Complaint,
+    BeginAttempt as Begin, CeremonyOutput as Outcome, DisputedShareReveal as Opening, JoinAttempt as Join,
+    KeyGenerationProgress as Progress, KeyShareDealing as Dealing, KeyShareProof as Proof,
+    MisbehaviorKind as Offence, ShareCheckReport as Report,
 };
 
 /// By how much an attempt's number may be above the last: a member may have missed begins, and none may use up the

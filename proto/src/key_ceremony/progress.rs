@@ -182,7 +182,7 @@ impl fmt::Display for MisbehaviorKind {
 
 /// A complaint about a row. By itself it names neither side: encryption may have failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ComplaintAboutDealer {
+pub struct BadShareComplaint {
     /// The index of the member that complained.
     pub by: u16,
     /// The index of the dealer.
@@ -208,5 +208,5 @@ pub struct KeyGenerationProgress {
     /// All misdeeds so far, those of older attempts too.
     pub misdeeds: Vec<Misbehavior>,
     /// All complaints of this attempt.
-    pub complaints: Vec<ComplaintAboutDealer>,
+    pub complaints: Vec<BadShareComplaint>,
 }

@@ -6,8 +6,8 @@ use std::io::Read;
 
 use super::*;
 use crate::ids::{ClusterId, ExchangeId, Verdict};
+use crate::test_vectors;
 use crate::threshold_signing::{KeyShare, combine, deal};
-use crate::vectors;
 
 struct Known([u8; KEY]);
 
@@ -31,7 +31,7 @@ fn released() -> Message {
 
 #[test]
 fn a_lock_made_by_tlock_opens() {
-    for vector in vectors::load("lock/tlock.json") {
+    for vector in test_vectors::load("lock/tlock.json") {
         let key = PublicKey::parse(&vector.bytes("public_key")).unwrap();
         let token = Token::parse(&vector.bytes("token")).unwrap();
         assert!(key.verifies(&vector.bytes("message"), &token), "{}: a beacon's signature", vector.name);
@@ -52,7 +52,7 @@ fn a_lock_made_by_tlock_opens() {
 
 #[test]
 fn the_vectors_lock_and_open_as_they_say() {
-    for vector in vectors::load("lock/lock.json") {
+    for vector in test_vectors::load("lock/lock.json") {
         let token = Token::parse(&vector.bytes("token")).unwrap();
         let opened =
             EncryptedFileKey::parse(&vector.bytes("locked")).and_then(|locked| locked.unlock(&token));

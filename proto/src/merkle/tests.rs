@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::vectors::{Vector, load};
+use crate::test_vectors::{Vector, load};
 
 fn digest(vector: &Vector, field: &str) -> Digest {
     Digest::new(vector.array(field))

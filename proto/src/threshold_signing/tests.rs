@@ -8,7 +8,7 @@ use threshold_crypto::{PublicKeySet, SecretKeySet};
 
 use super::*;
 use crate::ids::{ClusterId, Digest, ExchangeId, Verdict};
-use crate::vectors;
+use crate::test_vectors;
 
 fn rng() -> ChaCha20Rng {
     ChaCha20Rng::seed_from_u64(42)
@@ -29,7 +29,7 @@ fn the_suite_is_the_one_of_the_package_beneath() {
 
 #[test]
 fn signatures_published_by_drand_verify() {
-    for vector in vectors::load("threshold/drand.json") {
+    for vector in test_vectors::load("threshold/drand.json") {
         let key = PublicKey::parse(&vector.bytes("public_key")).unwrap();
         let token = Token::parse(&vector.bytes("token")).unwrap();
         let verified = key.verifies(&vector.bytes("message"), &token);
@@ -39,7 +39,7 @@ fn signatures_published_by_drand_verify() {
 
 #[test]
 fn every_invalid_point_is_refused_by_name() {
-    for vector in vectors::load("threshold/points.json") {
+    for vector in test_vectors::load("threshold/points.json") {
         let bytes = vector.bytes("bytes");
         let parsed = match vector.text("type") {
             "public key" => PublicKey::parse(&bytes).map(|point| point.to_bytes().to_vec()),
@@ -58,7 +58,7 @@ fn every_invalid_point_is_refused_by_name() {
 #[test]
 fn the_vectors_messages_have_the_documented_bytes() {
     let files = ["threshold/messages.json", "threshold/ready.json"];
-    for vector in files.into_iter().flat_map(vectors::load) {
+    for vector in files.into_iter().flat_map(test_vectors::load) {
         let cluster = || ClusterId::new(vector.array("cluster"));
         let digest = || Digest::new(vector.array("digest"));
         let message = match vector.text("kind") {
@@ -83,7 +83,7 @@ fn the_vectors_messages_have_the_documented_bytes() {
 
 #[test]
 fn the_vectors_shares_make_the_tokens_that_they_say() {
-    for vector in vectors::load("threshold/tokens.json") {
+    for vector in test_vectors::load("threshold/tokens.json") {
         let commitment = PolynomialCommitment::parse(&vector.bytes("commitment"), 3).unwrap();
         let message = Message::Verdict {
             cluster: ClusterId::new(vector.array("cluster")),
@@ -166,7 +166,7 @@ fn shares_that_cancel_out_make_no_token() {
 fn what_leaves_the_group_makes_no_token() {
     let (commitment, shares) = deal(2, 2, &mut rng()).unwrap();
     let mut signed = signed(&shares, &[0, 1], &message());
-    let outside = vectors::load("threshold/points.json");
+    let outside = test_vectors::load("threshold/points.json");
     let outside = outside.iter().find(|vector| vector.name == "share-off-subgroup").unwrap();
     let outside = SignatureShare::parse(&outside.bytes("bytes")).unwrap();
     assert!(commitment.share_key(1).verify(&message(), &outside).is_err());

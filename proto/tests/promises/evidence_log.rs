@@ -5,7 +5,7 @@ use std::io::Cursor;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::{
-    CheckKind, Entry, Error, Header, LeafRecord, Problem, Reader, Record, VerificationResult, Writer,
+    CheckKind, Entry, Error, Header, Problem, Reader, Record, VerdictEvidence, VerificationResult, Writer,
 };
 use fairpost_proto::ids::{ClusterId, Digest, Span, Timestamp, Verdict};
 use fairpost_proto::merkle::MerkleFrontier;
@@ -25,7 +25,7 @@ fn entry(records: &mut [Record], number: usize) -> &mut Entry {
     entries.nth(number).unwrap()
 }
 
-fn kept(records: &mut [Record], number: usize) -> &mut LeafRecord {
+fn kept(records: &mut [Record], number: usize) -> &mut VerdictEvidence {
     let mut all = records.iter_mut().filter_map(|record| match record {
         Record::Kept(kept) => Some(kept),
         _ => None,

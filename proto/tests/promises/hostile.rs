@@ -27,7 +27,7 @@ use fairpost_proto::trust::Trust;
 use fairpost_proto::verdict_leaf::Leaf;
 use fairpost_proto::verify::verify;
 use fairpost_proto::vote::{QuorumCertificate, Vote};
-use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
+use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use fairpost_proto::{armor, cert_chain, log_reset, public_key_card, sealed_mail_header};
 
 use crate::vectors::{
@@ -57,7 +57,7 @@ fn parse_all(bytes: &[u8]) -> usize {
         signed::<Vote>(bytes),
         signed::<EntryHeader>(bytes),
         signed::<RoundChangeStatement>(bytes),
-        signed::<CertificateAcknowledgement>(bytes),
+        signed::<QuorumCertificateAck>(bytes),
         signed::<TlsKeyBinding>(bytes),
         signed::<VoteGrant>(bytes),
         signed::<NodeCard>(bytes),

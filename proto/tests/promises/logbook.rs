@@ -6,14 +6,14 @@ use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log::{
-    Ballot, Entry, FileTrailer, Header, LeafRecord, PendingSignatures, Reader, Record, VerificationResult,
-    Verifier, Writer,
+    Entry, FileTrailer, Header, PendingSignatures, Reader, Record, VerdictEvidence, VerificationResult,
+    Verifier, VoteRecord, Writer,
 };
 use fairpost_proto::ids::{Digest, Timestamp, Verdict};
 use fairpost_proto::merkle::{self, MerkleFrontier};
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
-use fairpost_proto::voting_round::CertificateAcknowledgement;
+use fairpost_proto::voting_round::QuorumCertificateAck;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 
@@ -87,7 +87,7 @@ impl Logbook {
             self.log.push(*hash);
         }
         let (log_size, log_root) = (self.log.size(), self.log.root());
-        let mut votes: Vec<Ballot> = (0..4)
+        let mut votes: Vec<VoteRecord> = (0..4)
             .map(|member| {
                 let mut leaves = vec![0; lines.len().div_ceil(8)];
                 let chosen = (0..lines.len()).filter(|place| lines[*place].voters.contains(&member));
@@ -98,7 +98,7 @@ impl Logbook {
                 let sequence = self.sequence;
                 let vote = Vote { cluster, epoch: 0, sequence, log_size, log_root, ballot, number: sequence };
                 let key = &world.members[member];
-                Ballot { vote: Signed::sign(vote, key_id(&key.verifying_key()), key), leaves }
+                VoteRecord { vote: Signed::sign(vote, key_id(&key.verifying_key()), key), leaves }
             })
             .collect();
         votes.sort_by_key(|ballot| *ballot.vote.signer());
@@ -110,7 +110,7 @@ impl Logbook {
             let later = line.leaf.round > VotingRound::FIRST;
             let acknowledgements =
                 if later { (0..3).map(|it| acknowledge(it, &line.leaf)).collect() } else { vec![] };
-            self.records.push(Record::Kept(LeafRecord {
+            self.records.push(Record::Kept(VerdictEvidence {
                 index,
                 nro: Some(line.nro),
                 evidence: line.evidence,
@@ -124,11 +124,11 @@ impl Logbook {
     }
 }
 
-pub(crate) fn acknowledge(member: usize, leaf: &Leaf) -> Signed<CertificateAcknowledgement> {
+pub(crate) fn acknowledge(member: usize, leaf: &Leaf) -> Signed<QuorumCertificateAck> {
     let Leaf { exchange, round, .. } = *leaf;
     let (cluster, leaf) = (world().cluster(), leaf.hash());
     let key = &world().members[member];
-    let said = CertificateAcknowledgement { cluster, epoch: 0, exchange, round, leaf, number: 9 };
+    let said = QuorumCertificateAck { cluster, epoch: 0, exchange, round, leaf, number: 9 };
     Signed::sign(said, key_id(&key.verifying_key()), key)
 }
 

@@ -20,7 +20,7 @@ use fairpost_proto::threshold_signing::{self, SignatureShare, Token};
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::verify;
 use fairpost_proto::vote::Vote;
-use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
+use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use futures::future::try_join_all;
 use futures::stream;
 use tonic::{Code, Request};
@@ -153,7 +153,7 @@ impl Rogue {
 
     /// Sends a node its acknowledgement of this leaf, and waits until it has taken it in.
     pub async fn acknowledge(&self, cluster: &Cluster, node: usize, leaf: &Leaf) -> anyhow::Result<()> {
-        let acknowledgement = CertificateAcknowledgement {
+        let acknowledgement = QuorumCertificateAck {
             cluster: self.view.cluster(),
             epoch: self.view.epoch(),
             exchange: leaf.exchange,

@@ -13,7 +13,7 @@
 //! # Guarantees
 //!
 //! - If the gateway dies while a request is in progress, the next one with its key does the same work to the same
-//!   bytes: both get the same [`IdempotentSeedAndTime`], from which everything random or time-dependent is derived. So
+//!   bytes: both get the same [`DeterministicInputs`], from which everything random or time-dependent is derived. So
 //!   sealing recognizes the mail as a duplicate.
 //! - The keys are in the database: any gateway can replay the response.
 
@@ -29,7 +29,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::problem::{Code, Problem};
 use crate::Gateway;
-use crate::model::SenderScope;
+use crate::model::AddressOrDomain;
 
 /// How long a request may be in progress. After that its gateway is taken for dead.
 pub(super) const LEASE: Span = Span::from_seconds(60);
@@ -41,7 +41,7 @@ pub(super) const HEADER: &str = "idempotency-key";
 
 /// What a request takes besides its own bytes. It is the same when the request is done again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct IdempotentSeedAndTime {
+pub(super) struct DeterministicInputs {
     /// In place of random numbers.
     pub(super) seed: [u8; 16],
     /// When the request first came.
@@ -83,7 +83,7 @@ impl IntoResponse for ApiResponse {
 /// What is known of a request.
 enum Known {
     /// It is to be done now, by us.
-    Ours(IdempotentSeedAndTime),
+    Ours(DeterministicInputs),
     /// It was done.
     Done(ApiResponse),
 }
@@ -92,15 +92,15 @@ enum Known {
 /// makes the request.
 pub(super) async fn once(
     gateway: &Gateway,
-    owner: &SenderScope,
+    owner: &AddressOrDomain,
     headers: &HeaderMap,
     request: &str,
-    work: impl AsyncFnOnce(IdempotentSeedAndTime) -> Result<ApiResponse, Problem>,
+    work: impl AsyncFnOnce(DeterministicInputs) -> Result<ApiResponse, Problem>,
 ) -> Result<Response, Problem> {
     let Some(key) = headers.get(HEADER) else {
         let mut seed = [0; 16];
         OsRng.fill_bytes(&mut seed);
-        return Ok(work(IdempotentSeedAndTime { seed, time: fairpost::now() }).await?.into_response());
+        return Ok(work(DeterministicInputs { seed, time: fairpost::now() }).await?.into_response());
     };
     let name = name(owner, key)?;
     let attempt = match begin(gateway, &name, request, fairpost::now()).await? {
@@ -118,7 +118,7 @@ pub(super) async fn once(
 
 /// What the request is called in the database. Keys of one owner share their idempotency keys, so that a program may
 /// change its key in between.
-fn name(owner: &SenderScope, key: &HeaderValue) -> Result<String, Problem> {
+fn name(owner: &AddressOrDomain, key: &HeaderValue) -> Result<String, Problem> {
     match key.to_str() {
         Ok(key) if (1..=LONGEST).contains(&key.len()) => Ok(format!("{owner} {key}")),
         _ => {
@@ -134,12 +134,12 @@ fn name(owner: &SenderScope, key: &HeaderValue) -> Result<String, Problem> {
 }
 
 /// The seed follows from name and time, so that nothing else must be kept.
-fn attempt(name: &str, created: Timestamp) -> IdempotentSeedAndTime {
+fn attempt(name: &str, created: Timestamp) -> DeterministicInputs {
     let digest =
         Sha256::new().chain_update(name).chain_update([0]).chain_update(created.millis().to_be_bytes());
     let mut seed = [0; 16];
     seed.iter_mut().zip(digest.finalize()).for_each(|(to, from)| *to = from);
-    IdempotentSeedAndTime { seed, time: created }
+    DeterministicInputs { seed, time: created }
 }
 
 async fn begin(gateway: &Gateway, name: &str, request: &str, now: Timestamp) -> Result<Known, Problem> {

@@ -3,7 +3,7 @@
 //! # Guarantees
 //!
 //! - Only a hash of a key is stored: whoever reads the database can't call the API (`only_a_hash_of_a_key_is_stored`).
-//! - A key is for the mails of one address, or of one domain, of this provider's customers ([`SenderScope`]).
+//! - A key is for the mails of one address, or of one domain, of this provider's customers ([`AddressOrDomain`]).
 //! - A key that was removed is refused from then on, on all gateways.
 
 use anyhow::{bail, ensure};
@@ -12,7 +12,7 @@ use rand::rngs::OsRng;
 use sha2::{Digest as _, Sha256};
 
 use crate::Config;
-use crate::model::{ApiKey, SenderScope, domain};
+use crate::model::{AddressOrDomain, ApiKey, domain};
 use crate::store::{self, Database};
 
 /// What the secret of a key begins with, so that scanners for leaked secrets know it.
@@ -34,8 +34,8 @@ pub async fn add(
 ) -> anyhow::Result<(ApiKey, String)> {
     let owner = read_owner(owner)?;
     let own_domain = match &owner {
-        SenderScope::Address(address) => domain(address),
-        SenderScope::Domain(name) => name,
+        AddressOrDomain::Address(address) => domain(address),
+        AddressOrDomain::Domain(name) => name,
     };
     ensure!(
         config.customers.iter().any(|customer| customer.eq_ignore_ascii_case(own_domain)),
@@ -75,14 +75,14 @@ pub(super) async fn find(database: &Database, secret: &str) -> store::Result<Opt
 /// # Errors
 ///
 /// When it is neither an address nor a domain.
-pub fn read_owner(typed: &str) -> anyhow::Result<SenderScope> {
+pub fn read_owner(typed: &str) -> anyhow::Result<AddressOrDomain> {
     let typed = typed.trim();
     let as_address = if typed.contains('@') { typed.to_owned() } else { format!("somebody@{typed}") };
     let address = fairpost::address::read(&as_address)?;
     Ok(if typed.contains('@') {
-        SenderScope::Address(address)
+        AddressOrDomain::Address(address)
     } else {
-        SenderScope::Domain(domain(&address).to_owned())
+        AddressOrDomain::Domain(domain(&address).to_owned())
     })
 }
 

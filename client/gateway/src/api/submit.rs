@@ -10,12 +10,12 @@ use fairpost::spool::Spool;
 use serde::Deserialize;
 
 use super::compose::{ComposedMail, NewMail};
-use super::idempotency::{ApiResponse, HEADER, IdempotentSeedAndTime, once};
+use super::idempotency::{ApiResponse, DeterministicInputs, HEADER, once};
 use super::problem::{Code, Problem};
 use super::{Shared, body, parameters, raw_message};
 use crate::certify::{Refusal, SubmittedMail, certify};
 use crate::i18n::Catalog;
-use crate::model::{ApiKey, MailObject, SenderScope, is_same};
+use crate::model::{AddressOrDomain, ApiKey, MailObject, is_same};
 
 /// The media type of a whole mail.
 const WHOLE_MAIL: &str = "message/rfc822";
@@ -89,9 +89,9 @@ fn read(
     spool: Spool,
     is_json: bool,
     wishes: Wishes,
-    owner: &SenderScope,
+    owner: &AddressOrDomain,
     texts: &Catalog,
-    attempt: &IdempotentSeedAndTime,
+    attempt: &DeterministicInputs,
 ) -> Result<SubmittedMail, Problem> {
     let to = wishes.to.as_deref().map(recipient).transpose()?;
     if is_json {
@@ -118,9 +118,9 @@ fn read(
 
 pub(super) fn from_fields(
     mut new: NewMail,
-    owner: &SenderScope,
+    owner: &AddressOrDomain,
     texts: &Catalog,
-    attempt: &IdempotentSeedAndTime,
+    attempt: &DeterministicInputs,
 ) -> Result<SubmittedMail, Problem> {
     let (requested, language) = (new.requested()?, language(texts, new.language.take())?);
     let ComposedMail { sender, recipient, mail } = new.compose(attempt)?;
@@ -159,7 +159,7 @@ fn conflict(field: &str) -> Problem {
     )
 }
 
-fn own_sender(owner: &SenderScope, sender: Address) -> Result<Address, Problem> {
+fn own_sender(owner: &AddressOrDomain, sender: Address) -> Result<Address, Problem> {
     let detail = format!(
         "This API key is for mails from {owner}, but this mail is from {sender}. Use that sender's key."
     );

@@ -26,7 +26,7 @@ const VERSION: u32 = 1;
 pub(super) enum Subcommands {
     List(List),
     Export(Export),
-    Replace(Replace),
+    Replace(ReplaceKeys),
     Remove(remove::Remove),
 }
 
@@ -127,14 +127,14 @@ impl Export {
 #[command(after_help = "Example:\n  fairpost-gateway customer replace anna@example.org > anna.crt\n\n\
     Running gateways use the new identity from the next mail on, and keep the old one for the mails that were sealed \
     with it. If the old keys were stolen, revoke them too: `fairpostctl cert revoke`.")]
-pub(super) struct Replace {
+pub(super) struct ReplaceKeys {
     #[command(flatten)]
     config: Configured,
     /// The customer.
     address: String,
 }
 
-impl Replace {
+impl ReplaceKeys {
     fn run(self) -> anyhow::Result<Exit> {
         let (config, address) = (self.config.read()?, address::read(&self.address)?);
         let old = block_on(async { Gateway::open(config).await?.customers.replace(&address).await })?;

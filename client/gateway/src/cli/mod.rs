@@ -12,7 +12,7 @@ mod key;
 mod output;
 mod run;
 mod status;
-mod texts;
+mod translations;
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -22,7 +22,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use fairpost::arguments::refuse_dash;
+use fairpost::path_args::refuse_dash;
 use fairpost_gateway::{Config, config};
 
 /// The codes, for `--help`.
@@ -53,7 +53,7 @@ enum Command {
     Restore(backup::Restore),
     Export(export::Export),
     Usage(export::Usage),
-    Texts(texts::Texts),
+    Texts(translations::PrintTranslations),
     #[command(subcommand)]
     Customer(customer::Subcommands),
     #[command(subcommand)]

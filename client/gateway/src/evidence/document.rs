@@ -34,7 +34,7 @@ pub(super) struct CertifiedMailDetails<'c> {
 
 /// What goes into a certificate. Without `proof` it is one of posting.
 #[derive(Default)]
-pub(super) struct CertificateInputs {
+pub(super) struct DeliveryCertificateInputs {
     pub(super) proof: Option<Proof>,
     pub(super) posting: Option<PostingProof>,
     pub(super) sealed: Option<SpooledBuffer>,
@@ -62,7 +62,7 @@ impl<'c> CertifiedMailDetails<'c> {
 pub(super) async fn write(
     gateway: &Gateway,
     case: &CertifiedMailDetails<'_>,
-    parts: CertificateInputs,
+    parts: DeliveryCertificateInputs,
 ) -> anyhow::Result<Option<Vec<u8>>> {
     let give_up = |error: &dyn std::fmt::Display| {
         tracing::error!(exchange = case.exchange, %error, "the delivery certificate (PDF) cannot be created");
@@ -72,7 +72,7 @@ pub(super) async fn write(
         Ok(cluster) => cluster.trust(),
         Err(error) => return give_up(&error),
     };
-    let CertificateInputs { proof, posting, sealed, opening } = parts;
+    let DeliveryCertificateInputs { proof, posting, sealed, opening } = parts;
     let size = |file: &Option<SpooledBuffer>| file.as_ref().map_or(Ok(0), SpooledBuffer::size);
     // Each file, its encoding, and the PDF with it.
     let _reserved = reserve(3 * (size(&sealed)? + size(&opening)?)).await?;

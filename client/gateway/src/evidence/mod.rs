@@ -25,7 +25,7 @@ use crate::clusters::Cluster;
 use crate::files::SpooledBuffer;
 use crate::model::{Mail, MailForPickup, Stage};
 pub(crate) use document::method;
-use document::{CertificateInputs, CertifiedMailDetails};
+use document::{CertifiedMailDetails, DeliveryCertificateInputs};
 
 /// A larger opening is not put into a certificate, which is made in memory. It is a file of its own.
 const MAX_EMBEDDED_OPENING: u64 = 4 << 20;
@@ -75,7 +75,7 @@ pub(crate) async fn posting_certificate(
     let pdf = document::write(
         gateway,
         &case,
-        CertificateInputs { posting: Some(posting), opening, ..CertificateInputs::default() },
+        DeliveryCertificateInputs { posting: Some(posting), opening, ..DeliveryCertificateInputs::default() },
     )
     .await?;
     Ok(pdf.map(|pdf| ProofOfPostingPdf { pdf, has_opening }))
@@ -141,7 +141,8 @@ pub(crate) async fn inbound_certificate(
     proof: Proof,
 ) -> anyhow::Result<Option<SpooledBuffer>> {
     let sealed = gateway.store.files().read(&delivery.sealed_file()).await?;
-    let parts = CertificateInputs { proof: Some(proof), sealed, ..CertificateInputs::default() };
+    let parts =
+        DeliveryCertificateInputs { proof: Some(proof), sealed, ..DeliveryCertificateInputs::default() };
     write_and_store(gateway, &CertifiedMailDetails::of_inbound(delivery), parts, &delivery.certificate_file())
         .await
 }
@@ -149,7 +150,7 @@ pub(crate) async fn inbound_certificate(
 async fn write_and_store(
     gateway: &Gateway,
     case: &CertifiedMailDetails<'_>,
-    parts: CertificateInputs,
+    parts: DeliveryCertificateInputs,
     name: &str,
 ) -> anyhow::Result<Option<SpooledBuffer>> {
     let Some(pdf) = document::write(gateway, case, parts).await? else { return Ok(None) };
@@ -158,17 +159,17 @@ async fn write_and_store(
 }
 
 /// None if the mail has no verdict.
-async fn proofs(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<CertificateInputs>> {
+async fn proofs(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<DeliveryCertificateInputs>> {
     // The proof is stored before the stage changes, and only the stage says whether the mail was undeliverable.
     let file = if mail.stage.is_end() { gateway.store.files().read(&mail.proof_file()).await? } else { None };
     let Some(mut file) = file else { return Ok(None) };
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
     let posting = posting(gateway, &CertifiedMailDetails::of_mail(mail)).await?;
-    Ok(Some(CertificateInputs {
+    Ok(Some(DeliveryCertificateInputs {
         proof: Some(Proof::parse(&bytes)?),
         posting,
-        ..CertificateInputs::default()
+        ..DeliveryCertificateInputs::default()
     }))
 }
 

@@ -1,9 +1,9 @@
 //! The types that all layers share.
 
+mod access_scope;
 mod json;
 mod mail;
 mod options;
-mod owner;
 mod report;
 mod sanitize;
 mod task;
@@ -13,12 +13,12 @@ use fairpost::Address;
 use rand::RngCore as _;
 use sha2::{Digest as _, Sha256};
 
+pub use access_scope::{AddressOrDomain, ApiKey};
 pub(crate) use json::{Event, MailObject};
 pub(crate) use mail::sender_label;
 pub use mail::{Mail, MailForPickup, Stage, opening_file, sealed_file};
 pub use options::{DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor};
 pub(crate) use options::{is_same_passphrase, normalize_passphrase};
-pub use owner::{ApiKey, SenderScope};
 pub use report::DeliveryReport;
 pub(crate) use sanitize::display_line;
 pub use task::{Task, TaskOutcome};

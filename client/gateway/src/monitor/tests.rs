@@ -11,7 +11,7 @@ fn count_everything() {
     submission_answered(250);
     TASKS.into_iter().for_each(|task| task_done(task, took, true));
     cluster_answered(took);
-    PickupEvent::ALL.into_iter().for_each(picked_up);
+    RecipientPageEvent::ALL.into_iter().for_each(picked_up);
     code_sent();
     code_wrong();
     webhook_called(true);

@@ -7,8 +7,8 @@ use maud::{Markup, html};
 
 use super::one_time_codes::{Codes, LIFETIME};
 use super::request_context::{MailPageContext, MailState};
-use super::{certificate, page, second_factor};
-use crate::metrics::{self, PickupEvent};
+use super::{delivery_certificate, page, second_factor};
+use crate::metrics::{self, RecipientPageEvent};
 use crate::model::Stage;
 
 /// `GET /m/LINK`. Reads only.
@@ -16,7 +16,7 @@ pub(super) async fn show(visit: MailPageContext) -> Response {
     match visit.may_read().await {
         Ok(true) => go(&visit, "/mail"),
         Ok(false) => {
-            metrics::picked_up(PickupEvent::Seen);
+            metrics::picked_up(RecipientPageEvent::Seen);
             answer(&visit, StatusCode::OK, None).await
         }
         Err(error) => page::failure(&visit.reader, &error),
@@ -79,7 +79,7 @@ fn ended(visit: &MailPageContext, verdict: Verdict) -> (String, Markup) {
         Verdict::Released | Verdict::Expired => "end-expired",
     };
     let title = visit.say(&format!("{id}-title"));
-    let content = html! { h1 { (title) } p { (visit.say(id)) } (certificate::link(visit)) };
+    let content = html! { h1 { (title) } p { (visit.say(id)) } (delivery_certificate::link(visit)) };
     (title, content)
 }
 

@@ -23,8 +23,8 @@
 
 mod accept_or_decline;
 mod backends;
-mod certificate;
 mod connection;
+mod delivery_certificate;
 mod fraud_evidence;
 mod landing;
 mod login;
@@ -108,7 +108,7 @@ fn router(pickup: Arc<Pickup>) -> Router {
         .route("/m/{link}/mail/sealed", get(fraud_evidence::sealed_mail))
         .route("/m/{link}/deliver", get(landing::back).post(read_mail::deliver))
         .route("/m/{link}/leave", get(landing::back).post(read_mail::leave))
-        .route("/m/{link}/certificate", get(certificate::show))
+        .route("/m/{link}/certificate", get(delivery_certificate::show))
         .route(login::CALLBACK, get(login::callback))
         .route("/verify", get(verify::show));
     // A proxy may pass the path of the public address on, or take it off.

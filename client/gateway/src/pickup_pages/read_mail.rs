@@ -16,7 +16,7 @@ use super::mail_viewer::render::{Body as Text, RenderedMail};
 use super::mail_viewer::{Attachment, AttachmentRole, MailStructure, OmittedContent, attachment_names};
 use super::request_context::{MailPageContext, no_mail};
 use super::sign_receipt_or_refusal::{self, OpenError};
-use super::{certificate, fraud_evidence, page, sessions};
+use super::{delivery_certificate, fraud_evidence, page, sessions};
 use crate::mime;
 
 /// How much of a file is sent in one go.
@@ -222,7 +222,7 @@ fn keep(visit: &MailPageContext) -> Markup {
         }
         a.button.second href=(visit.path("/mail/whole")) download { (visit.say("read-whole")) }
         p.soft { (visit.say("read-whole-help")) }
-        (certificate::link(visit))
+        (delivery_certificate::link(visit))
         form method="post" action=(visit.path("/leave")) {
             button.second { (visit.say("read-leave")) }
             p.soft { (visit.say("read-leave-help")) }

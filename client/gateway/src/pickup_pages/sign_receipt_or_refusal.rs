@@ -27,7 +27,7 @@ use tokio::task::spawn_blocking;
 
 use super::Pickup;
 use super::backends::{ClusterRequestError, RecipientAction};
-use crate::metrics::{self, PickupEvent};
+use crate::metrics::{self, RecipientPageEvent};
 use crate::model::DeliveryReport;
 use crate::model::MailForPickup;
 
@@ -131,8 +131,8 @@ async fn decide(
         pickup.gateway.customers.adopt(&identity).await?;
     }
     match outcome.verdict {
-        Verdict::Released => metrics::picked_up(PickupEvent::Accepted),
-        Verdict::Refused => metrics::picked_up(PickupEvent::Refused),
+        Verdict::Released => metrics::picked_up(RecipientPageEvent::Accepted),
+        Verdict::Refused => metrics::picked_up(RecipientPageEvent::Refused),
         Verdict::Withdrawn | Verdict::Expired => {}
     }
     Ok(AcceptOrDeclineResult::Verdict(outcome.verdict))

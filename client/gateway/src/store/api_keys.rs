@@ -5,7 +5,7 @@ use sqlx::Row as _;
 use sqlx::any::AnyRow;
 
 use super::{Database, Result, address, millis, time};
-use crate::model::{ApiKey, SenderScope};
+use crate::model::{AddressOrDomain, ApiKey};
 
 impl Database {
     pub(crate) async fn add_api_key(&self, key: &ApiKey, hash: &str) -> Result<()> {
@@ -53,9 +53,9 @@ fn from_row(row: &AnyRow) -> Result<ApiKey> {
     Ok(ApiKey {
         id: row.try_get("id")?,
         owner: if owner.contains('@') {
-            SenderScope::Address(address(row, "owner")?)
+            AddressOrDomain::Address(address(row, "owner")?)
         } else {
-            SenderScope::Domain(owner)
+            AddressOrDomain::Domain(owner)
         },
         name: row.try_get("name")?,
         created: time(row.try_get("created")?),

@@ -5,7 +5,7 @@ use sqlx::Row as _;
 
 use super::mails::reference_hash;
 use super::{Result, Store, millis, time, unreadable};
-use crate::model::{Mail, SenderScope, Stage};
+use crate::model::{AddressOrDomain, Mail, Stage};
 
 /// A position in a list: the time in milliseconds and the id of the last item before it.
 pub(crate) type Cursor = (i64, String);
@@ -41,7 +41,7 @@ impl EventRecord {
 impl Store {
     pub(crate) async fn mails_of(
         &self,
-        owner: &SenderScope,
+        owner: &AddressOrDomain,
         filter: &MailFilter,
         after: Option<Cursor>,
         limit: u32,
@@ -71,7 +71,7 @@ impl Store {
 
     pub(crate) async fn events_of(
         &self,
-        owner: &SenderScope,
+        owner: &AddressOrDomain,
         stage: Option<Stage>,
         mail: Option<String>,
         after: Option<Cursor>,
@@ -100,10 +100,10 @@ impl Store {
     }
 }
 
-const fn owner_column(owner: &SenderScope, sender: &'static str) -> &'static str {
+const fn owner_column(owner: &AddressOrDomain, sender: &'static str) -> &'static str {
     match owner {
-        SenderScope::Address(_) => sender,
-        SenderScope::Domain(_) => "domain",
+        AddressOrDomain::Address(_) => sender,
+        AddressOrDomain::Domain(_) => "domain",
     }
 }
 

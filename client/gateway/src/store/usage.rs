@@ -6,7 +6,7 @@ use sqlx::{AnyConnection, Row as _};
 use utoipa::ToSchema;
 
 use super::{Result, Store};
-use crate::model::{SenderScope, domain};
+use crate::model::{AddressOrDomain, domain};
 
 const SHARDS: u8 = 8;
 
@@ -36,10 +36,10 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub async fn usage(&self, owner: Option<&SenderScope>, month: Option<&str>) -> Result<Vec<Usage>> {
+    pub async fn usage(&self, owner: Option<&AddressOrDomain>, month: Option<&str>) -> Result<Vec<Usage>> {
         let (domain, sender) = match owner {
-            Some(SenderScope::Address(address)) => (domain(address), address.as_str()),
-            Some(SenderScope::Domain(name)) => (name.as_str(), ""),
+            Some(AddressOrDomain::Address(address)) => (domain(address), address.as_str()),
+            Some(AddressOrDomain::Domain(name)) => (name.as_str(), ""),
             None => ("", ""),
         };
         let by_domain = if owner.is_some() { "domain = $1" } else { "$1 = ''" };

@@ -5,7 +5,7 @@ use sqlx::Row as _;
 use sqlx::any::AnyRow;
 
 use super::{Database, Store, millis, number, time};
-use crate::model::{SenderScope, domain};
+use crate::model::{AddressOrDomain, domain};
 
 /// `due` of a call that is over.
 const OVER: i64 = i64::MAX;
@@ -87,7 +87,7 @@ impl WebhookStore {
     /// Adds an endpoint, unless its owner has `most` already. Then it gives `false`.
     pub(crate) async fn add(
         &self,
-        owner: &SenderScope,
+        owner: &AddressOrDomain,
         endpoint: &Endpoint,
         most: i64,
     ) -> sqlx::Result<bool> {
@@ -100,7 +100,7 @@ impl WebhookStore {
     }
 
     /// An owner's endpoints, the oldest first.
-    pub(crate) async fn list(&self, owner: &SenderScope) -> sqlx::Result<Vec<Endpoint>> {
+    pub(crate) async fn list(&self, owner: &AddressOrDomain) -> sqlx::Result<Vec<Endpoint>> {
         let query = "SELECT * FROM api_webhooks WHERE owner = $1 ORDER BY created, id";
         let rows = self.database.fetch_all(sqlx::query(query).bind(owner.to_string())).await?;
         rows.iter().map(Endpoint::from_row).collect()
@@ -113,7 +113,7 @@ impl WebhookStore {
     }
 
     /// Removes an endpoint, and what it was still to get.
-    pub(crate) async fn remove(&self, owner: &SenderScope, id: &str) -> sqlx::Result<bool> {
+    pub(crate) async fn remove(&self, owner: &AddressOrDomain, id: &str) -> sqlx::Result<bool> {
         let removed = sqlx::query("DELETE FROM api_webhooks WHERE id = $1 AND owner = $2").bind(id);
         let is_removed = self.database.execute(removed.bind(owner.to_string())).await? > 0;
         if is_removed {
@@ -138,7 +138,7 @@ impl WebhookStore {
     }
 
     /// Switches an endpoint on again.
-    pub(crate) async fn enable(&self, owner: &SenderScope, id: &str) -> sqlx::Result<bool> {
+    pub(crate) async fn enable(&self, owner: &AddressOrDomain, id: &str) -> sqlx::Result<bool> {
         let query =
             "UPDATE api_webhooks SET failing = 0, failure = '', disabled = 0 WHERE id = $1 AND owner = $2";
         let enabled = self.database.execute(sqlx::query(query).bind(id).bind(owner.to_string())).await?;

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-pub(crate) use fairpost::arguments::named;
 use fairpost::client::{Client, Options};
+use fairpost::file_import::{self, Kind};
 use fairpost::identity::Identity;
+pub(crate) use fairpost::path_args::named;
 use fairpost::public_key_card::Card;
-use fairpost::saved_files::{self, Kind};
 use fairpost::sealed_mail::SealedMail;
 use fairpost::secret_file::Destination;
 use fairpost::spool::Spool;
@@ -81,7 +81,7 @@ pub(crate) struct SealedMailArgs {
 }
 
 /// What [`SealedMailArgs`] names, read.
-pub(crate) struct LoadedMailAndClient {
+pub(crate) struct SealedMailContext {
     pub(crate) identity: Identity,
     pub(crate) client: CachingClient,
     pub(crate) mail: SealedMail,
@@ -95,9 +95,9 @@ impl SealedMailArgs {
     }
 
     /// Reads all of it. To be called in a Tokio runtime.
-    pub(crate) fn load(&self) -> anyhow::Result<LoadedMailAndClient> {
+    pub(crate) fn load(&self) -> anyhow::Result<SealedMailContext> {
         let (identity, client) = self.asker()?;
-        Ok(LoadedMailAndClient { identity, client, mail: sealed_mail(&self.mail)? })
+        Ok(SealedMailContext { identity, client, mail: sealed_mail(&self.mail)? })
     }
 
     /// All files that it names.
@@ -165,7 +165,7 @@ fn regular(path: &Path, standard: impl AsFd) -> Option<(u64, u64)> {
 
 /// What stands in PEM in a file or standard input, be it a card, certificates, or a mail that brought them.
 fn read_text(path: &Path) -> anyhow::Result<String> {
-    saved_files::text(open(path)?).with_context(|| shown(path))
+    file_import::text(open(path)?).with_context(|| shown(path))
 }
 
 /// Says what the file at `path` is if it is something else than `expected`: that helps more than what is wrong with it

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::Subcommand;
 use fairpost::certificates::{self, CertificateBundle};
-use fairpost::identity::{CertifyError, CertifyOutcome, Identity};
+use fairpost::identity::{CertifyError, Identity, InstallResult};
 use fairpost::{address, ca};
 use fairpost_proto::exchange_terms::Address;
 use fairpost_proto::ids::Timestamp;
@@ -191,7 +191,7 @@ fn certify(
     bundle: &CertificateBundle,
     cluster: Option<&Path>,
     now: Timestamp,
-) -> anyhow::Result<CertifyOutcome> {
+) -> anyhow::Result<InstallResult> {
     if let Some(cluster) = cluster {
         return Ok(identity.certify(bundle, Some(&trust_cache::load(cluster)?), now)?);
     }

@@ -7,8 +7,8 @@ use anyhow::Context as _;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use clap::{ArgGroup, Args};
 use fairpost::delivery_certificate::{self, Certificate, Language, MAX_SEALED, TimeZone};
-use fairpost::pades::{Key, Sealer};
-use fairpost::{SealedMail, armor, content_proof, saved_files};
+use fairpost::pades::{Key, PdfSigner};
+use fairpost::{SealedMail, armor, content_proof, file_import};
 use fairpost_proto::ids::ExchangeId;
 use zeroize::Zeroizing;
 
@@ -132,10 +132,10 @@ impl PdfArgs {
         Ok(Some(bytes))
     }
 
-    fn sealer(&self) -> anyhow::Result<Option<Sealer>> {
+    fn sealer(&self) -> anyhow::Result<Option<PdfSigner>> {
         let Some(path) = &self.seal_cert else { return Ok(None) };
-        let chain = saved_files::text(open(path)?).with_context(|| shown(path))?;
-        let mut sealer = Sealer::new(self.key()?, &chain).with_context(|| shown(path))?;
+        let chain = file_import::text(open(path)?).with_context(|| shown(path))?;
+        let mut sealer = PdfSigner::new(self.key()?, &chain).with_context(|| shown(path))?;
         if let Some(url) = &self.timestamp_url {
             sealer = sealer.with_timestamps(url)?;
         }

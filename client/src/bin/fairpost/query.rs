@@ -14,9 +14,7 @@ use fairpost_proto::ids::{Protocol, Verdict};
 use serde::Serialize;
 
 use crate::exit::{Exit, UsageError};
-use crate::files::{
-    LoadedMailAndClient, OutputFileArgs, SealedMailArgs, block_on, named, open, shown, write,
-};
+use crate::files::{OutputFileArgs, SealedMailArgs, SealedMailContext, block_on, named, open, shown, write};
 use crate::pdf::PdfArgs;
 use crate::show::{OutputFormat, VERSION, meaning, names, print, table, word};
 use crate::trust_cache::CachingClient;
@@ -163,7 +161,7 @@ impl MakeProof {
         let (file, report) = block_on(async {
             let has_mail = self.pdf && !self.without_content;
             let (identity, client, mut mail) = if has_mail {
-                let LoadedMailAndClient { identity, client, mail } = self.exchange.load()?;
+                let SealedMailContext { identity, client, mail } = self.exchange.load()?;
                 (identity, client, mail)
             } else {
                 load_header(&self.exchange)?

@@ -13,7 +13,7 @@ use fairpost::pades::TrustedCas;
 use fairpost::secret_file::Destination;
 use fairpost::spool::Spool;
 use fairpost::trust::Trust;
-use fairpost::{PostingProof, content_proof, saved_files};
+use fairpost::{PostingProof, content_proof, file_import};
 use fairpost_proto::exchange_terms::ExchangeTerms;
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::mail_sealing;
@@ -134,7 +134,7 @@ impl Verify {
 
     fn trusted_cas(&self) -> anyhow::Result<Option<TrustedCas>> {
         let read = |path: &Path| -> anyhow::Result<_> {
-            Ok(TrustedCas::from_pem(&saved_files::text(open(path)?)?)?)
+            Ok(TrustedCas::from_pem(&file_import::text(open(path)?)?)?)
         };
         self.seal_ca.as_deref().map(|path| read(path).with_context(|| shown(path))).transpose()
     }

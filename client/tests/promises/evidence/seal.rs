@@ -5,7 +5,7 @@ use std::path::Path;
 
 use fairpost::Verdict;
 use fairpost::pades::testing::TimestampServer;
-use fairpost::pades::{self, Key, Sealer, Status, TrustedCas};
+use fairpost::pades::{self, Key, PdfSigner, Status, TrustedCas};
 use lopdf::{Document, IncrementalDocument};
 
 use super::pki::{P256, Pki, RSA};
@@ -29,9 +29,9 @@ fn accepted(case: &Case, pdf: &[u8]) -> [bool; 3] {
     [said.contains("INTACT:TRUSTED") && said.contains("UNTOUCHED"), is_whole, ours]
 }
 
-fn sealer(pki: &Pki, name: &str) -> Sealer {
+fn sealer(pki: &Pki, name: &str) -> PdfSigner {
     let key = Key::from_pem(&pki.read(&format!("{name}.key"))).unwrap();
-    Sealer::new(key, &pki.read(&format!("{name}.chain"))).unwrap()
+    PdfSigner::new(key, &pki.read(&format!("{name}.chain"))).unwrap()
 }
 
 fn unsealed(case: &Case) -> Vec<u8> {
@@ -106,7 +106,7 @@ async fn sealer_survives_an_hsm_outage() {
     };
     let (tokens, chain) =
         (Path::new(&configuration).with_file_name("tokens"), fs::read_to_string("seal.chain").unwrap());
-    let sealer = Sealer::new(Key::pkcs11(Path::new(SOFTHSM), "provider", "seal", "1234"), &chain).unwrap();
+    let sealer = PdfSigner::new(Key::pkcs11(Path::new(SOFTHSM), "provider", "seal", "1234"), &chain).unwrap();
     for _ in 0..2 {
         fs::create_dir(&tokens).unwrap();
         assert!(sealer.check().await.unwrap_err().is_temporary());
@@ -156,7 +156,7 @@ async fn verify_reports_the_seal_apart() {
     );
     case.write("ca.pem", format!("{}{}", own.ca_pem, tsa.ca_pem()).replace('\n', "\r\n"));
     case.write("other.pem", &other.ca_pem);
-    let sealer = Sealer::new(Key::from_pem(&own.key_pem).unwrap(), &own.chain_pem)
+    let sealer = PdfSigner::new(Key::from_pem(&own.key_pem).unwrap(), &own.chain_pem)
         .unwrap()
         .with_timestamps(tsa.url())
         .unwrap();
@@ -205,7 +205,7 @@ async fn outages_differ_from_misconfiguration() {
     pki.issue("expired", P256, "-extensions ocsp -startdate 20200101000000Z -enddate 20210101000000Z");
     let at =
         |name: &str, path: &str| sealer(&pki, name).with_timestamps(&format!("{}/{path}", pki.url)).unwrap();
-    let fails = async |sealer: Sealer, is_temporary: bool, cause: &str| {
+    let fails = async |sealer: PdfSigner, is_temporary: bool, cause: &str| {
         let error = sealer.seal(pdf.clone()).await.unwrap_err();
         assert!(error.is_temporary() == is_temporary && error.to_string().contains(cause), "{error:?}");
     };
@@ -270,9 +270,9 @@ async fn key_files_are_read_as_saved() {
         pki.openssl(&format!("pkey -in {name}.key -traditional -out old.key"));
         let key = Key::from_pem(&format!("\u{FEFF}{}", pki.read("old.key").replace('\n', "\r\n"))).unwrap();
         let root_first = pki.read("ca.pem") + &pki.read(&format!("{name}.pem"));
-        Sealer::new(key.clone(), &root_first).unwrap().check().await.unwrap();
+        PdfSigner::new(key.clone(), &root_first).unwrap().check().await.unwrap();
         assert_has(
-            &Sealer::new(key, &pki.read("tsa.chain")).unwrap_err().to_string(),
+            &PdfSigner::new(key, &pki.read("tsa.chain")).unwrap_err().to_string(),
             &["does not belong to the key"],
         );
     }

@@ -4,7 +4,7 @@ use std::io::Cursor;
 
 use fairpost::authentication::{Authentication, Method};
 use fairpost::delivery_certificate::{self, Brand, Certificate, Event, EventKind, Language, Logo, TimeZone};
-use fairpost::saved_files::Kind;
+use fairpost::file_import::Kind;
 use fairpost::{Identity, Proof, SealedMail, Span, Verdict, ca};
 use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::feature_level::FeatureLevel;

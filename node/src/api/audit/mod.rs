@@ -10,8 +10,8 @@
 
 pub(super) mod export;
 mod list;
+mod mail_details;
 pub(super) mod past_epochs;
-mod show;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -164,7 +164,7 @@ fn search(
     found.extend(past_epochs::details(history, exchange, addresses)?);
     // An engine also knows of rounds without a verdict, so it wins a tie.
     for engine in running.iter().rev() {
-        found.push(show::details(&engine.audit, exchange, addresses)?);
+        found.push(mail_details::details(&engine.audit, exchange, addresses)?);
     }
     let mut details = found.into_iter().max_by_key(|details| details.stage).unwrap_or_default();
     details.missing_epochs = history.missing_epochs(history.trust().view().epoch());

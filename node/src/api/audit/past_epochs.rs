@@ -7,7 +7,7 @@ use fairpost_proto::vote::QuorumCertificate;
 use tonic::Status;
 
 use super::export::{LogChunkReader, PIECE, span};
-use super::show::describe;
+use super::mail_details::describe;
 use super::{code, replaced};
 use crate::api::error::{self, internal};
 use crate::history_replication;

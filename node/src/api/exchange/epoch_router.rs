@@ -30,8 +30,8 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status};
 
-use super::forward::{EarlierOrLaterEpoch, Forwarder, is_from_legacy_server, watched};
-use super::unproven_answers::UnprovenAnswer;
+use super::forward::{Forwarder, ForwardingDirection, is_from_legacy_server, watched};
+use super::unverifiable_responses::UnverifiableResponse;
 use super::{dropped_by_policy, request_timeout, state};
 use crate::api::admission::{Admission, Client};
 use crate::api::epoch_routing::{EpochRoutingTable, RunningEpochServices, not_begun};
@@ -72,7 +72,7 @@ macro_rules! routed {
                 }
                 let message = $request.get_ref().clone();
                 let answer = Box::pin(engine.exchange.$call($request)).await;
-                let denial = UnprovenAnswer::of(&answer).filter(UnprovenAnswer::is_denial);
+                let denial = UnverifiableResponse::of(&answer).filter(UnverifiableResponse::is_denial);
                 match denial.and_then(|denial| Forwarder::confirming(&$router.history, &engine, &denial)) {
                     Some(confirming) => (confirming, message),
                     None => return answer,
@@ -107,7 +107,7 @@ impl RequestToEpochRouter {
             match oldest.contact.ledger.tenure().owner_of(nro) {
                 EpochResponsibleForMail::This => return Ok(Route::Engine(oldest)),
                 EpochResponsibleForMail::Next if owner == EpochResponsibleForMail::Next => {
-                    return Forwarder::new(&self.history, request, &oldest, EarlierOrLaterEpoch::Later)
+                    return Forwarder::new(&self.history, request, &oldest, ForwardingDirection::Later)
                         .map(Route::Forward);
                 }
                 EpochResponsibleForMail::Next => {
@@ -126,7 +126,7 @@ impl RequestToEpochRouter {
             };
             (oldest, is_consulted) = (before, false);
         }
-        let forwarding = Forwarder::new(&self.history, request, &oldest, EarlierOrLaterEpoch::Earlier)?;
+        let forwarding = Forwarder::new(&self.history, request, &oldest, ForwardingDirection::Earlier)?;
         let is_over = !is_decided && self.is_abandoned(&oldest, &exchange, created);
         Ok(Route::Forward(forwarding.or_else(if is_over { over() } else { self.not_here(oldest.epoch()) })))
     }

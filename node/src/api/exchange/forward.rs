@@ -3,8 +3,8 @@
 //! A forwarded request is not forwarded again. Version 0.1.0-2 instead passes requests from one epoch to the next;
 //! those continue in the same direction, which prevents loops.
 //!
-//! An answer that the client cannot verify is passed on only if [enough members](super::unproven_answers) give it.
-//! Version 0.1.0-2 passes on the first answer, so the member that it asks collects the denials instead
+//! An answer that the client cannot verify is passed on only if [enough members](super::unverifiable_responses) give
+//! it. Version 0.1.0-2 passes on the first answer, so the member that it asks collects the denials instead
 //! ([`Forwarder::confirming`]).
 
 use std::time::Duration;
@@ -21,7 +21,7 @@ use tonic::{Code, Request, Response, Status};
 use tonic_types::StatusExt as _;
 use tracing::debug;
 
-use super::unproven_answers::{ForwardedResponse, UnprovenAnswer, UnprovenAnswerTally};
+use super::unverifiable_responses::{ForwardedResponse, ResponseTally, UnverifiableResponse};
 use crate::api::epoch_routing::RunningEpochServices;
 use crate::api::error;
 use crate::history_replication::{self, Peer};
@@ -34,7 +34,7 @@ pub(super) type Client = ExchangeClient<Channel>;
 
 /// Whose the exchange is, seen from an engine.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum EarlierOrLaterEpoch {
+pub(super) enum ForwardingDirection {
     Earlier,
     Later,
 }
@@ -43,7 +43,7 @@ pub(super) struct Forwarder {
     /// In the order in which they are asked.
     peers: Vec<Peer>,
     from: u32,
-    tally: UnprovenAnswerTally,
+    tally: ResponseTally,
     /// The answer if none of them has one.
     otherwise: Status,
 }
@@ -53,7 +53,7 @@ impl Forwarder {
         history: &history_replication::Handle,
         request: &Request<PartyRequest>,
         engine: &RunningEpochServices,
-        direction: EarlierOrLaterEpoch,
+        direction: ForwardingDirection,
     ) -> Result<Self, Status> {
         let (from, metadata) = (engine.epoch(), request.metadata());
         if metadata.contains_key(FORWARDED) {
@@ -62,12 +62,12 @@ impl Forwarder {
         let sender = metadata.get(FROM_EPOCH).and_then(|epoch| epoch.to_str().ok()?.parse::<u32>().ok());
         let mut peers = history.peers();
         peers.retain(|peer| match (direction, sender) {
-            (EarlierOrLaterEpoch::Later, _) => {
+            (ForwardingDirection::Later, _) => {
                 peer.is_current && peer.epoch > from.max(sender.unwrap_or_default())
             }
-            (EarlierOrLaterEpoch::Earlier, Some(sender)) => peer.epoch < from.min(sender),
+            (ForwardingDirection::Earlier, Some(sender)) => peer.epoch < from.min(sender),
             // Former members that don't answer are most likely switched off.
-            (EarlierOrLaterEpoch::Earlier, None) => {
+            (ForwardingDirection::Earlier, None) => {
                 peer.is_current || peer.holdings.is_some() || peer.epoch + 1 == from
             }
         });
@@ -76,20 +76,20 @@ impl Forwarder {
         let otherwise =
             error::unavailable("the epoch that decides this exchange has not begun on this server yet");
         let epochs = match direction {
-            EarlierOrLaterEpoch::Earlier => 0..from,
-            EarlierOrLaterEpoch::Later => from + 1..trust.view().epoch() + 1,
+            ForwardingDirection::Earlier => 0..from,
+            ForwardingDirection::Later => from + 1..trust.view().epoch() + 1,
         };
-        Ok(Self { peers, from, tally: UnprovenAnswerTally::new(trust, epochs), otherwise })
+        Ok(Self { peers, from, tally: ResponseTally::new(trust, epochs), otherwise })
     }
 
     /// Asks the other members of an engine that has denied the verdict. None if its own denial is enough.
     pub(super) fn confirming(
         history: &history_replication::Handle,
         engine: &RunningEpochServices,
-        denial: &UnprovenAnswer,
+        denial: &UnverifiableResponse,
     ) -> Option<Self> {
         let (from, own) = (engine.epoch(), key_id(&engine.exchange.identity.verifying_key()));
-        let mut tally = UnprovenAnswerTally::new(history.trust(), from..from + 1);
+        let mut tally = ResponseTally::new(history.trust(), from..from + 1);
         let is_enough = tally.add(own, denial);
         let mut peers = history.peers();
         peers.retain(|peer| {
@@ -142,7 +142,7 @@ impl Forwarder {
                     debug!(%status, "a member could not answer a forwarded request")
                 }
                 answer => {
-                    if UnprovenAnswer::of(&answer).is_none_or(|unproven| tally.add(member, &unproven)) {
+                    if UnverifiableResponse::of(&answer).is_none_or(|unproven| tally.add(member, &unproven)) {
                         return answer;
                     }
                 }
@@ -221,7 +221,7 @@ mod tests {
         let forwarder = Forwarder {
             peers: members.iter().map(|(member, _)| peer(&world, *member)).collect(),
             from: 1,
-            tally: UnprovenAnswerTally::new(Arc::new(world.trust()), 0..1),
+            tally: ResponseTally::new(Arc::new(world.trust()), 0..1),
             otherwise: error::unavailable("retry"),
         };
         let scripts = Mutex::new(members.iter());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
-use fairpost_proto::log_reset::{self, EraId, LedgerPoint, LogResetAnnouncement, ResetVote};
+use fairpost_proto::log_reset::{self, EraId, LedgerEntryId, LogResetAnnouncement, ResetVote};
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::{CommittedLeaderId, EntryPayload};
 
@@ -19,7 +19,7 @@ use crate::testing::{World, after};
 const ENTRIES: u64 = 6;
 
 /// The start of an era with the calls of three members whose ledgers have these landmarks.
-fn start(world: &World, number: u32, landmarks: &[LedgerPoint]) -> Vec<u8> {
+fn start(world: &World, number: u32, landmarks: &[LedgerEntryId]) -> Vec<u8> {
     let era = EraId::new(&world.view, number);
     let call = ResetVote { era, clock: after(0), landmarks: landmarks.to_vec() };
     let call = |member: usize| Signed::sign(call.clone(), world.key(member), &world.identities[member]);
@@ -36,10 +36,10 @@ async fn an_era_begins_whenever_a_node_is_killed() {
         let mut node = Node::with(ENTRIES).await;
         let mut landmarks = Vec::new();
         if !is_whole {
-            landmarks.push(LedgerPoint { sequence: ENTRIES + 7, history: Digest::new([9; 32]) });
+            landmarks.push(LedgerEntryId { sequence: ENTRIES + 7, history: Digest::new([9; 32]) });
         }
         if let Some(block) = node.ledger.block(to).unwrap() {
-            landmarks.push(LedgerPoint { sequence: to, history: block.history });
+            landmarks.push(LedgerEntryId { sequence: to, history: block.history });
         }
         node.log.plan_era(&start(&node.world, 3, &landmarks)).await.unwrap();
         let Node { world, ledger, log, witness, .. } = &node;

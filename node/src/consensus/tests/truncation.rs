@@ -32,7 +32,7 @@ use crate::recovery::log_fork::equivocation::EntryHeaders;
 use crate::recovery::log_fork::{self, CommandResubmitter, DivergentLogTruncation};
 use crate::signing::store::{SeenRecipientReceipt, Store as WitnessStore};
 use crate::signing::{self, misbehavior};
-use crate::state_machine::{LedgerStateMachine, SnapshotEndSelector};
+use crate::state_machine::{LedgerStateMachine, SnapshotIndexSelector};
 use crate::store::{self, DatabaseKind, Durability, Ledger, Writer};
 use crate::testing::{LIFETIME, World, after};
 
@@ -130,7 +130,7 @@ impl Node {
 
     /// Its machine, with snapshots up to what is vouched for.
     fn ending(&self) -> LedgerStateMachine {
-        self.machine.clone().ending(SnapshotEndSelector::new(self.witness.clone(), self.log.clone()))
+        self.machine.clone().ending(SnapshotIndexSelector::new(self.witness.clone(), self.log.clone()))
     }
 
     async fn last(&mut self) -> Option<LogId> {

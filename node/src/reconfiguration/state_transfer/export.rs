@@ -18,7 +18,7 @@ use crate::ledger::PreviousEpochState as _;
 use crate::members::error;
 use crate::reconfiguration::backoff::Backoff;
 use crate::signing;
-use crate::signing::records::{InheritedMailState, UndecidedMailState};
+use crate::signing::records::{PreviousEpochMailState, UndecidedMailState};
 use crate::signing::store::MailIndex;
 use crate::store::{IdPage, Ledger};
 
@@ -114,12 +114,12 @@ impl StateExporter {
         let inherited = match &self.inheritance {
             Some(inheritance) => inheritance
                 .known(exchange)?
-                .or(unknown_until(inheritance, has_given_up).map(InheritedMailState::nothing)),
+                .or(unknown_until(inheritance, has_given_up).map(PreviousEpochMailState::nothing)),
             None => {
                 let kept = self.ledger.tenure().claimed_before();
-                Some(InheritedMailState {
+                Some(PreviousEpochMailState {
                     is_blocked: kept.has(exchange)?,
-                    ..InheritedMailState::nothing(kept.since)
+                    ..PreviousEpochMailState::nothing(kept.since)
                 })
             }
         };

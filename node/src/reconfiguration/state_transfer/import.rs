@@ -35,7 +35,7 @@ use crate::host::keyed_lock::KeyedLock;
 use crate::ledger::{OwningEpochOfOlderMail, PreviousEpochState};
 use crate::members::{self, calls::connect};
 use crate::messages::EVIDENCE;
-use crate::signing::records::{InheritedMailState, SeenRecipientReceipt};
+use crate::signing::records::{PreviousEpochMailState, SeenRecipientReceipt};
 use crate::signing::store::Store;
 use crate::{history_replication, signing};
 
@@ -61,7 +61,7 @@ pub struct StateImporter {
     pub(super) history: history_replication::Handle,
     /// As [`Store::completion`].
     pub(super) completion: OnceLock<(Timestamp, u64)>,
-    /// With their [`InheritedMailState::since`].
+    /// With their [`PreviousEpochMailState::since`].
     empty: Mutex<LruCache<ExchangeId, Timestamp>>,
     asking: KeyedLock<ExchangeId>,
     places: Arc<Semaphore>,
@@ -77,7 +77,7 @@ struct Answers {
 enum Finding {
     Decided(VerdictRecord),
     Undecided {
-        inherited: InheritedMailState,
+        inherited: PreviousEpochMailState,
         evidence: Vec<ClientCommand>,
         receipt: Option<SeenRecipientReceipt>,
     },
@@ -120,7 +120,7 @@ impl StateImporter {
         self.trust.view().epoch()
     }
 
-    /// The [`InheritedMailState::since`] of all exchanges, once everything is inherited. That rests on the history,
+    /// The [`PreviousEpochMailState::since`] of all exchanges, once everything is inherited. That rests on the history,
     /// so it does
     /// not count while this has fewer verdicts than it had then.
     pub fn complete_since(&self) -> Option<Timestamp> {
@@ -129,10 +129,10 @@ impl StateImporter {
     }
 
     /// What an exchange brings that has no token in the history; none if the old members have to be asked.
-    pub(super) fn known(&self, exchange: &ExchangeId) -> Result<Option<InheritedMailState>, Error> {
+    pub(super) fn known(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Error> {
         // In this order: whatever is stored was stored before the completion.
         let since = self.complete_since().or_else(|| self.empty.lock().get(exchange).copied());
-        Ok(self.store.inherited(exchange)?.or(since.map(InheritedMailState::nothing)))
+        Ok(self.store.inherited(exchange)?.or(since.map(PreviousEpochMailState::nothing)))
     }
 
     /// Has the token of this exchange in the history afterwards, or else [knows](Self::known) it.
@@ -152,7 +152,7 @@ impl StateImporter {
             Ok::<_, Error>(finding)
         });
         let Finding::Undecided { inherited, evidence, receipt } = judged.await?? else { return Ok(()) };
-        let InheritedMailState { since, is_blocked, voted, certificate } = &inherited;
+        let PreviousEpochMailState { since, is_blocked, voted, certificate } = &inherited;
         if !is_blocked && voted.is_none() && certificate.is_none() && receipt.is_none() {
             self.empty.lock().insert(exchange, *since);
             return Ok(());
@@ -246,8 +246,12 @@ impl StateImporter {
         let receipt = seen.and_then(|seen| Some((seen, self.timely_receipt(exchange, seen, &evidence)?)));
         let certified = certificate.as_ref().and_then(|certificate| named(certificate.leaf()));
         let voted = own.and_then(|own| VotingRound::new(all.get(own)?.voted_round));
-        let inherited =
-            InheritedMailState { since: combined.since, is_blocked: combined.is_blocked, voted, certificate };
+        let inherited = PreviousEpochMailState {
+            since: combined.since,
+            is_blocked: combined.is_blocked,
+            voted,
+            certificate,
+        };
         let submitted = certified.into_iter().chain(receipt.map(|(_, demand)| demand.clone()));
         Ok(Finding::Undecided {
             evidence: submitted.filter(|_| !inherited.is_blocked).collect(),

@@ -81,7 +81,8 @@ pub(super) async fn start(
     let peers = MemberClients::start(&view, index, &host.credentials)?;
     let members = Arc::clone(&peers) as Arc<dyn Members>;
     let machine = LedgerStateMachine::new(Arc::clone(&view), ledger.clone(), Arc::clone(&members));
-    let machine = machine.ending(state_machine::SnapshotEndSelector::new(witness_store.clone(), log.clone()));
+    let machine =
+        machine.ending(state_machine::SnapshotIndexSelector::new(witness_store.clone(), log.clone()));
     let machine = machine.agreeing(
         era.as_ref().map(apply_log_reset::agreed).transpose().map_err(apply_log_reset::Error::from)?,
     );

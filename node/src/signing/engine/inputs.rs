@@ -10,12 +10,12 @@ use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
 use fairpost_proto::log_entry::{ClientCommand, Entry};
 use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::vote::QuorumCertificate;
-use fairpost_proto::voting_round::CertificateAcknowledgement;
+use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
 use crate::signing::records::{
-    InheritedMailState, PersistedRoundReport, PersistedVoteBatch, QuorumCertificateLocation,
-    SeenRecipientReceipt,
+    PersistedVoteBatch, PreviousEpochMailState, QuorumCertificateLocation, SeenRecipientReceipt,
+    StoredPriorVoteReport,
 };
 use crate::signing::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
 use crate::signing::vote_tally::CountedVote;
@@ -48,7 +48,7 @@ pub(crate) trait EngineInputs {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Option<PersistedRoundReport>, Self::Error>;
+    ) -> Result<Option<StoredPriorVoteReport>, Self::Error>;
     /// What it has acknowledged for an exchange and round: the number, and the leaf's hash.
     fn acknowledged(
         &self,
@@ -65,7 +65,7 @@ pub(crate) trait EngineInputs {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Vec<Cose<CertificateAcknowledgement>>, Self::Error>;
+    ) -> Result<Vec<Cose<QuorumCertificateAck>>, Self::Error>;
     /// Where the certificate of an exchange's highest round lies.
     fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, Self::Error>;
     /// The certificate of the highest round that another member handed over.
@@ -105,7 +105,7 @@ pub(crate) trait EngineInputs {
     fn is_of_earlier_epoch(&self, _exchange: &ExchangeId) -> Result<bool, Self::Error> {
         Ok(false)
     }
-    fn inherited(&self, _exchange: &ExchangeId) -> Result<Option<InheritedMailState>, Self::Error> {
+    fn inherited(&self, _exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Self::Error> {
         Ok(None)
     }
     /// Whether the token for the verdict that stands is here.

@@ -9,7 +9,7 @@ use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::ids::{ExchangeId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, NewRoundJustification};
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
-use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
+use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use tracing::{error, info};
 
 use super::{
@@ -19,7 +19,7 @@ use super::{
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome, voting_round};
 use crate::messages::signer::SignerError;
 use crate::signing::metrics;
-use crate::signing::records::{PersistedRoundReport, UndecidedMailState};
+use crate::signing::records::{StoredPriorVoteReport, UndecidedMailState};
 use crate::signing::refusals::SignatureKind;
 use crate::signing::safety_rules::{self, ReasonsToRetryVoting, RefusalToSign, VotingRoundStatus};
 use crate::signing::vote_tally::{InvalidVoteReason, Tally};
@@ -144,7 +144,7 @@ impl<F: EngineInputs> Engine<F> {
     /// That these leaves are acknowledged is on disk: counts the own acknowledgements, and sends them to the others.
     pub(super) fn send_acknowledgements(&mut self, leaves: Vec<Leaf>) -> Result<(), F::Error> {
         let own = leaves.iter().filter_map(|leaf| self.past.own_acknowledgement(leaf).transpose());
-        let own: Vec<Cose<CertificateAcknowledgement>> = own.collect::<Result<_, _>>()?;
+        let own: Vec<Cose<QuorumCertificateAck>> = own.collect::<Result<_, _>>()?;
         self.messages.push(OutgoingMessage::Acknowledge(own.clone()));
         let mut quorums = Vec::new();
         for own in own {
@@ -160,9 +160,9 @@ impl<F: EngineInputs> Engine<F> {
     pub(crate) fn confirm(
         &mut self,
         from: u16,
-        signed: Cose<CertificateAcknowledgement>,
+        signed: Cose<QuorumCertificateAck>,
     ) -> Result<
-        Result<Option<(RecordedMailOutcome, Vec<Cose<CertificateAcknowledgement>>)>, InvalidVoteReason>,
+        Result<Option<(RecordedMailOutcome, Vec<Cose<QuorumCertificateAck>>)>, InvalidVoteReason>,
         F::Error,
     > {
         let view = Arc::clone(&self.past.member.view);
@@ -206,7 +206,7 @@ impl<F: EngineInputs> Engine<F> {
     /// Has the acknowledgements of quorums stored.
     pub(crate) fn keep_quorums(
         &mut self,
-        quorums: Vec<(RecordedMailOutcome, Vec<Cose<CertificateAcknowledgement>>)>,
+        quorums: Vec<(RecordedMailOutcome, Vec<Cose<QuorumCertificateAck>>)>,
     ) {
         if !quorums.is_empty() {
             self.writes.push_back(DurableWrite::Quorums(quorums));
@@ -216,7 +216,7 @@ impl<F: EngineInputs> Engine<F> {
     /// They are on disk.
     pub(super) fn have_confirmed(
         &mut self,
-        quorums: Vec<(RecordedMailOutcome, Vec<Cose<CertificateAcknowledgement>>)>,
+        quorums: Vec<(RecordedMailOutcome, Vec<Cose<QuorumCertificateAck>>)>,
     ) {
         for (last, _) in quorums {
             if let Some(tally) = self.tallies.get_mut(&last.sequence)
@@ -408,7 +408,7 @@ impl<F: EngineInputs> Engine<F> {
     }
 
     /// How the exchange stands here, and what there is to state of it.
-    fn look_at(&mut self, id: &ExchangeId) -> Result<(VotingRoundStatus, PersistedRoundReport), F::Error> {
+    fn look_at(&mut self, id: &ExchangeId) -> Result<(VotingRoundStatus, StoredPriorVoteReport), F::Error> {
         let (clock, rounds) = (self.now.clock, self.past.facts.rounds(id)?);
         let UndecidedMailState { certificate, receipt, evidence } = self.undecided(id, &rounds)?;
         let (mut waited, mut token) = (Duration::ZERO, false);
@@ -429,7 +429,7 @@ impl<F: EngineInputs> Engine<F> {
         });
         let last = rounds.last().map(|last| last.leaf.round);
         let contested = VotingRoundStatus { last, waited: span(waited), token, outlook };
-        Ok((contested, PersistedRoundReport { number: 0, certificate, receipt, clock }))
+        Ok((contested, StoredPriorVoteReport { number: 0, certificate, receipt, clock }))
     }
 
     pub(crate) fn undecided(

@@ -10,11 +10,11 @@ use fairpost_proto::ids::{ExchangeId, KeyId, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
-use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
+use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 
 use super::EngineInputs;
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
-use crate::signing::records::{PersistedRoundReport, QuorumCertificateLocation, name};
+use crate::signing::records::{QuorumCertificateLocation, StoredPriorVoteReport, name};
 use crate::signing::safety_rules::RefusalToSign;
 use crate::signing::vote_tally::{self, CountedVote, Tally};
 
@@ -32,7 +32,7 @@ impl SigningIdentity {
 }
 
 /// The acknowledgements of the leaf at a place.
-type Quorum = (usize, Vec<Cose<CertificateAcknowledgement>>);
+type Quorum = (usize, Vec<Cose<QuorumCertificateAck>>);
 
 /// What a member has on disk, as signed objects.
 #[derive(Clone)]
@@ -61,14 +61,14 @@ impl<F: EngineInputs> OwnSignedMessages<F> {
     pub(crate) fn own_acknowledgement(
         &self,
         leaf: &Leaf,
-    ) -> Result<Option<Cose<CertificateAcknowledgement>>, F::Error> {
+    ) -> Result<Option<Cose<QuorumCertificateAck>>, F::Error> {
         let Leaf { exchange, round, .. } = *leaf;
         let acknowledged = self.facts.acknowledged(&exchange, round)?;
         let Some((number, hash)) = acknowledged.filter(|(_, hash)| *hash == leaf.hash()) else {
             return Ok(None);
         };
         let (cluster, epoch) = (self.member.view.cluster(), self.member.view.epoch());
-        let payload = CertificateAcknowledgement { cluster, epoch, exchange, round, leaf: hash, number };
+        let payload = QuorumCertificateAck { cluster, epoch, exchange, round, leaf: hash, number };
         Ok(Some(Cose::sign(payload, self.member.key(), &self.member.identity)))
     }
 
@@ -78,7 +78,7 @@ impl<F: EngineInputs> OwnSignedMessages<F> {
         round: VotingRound,
     ) -> Result<Option<Cose<RoundChangeStatement>>, F::Error> {
         let Some(stated) = self.facts.stated(exchange, round)? else { return Ok(None) };
-        let PersistedRoundReport { number, certificate, receipt, clock } = stated;
+        let StoredPriorVoteReport { number, certificate, receipt, clock } = stated;
         let (cluster, epoch) = (self.member.view.cluster(), self.member.view.epoch());
         let exchange = *exchange;
         let payload =

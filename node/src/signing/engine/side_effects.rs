@@ -5,13 +5,13 @@ use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
 use fairpost_proto::log_entry::NewRoundJustification;
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
-use fairpost_proto::voting_round::CertificateAcknowledgement;
+use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
-use crate::signing::records::PersistedRoundReport;
+use crate::signing::records::StoredPriorVoteReport;
 use crate::signing::refusals::SignatureKind;
 use crate::signing::safety_rules::RefusalToSign;
-use crate::signing::vote_tally::{EntryOutcomeBitmap, ReceivedVote, Tally};
+use crate::signing::vote_tally::{ReceivedVote, Tally, VoteBitmap};
 
 /// What is to be on disk, synced and as a whole, before [`Engine::synced`](super::Engine::synced) is told. What is signed and sent because of it
 /// comes out of that.
@@ -24,13 +24,13 @@ pub(crate) enum DurableWrite {
         /// All entries that were looked at.
         blocks: Vec<AppliedEntryRecord>,
         /// Those on which it votes.
-        choices: Vec<(AppliedEntryRecord, EntryOutcomeBitmap)>,
+        choices: Vec<(AppliedEntryRecord, VoteBitmap)>,
         /// Receipts that it does not vote for.
         receipts: Vec<(ExchangeId, Timestamp)>,
     },
     /// The votes on these entries, which certify these of their leaves.
     Certificates {
-        tallies: Vec<(Tally, EntryOutcomeBitmap)>,
+        tallies: Vec<(Tally, VoteBitmap)>,
         /// The last entry of whose log a quorum has signed the root, if that is news.
         vouched: Option<u64>,
     },
@@ -42,12 +42,12 @@ pub(crate) enum DurableWrite {
         leaves: Vec<Leaf>,
     },
     /// The acknowledgements of a quorum, each for an exchange as it stands.
-    Quorums(Vec<(RecordedMailOutcome, Vec<Cose<CertificateAcknowledgement>>)>),
+    Quorums(Vec<(RecordedMailOutcome, Vec<Cose<QuorumCertificateAck>>)>),
     /// A statement, the promise in it, and what opened earlier rounds.
     Statement {
         exchange: ExchangeId,
         round: VotingRound,
-        stated: PersistedRoundReport,
+        stated: StoredPriorVoteReport,
         /// What may be gone with the ledger.
         openings: Vec<NewRoundJustification>,
     },
@@ -66,7 +66,7 @@ pub(crate) enum OutgoingMessage {
     /// To all other members: votes.
     Cast(Vec<ReceivedVote>),
     /// To all other members: acknowledgements.
-    Acknowledge(Vec<Cose<CertificateAcknowledgement>>),
+    Acknowledge(Vec<Cose<QuorumCertificateAck>>),
     /// To all other members: what votes and acknowledgements do they have on this entry?
     Ask(u64),
     /// To the store: a member has signed this, under this number.

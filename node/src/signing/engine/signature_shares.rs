@@ -7,7 +7,7 @@ use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::misconduct::VerdictVote;
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::QuorumCertificate;
-use fairpost_proto::voting_round::CertificateAcknowledgement;
+use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use super::{Engine, EngineInputs};
 use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
@@ -89,10 +89,7 @@ impl<F: EngineInputs> Engine<F> {
         self.tallies.get(&sequence).map(|tally| tally.shown().map(ReceivedVote::from).collect())
     }
 
-    pub(crate) fn held_acknowledgements(
-        &self,
-        sequence: u64,
-    ) -> Option<Vec<Cose<CertificateAcknowledgement>>> {
+    pub(crate) fn held_acknowledgements(&self, sequence: u64) -> Option<Vec<Cose<QuorumCertificateAck>>> {
         self.tallies.get(&sequence).map(|tally| tally.all_acknowledgements().cloned().collect())
     }
 

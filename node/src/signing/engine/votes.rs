@@ -17,7 +17,7 @@ use crate::messages::signer::SignerError;
 use crate::signing::metrics;
 use crate::signing::refusals::SignatureKind;
 use crate::signing::safety_rules::{self, MailFirstSeenTimes, MerkleTreeHead, RefusalToSign};
-use crate::signing::vote_tally::{CountedVote, EntryOutcomeBitmap, InvalidVoteReason, ReceivedVote, Tally};
+use crate::signing::vote_tally::{CountedVote, InvalidVoteReason, ReceivedVote, Tally, VoteBitmap};
 
 /// How many entries' tallies are kept in memory once they are complete; older ones are read from the store.
 const KEPT: usize = 256;
@@ -125,7 +125,7 @@ impl<F: EngineInputs> Engine<F> {
         block: &AppliedEntryRecord,
         log: Option<MerkleTreeHead>,
         receipts: &mut Vec<(ExchangeId, Timestamp)>,
-    ) -> Result<Option<EntryOutcomeBitmap>, F::Error> {
+    ) -> Result<Option<VoteBitmap>, F::Error> {
         if !self.may_sign() {
             return Ok(None);
         }
@@ -138,7 +138,7 @@ impl<F: EngineInputs> Engine<F> {
                 .push(OutgoingMessage::Report(ThrottledLogEvent::EntryRefused { sequence, refusal }));
             return Ok(None);
         }
-        let mut leaves = EntryOutcomeBitmap::none(block.leaves.len());
+        let mut leaves = VoteBitmap::none(block.leaves.len());
         let entry = self.past.facts.first_seen(block.index);
         for (place, leaf) in block.leaves.iter().enumerate() {
             if !self.past.facts.is_of_this_epoch(&leaf.exchange)? {
@@ -229,8 +229,7 @@ impl<F: EngineInputs> Engine<F> {
         let Some(tally) = self.tallies.get_mut(&sequence) else { return Ok(AddVoteResult::Nothing) };
         // Leaves that this entry does not have are another's: the vote may be in another log, where this entry decides less, or more.
         let count = tally.block().leaves.len();
-        let leaves = EntryOutcomeBitmap::parse(&received.leaves, count)
-            .unwrap_or_else(|| EntryOutcomeBitmap::none(count));
+        let leaves = VoteBitmap::parse(&received.leaves, count).unwrap_or_else(|| VoteBitmap::none(count));
         let (ours, vote) = (tally.block().log_root, received.vote.clone());
         let (signer, theirs) = (*vote.signer(), vote.payload().log_root);
         let problem = match tally.add(&view, CountedVote { vote: received.vote, leaves }) {
@@ -307,7 +306,7 @@ impl<F: EngineInputs> Engine<F> {
             let certified = tally.unstored(&view).or_else(|| vouches.then(|| tally.certified(&view)))?;
             Some((tally.clone(), certified))
         });
-        let tallies: Vec<(Tally, EntryOutcomeBitmap)> = written.collect();
+        let tallies: Vec<(Tally, VoteBitmap)> = written.collect();
         self.vouched = self.vouched.max(vouched.unwrap_or_default());
         if !tallies.is_empty() {
             self.writes.push_back(DurableWrite::Certificates { tallies, vouched });
@@ -323,10 +322,7 @@ impl<F: EngineInputs> Engine<F> {
     }
 
     /// These votes are on disk, and with them the certificates of these leaves.
-    pub(super) fn have_certified(
-        &mut self,
-        tallies: Vec<(Tally, EntryOutcomeBitmap)>,
-    ) -> Result<(), F::Error> {
+    pub(super) fn have_certified(&mut self, tallies: Vec<(Tally, VoteBitmap)>) -> Result<(), F::Error> {
         let mut later = Vec::new();
         for (written, certified) in tallies {
             let sequence = written.block().sequence;

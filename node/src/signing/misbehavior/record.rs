@@ -105,14 +105,14 @@ impl Record {
 
 /// That a member was cleared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ClearedMisbehavior {
+pub struct ClearedByOperator {
     pub time: Timestamp,
     /// By which operator's key.
     pub by: KeyId,
     pub records: u64,
 }
 
-impl ClearedMisbehavior {
+impl ClearedByOperator {
     pub(crate) fn to_bytes(self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.array(3).uint(self.time.millis()).bytes(self.by.as_bytes()).uint(self.records).finish()

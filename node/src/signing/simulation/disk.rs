@@ -12,22 +12,22 @@ use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command, Entry};
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::QuorumCertificate;
-use fairpost_proto::voting_round::CertificateAcknowledgement;
+use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use crate::ledger::tests::Memory;
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
 use crate::messages::ReceivedVote;
 use crate::signing::engine::{DurableWrite, EngineInputs, SigningDisabled};
 use crate::signing::records::{
-    PersistedRoundReport, PersistedVoteBatch, QuorumCertificateLocation, SeenRecipientReceipt, name,
+    PersistedVoteBatch, QuorumCertificateLocation, SeenRecipientReceipt, StoredPriorVoteReport, name,
 };
 use crate::signing::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
-use crate::signing::vote_tally::{self, CountedVote, EntryOutcomeBitmap};
+use crate::signing::vote_tally::{self, CountedVote, VoteBitmap};
 use crate::testing::World;
 
 /// A rule that a run goes without, to see whether that is found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mutant {
+pub(super) enum DisabledSafetyRule {
     /// A vote is forgotten.
     Votes,
     /// Promises are forgotten.
@@ -99,11 +99,10 @@ impl Logs {
     }
 
     /// The newest entries of both logs, with all of their leaves.
-    pub(super) fn everything(&self) -> Vec<(AppliedEntryRecord, EntryOutcomeBitmap)> {
+    pub(super) fn everything(&self) -> Vec<(AppliedEntryRecord, VoteBitmap)> {
         let inner = self.0.borrow();
         let blocks = inner.logs.iter().flat_map(|log| log.ledger.blocks.iter().rev().take(NEWEST));
-        let all =
-            |block: &AppliedEntryRecord| EntryOutcomeBitmap::of(block.leaves.len(), 0..block.leaves.len());
+        let all = |block: &AppliedEntryRecord| VoteBitmap::of(block.leaves.len(), 0..block.leaves.len());
         blocks.map(|block| (block.clone(), all(block))).collect()
     }
 
@@ -113,7 +112,7 @@ impl Logs {
         let (author, _) = inner.world.view.member_by_key(*received.vote.signer()).unwrap();
         let blocks = inner.logs.iter().filter_map(|log| log.ledger.blocks.get(vote.sequence as usize - 1));
         let leaves = blocks.filter_map(|block| {
-            let leaves = EntryOutcomeBitmap::parse(&received.leaves, block.leaves.len())?;
+            let leaves = VoteBitmap::parse(&received.leaves, block.leaves.len())?;
             let is_meant = block.log_root == vote.log_root && vote_tally::root(block, &leaves) == vote.ballot;
             is_meant.then(|| chosen(block, &leaves).copied().collect())
         });
@@ -126,7 +125,7 @@ impl Logs {
     }
 }
 
-fn chosen<'b>(block: &'b AppliedEntryRecord, leaves: &EntryOutcomeBitmap) -> impl Iterator<Item = &'b Leaf> {
+fn chosen<'b>(block: &'b AppliedEntryRecord, leaves: &VoteBitmap) -> impl Iterator<Item = &'b Leaf> {
     (0..).zip(&block.leaves).filter(|(place, _)| leaves.contains(*place)).map(|(_, leaf)| leaf)
 }
 
@@ -137,14 +136,14 @@ pub(super) struct Disk {
     log: Option<MerkleTreeHead>,
     voted: HashMap<(ExchangeId, VotingRound), Digest>,
     /// By sequence: number, leaves, ballot and log.
-    ballots: BTreeMap<u64, (u64, EntryOutcomeBitmap, Digest, Digest)>,
+    ballots: BTreeMap<u64, (u64, VoteBitmap, Digest, Digest)>,
     votes: HashMap<(u64, Digest), Vec<CountedVote>>,
     held: BTreeMap<(ExchangeId, VotingRound), QuorumCertificateLocation>,
     blocks: HashMap<(u64, Digest), AppliedEntryRecord>,
     promised: BTreeMap<ExchangeId, VotingRound>,
-    stated: HashMap<(ExchangeId, VotingRound), PersistedRoundReport>,
+    stated: HashMap<(ExchangeId, VotingRound), StoredPriorVoteReport>,
     acknowledged: HashMap<(ExchangeId, VotingRound), (u64, Digest)>,
-    quorums: HashMap<(ExchangeId, VotingRound), Vec<Cose<CertificateAcknowledgement>>>,
+    quorums: HashMap<(ExchangeId, VotingRound), Vec<Cose<QuorumCertificateAck>>>,
     receipts: HashMap<ExchangeId, SeenRecipientReceipt>,
     newest: HashMap<KeyId, (u64, Vec<u8>)>,
     vouched: u64,
@@ -209,7 +208,7 @@ impl Disk {
                 self.promised.insert(*exchange, *round);
                 self.stated.insert(
                     (*exchange, *round),
-                    PersistedRoundReport { number: self.number, ..stated.clone() },
+                    StoredPriorVoteReport { number: self.number, ..stated.clone() },
                 );
             }
             DurableWrite::RolledBack { own, found } => self.rolled_back = Some((*own, *found)),
@@ -275,7 +274,7 @@ impl Disk {
 
 /// Where a member stands: its disk, and how far it has come in which log.
 #[derive(Clone)]
-pub(super) struct Place(Rc<RefCell<Local>>);
+pub(super) struct MemberStorage(Rc<RefCell<Local>>);
 
 struct Local {
     logs: Logs,
@@ -283,11 +282,11 @@ struct Local {
     log: usize,
     applied: u64,
     edition: u64,
-    mutant: Option<Mutant>,
+    mutant: Option<DisabledSafetyRule>,
 }
 
-impl Place {
-    pub(super) fn new(logs: &Logs, log: usize, mutant: Option<Mutant>) -> Self {
+impl MemberStorage {
+    pub(super) fn new(logs: &Logs, log: usize, mutant: Option<DisabledSafetyRule>) -> Self {
         let (logs, disk) = (logs.clone(), Disk::default());
         Self(Rc::new(RefCell::new(Local { logs, disk, log, applied: 0, edition: 0, mutant })))
     }
@@ -315,16 +314,16 @@ impl Place {
     pub(super) fn change_log(&self) {
         let local = &mut *self.0.borrow_mut();
         (local.log, local.applied) = (1 - local.log, 0);
-        if local.mutant != Some(Mutant::Edition) {
+        if local.mutant != Some(DisabledSafetyRule::Edition) {
             local.edition += 1;
         }
     }
 
-    pub(super) fn mutant(&self) -> Option<Mutant> {
+    pub(super) fn mutant(&self) -> Option<DisabledSafetyRule> {
         self.0.borrow().mutant
     }
 
-    fn is(&self, mutant: Mutant) -> bool {
+    fn is(&self, mutant: DisabledSafetyRule) -> bool {
         self.mutant() == Some(mutant)
     }
 
@@ -337,38 +336,38 @@ impl Place {
 
 /// Why something is not told.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Problem {
+pub(super) enum SigningError {
     #[error(transparent)]
     Refused(#[from] RefusalToSign),
     #[error(transparent)]
     Closed(#[from] SigningDisabled),
 }
 
-impl EngineInputs for Place {
-    type Error = Problem;
+impl EngineInputs for MemberStorage {
+    type Error = SigningError;
 
-    fn number(&self) -> Result<u64, Problem> {
+    fn number(&self) -> Result<u64, SigningError> {
         Ok(self.disk(|disk| disk.number))
     }
 
-    fn log(&self) -> Result<Option<MerkleTreeHead>, Problem> {
-        Ok(self.disk(|disk| disk.log).filter(|_| !self.is(Mutant::Log)))
+    fn log(&self) -> Result<Option<MerkleTreeHead>, SigningError> {
+        Ok(self.disk(|disk| disk.log).filter(|_| !self.is(DisabledSafetyRule::Log)))
     }
 
     fn level(&self, view: &View) -> FeatureLevel {
         view.level()
     }
 
-    fn last_chosen(&self) -> Result<u64, Problem> {
+    fn last_chosen(&self) -> Result<u64, SigningError> {
         Ok(self.disk(|disk| disk.ballots.keys().last().copied().unwrap_or_default()))
     }
 
-    fn chose(&self, sequence: u64) -> Result<Option<bool>, Problem> {
+    fn chose(&self, sequence: u64) -> Result<Option<bool>, SigningError> {
         let chose = self.disk(|disk| disk.ballots.get(&sequence).map(|(_, leaves, ..)| !leaves.is_empty()));
-        Ok(chose.filter(|_| !self.is(Mutant::Votes)))
+        Ok(chose.filter(|_| !self.is(DisabledSafetyRule::Votes)))
     }
 
-    fn chosen(&self, block: &AppliedEntryRecord) -> Result<Option<PersistedVoteBatch>, Problem> {
+    fn chosen(&self, block: &AppliedEntryRecord) -> Result<Option<PersistedVoteBatch>, SigningError> {
         let held = self.disk(|disk| disk.ballots.get(&block.sequence).cloned());
         Ok(held.and_then(|(number, leaves, ballot, log)| {
             (leaves.as_bytes().len() == block.leaves.len().div_ceil(8)).then_some(())?;
@@ -376,7 +375,7 @@ impl EngineInputs for Place {
         }))
     }
 
-    fn signed(&self, exchange: &ExchangeId, round: VotingRound) -> Result<PriorSignatures, Problem> {
+    fn signed(&self, exchange: &ExchangeId, round: VotingRound) -> Result<PriorSignatures, SigningError> {
         let key = (*exchange, round);
         let signed = self.disk(|disk| PriorSignatures {
             voted: disk.voted.get(&key).copied(),
@@ -384,13 +383,13 @@ impl EngineInputs for Place {
             promised: disk.promised.get(exchange).copied(),
         });
         Ok(PriorSignatures {
-            voted: signed.voted.filter(|_| !self.is(Mutant::Votes)),
+            voted: signed.voted.filter(|_| !self.is(DisabledSafetyRule::Votes)),
             acknowledged: signed.acknowledged,
-            promised: signed.promised.filter(|_| !self.is(Mutant::Promises)),
+            promised: signed.promised.filter(|_| !self.is(DisabledSafetyRule::Promises)),
         })
     }
 
-    fn all_promised(&self) -> Result<Vec<ExchangeId>, Problem> {
+    fn all_promised(&self) -> Result<Vec<ExchangeId>, SigningError> {
         Ok(self.disk(|disk| disk.promised.keys().copied().collect()))
     }
 
@@ -398,7 +397,7 @@ impl EngineInputs for Place {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Option<PersistedRoundReport>, Problem> {
+    ) -> Result<Option<StoredPriorVoteReport>, SigningError> {
         Ok(self.disk(|disk| disk.stated.get(&(*exchange, round)).cloned()))
     }
 
@@ -406,15 +405,15 @@ impl EngineInputs for Place {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Option<(u64, Digest)>, Problem> {
+    ) -> Result<Option<(u64, Digest)>, SigningError> {
         Ok(self.disk(|disk| disk.acknowledged.get(&(*exchange, round)).copied()))
     }
 
-    fn votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Problem> {
+    fn votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, SigningError> {
         Ok(self.disk(|disk| disk.votes.get(&(block.sequence, name(block))).cloned().unwrap_or_default()))
     }
 
-    fn checkpoint_votes(&self, _: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Problem> {
+    fn checkpoint_votes(&self, _: &AppliedEntryRecord) -> Result<Vec<CountedVote>, SigningError> {
         Ok(Vec::new())
     }
 
@@ -422,32 +421,32 @@ impl EngineInputs for Place {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Vec<Cose<CertificateAcknowledgement>>, Problem> {
+    ) -> Result<Vec<Cose<QuorumCertificateAck>>, SigningError> {
         Ok(self.disk(|disk| disk.quorums.get(&(*exchange, round)).cloned().unwrap_or_default()))
     }
 
-    fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, Problem> {
+    fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, SigningError> {
         let of = |disk: &mut Disk| {
             let all = disk.held.range((*exchange, VotingRound::FIRST)..);
             all.take_while(|((held, _), _)| held == exchange).last().map(|(_, held)| *held)
         };
-        Ok(self.disk(of).filter(|_| !self.is(Mutant::Certificates)))
+        Ok(self.disk(of).filter(|_| !self.is(DisabledSafetyRule::Certificates)))
     }
 
-    fn received_bundle(&self, _: &ExchangeId) -> Result<Option<QuorumCertificate>, Problem> {
+    fn received_bundle(&self, _: &ExchangeId) -> Result<Option<QuorumCertificate>, SigningError> {
         Ok(None)
     }
 
-    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, Problem> {
+    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, SigningError> {
         Ok(self.disk(|disk| disk.blocks.get(&(sequence, *entry)).cloned()))
     }
 
-    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<SeenRecipientReceipt>, Problem> {
+    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<SeenRecipientReceipt>, SigningError> {
         let receipt = self.disk(|disk| disk.receipts.get(exchange).cloned());
-        Ok(receipt.filter(|_| !self.is(Mutant::Receipts)))
+        Ok(receipt.filter(|_| !self.is(DisabledSafetyRule::Receipts)))
     }
 
-    fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Problem> {
+    fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, SigningError> {
         // What it had in the other log it has kept.
         let local = self.0.borrow();
         let (logs, seen) = (local.logs.0.borrow(), &local.disk.seen);
@@ -467,11 +466,11 @@ impl EngineInputs for Place {
         self.disk(|disk| disk.vouched)
     }
 
-    fn unsuccessful_truncations(&self) -> Result<u64, Problem> {
+    fn unsuccessful_truncations(&self) -> Result<u64, SigningError> {
         Ok(0)
     }
 
-    fn heard(&self) -> Result<BTreeMap<KeyId, u64>, Problem> {
+    fn heard(&self) -> Result<BTreeMap<KeyId, u64>, SigningError> {
         Ok(BTreeMap::new())
     }
 
@@ -487,7 +486,7 @@ impl EngineInputs for Place {
         0
     }
 
-    fn block(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, Problem> {
+    fn block(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, SigningError> {
         let place = sequence.checked_sub(1).map(|place| place as usize);
         Ok(self.read(|log, applied| {
             let block = log.ledger.blocks.get(place?)?;
@@ -495,25 +494,25 @@ impl EngineInputs for Place {
         }))
     }
 
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<RecordedMailOutcome>, Problem> {
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<RecordedMailOutcome>, SigningError> {
         Ok(self.rounds(exchange)?.last().map(RecordedMailOutcome::from))
     }
 
-    fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<DecidedMailRecord>, Problem> {
+    fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<DecidedMailRecord>, SigningError> {
         Ok(self.read(|log, applied| {
             let rounds = log.rounds.get(exchange).into_iter().flatten();
             rounds.take_while(|held| held.sequence <= applied).cloned().collect()
         }))
     }
 
-    fn has_token(&self, exchange: &ExchangeId) -> Result<bool, Problem> {
+    fn has_token(&self, exchange: &ExchangeId) -> Result<bool, SigningError> {
         let standing = self.standing(exchange)?;
         Ok(standing.is_some_and(|last| self.disk(|disk| disk.tokens.contains(&(*exchange, last.verdict)))))
     }
 
     fn first_seen(&self, index: u64) -> Option<Timestamp> {
         let local = self.0.borrow();
-        if local.mutant == Some(Mutant::Skew) {
+        if local.mutant == Some(DisabledSafetyRule::Skew) {
             return Some(local.logs.0.borrow().logs[local.log].ledger.blocks[index as usize - 1].time);
         }
         local.disk.seen.get(&(local.log, index)).copied()

@@ -8,10 +8,10 @@ use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
-use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
+use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 
 use super::MEMBERS;
-use super::disk::{Disk, Logs, Mutant, Place};
+use super::disk::{DisabledSafetyRule, Disk, Logs, MemberStorage};
 use crate::messages::ReceivedVote;
 use crate::signing::engine::{
     AddVoteResult, ClockReading, DurableWrite, Engine, EngineInputs as _, OutgoingMessage, OwnSignedMessages,
@@ -25,7 +25,7 @@ pub(super) const INCOMPLETE: usize = 16;
 
 /// Something on its way.
 #[derive(Clone)]
-pub(super) struct Parcel {
+pub(super) struct InFlightMessage {
     pub(super) to: usize,
     from: usize,
     content: Content,
@@ -34,23 +34,23 @@ pub(super) struct Parcel {
 #[derive(Clone)]
 enum Content {
     Vote(ReceivedVote),
-    Acknowledgement(Cose<CertificateAcknowledgement>),
+    Acknowledgement(Cose<QuorumCertificateAck>),
 }
 
-impl Parcel {
+impl InFlightMessage {
     pub(super) const fn vote(vote: ReceivedVote) -> Self {
         Self { to: 0, from: 0, content: Content::Vote(vote) }
     }
 
-    pub(super) const fn acknowledgement(acknowledgement: Cose<CertificateAcknowledgement>) -> Self {
+    pub(super) const fn acknowledgement(acknowledgement: Cose<QuorumCertificateAck>) -> Self {
         Self { to: 0, from: 0, content: Content::Acknowledgement(acknowledgement) }
     }
 }
 
 /// What is on its way, and all votes that ever were.
-pub(super) struct Post {
+pub(super) struct SimulatedNetwork {
     logs: Logs,
-    parcels: Vec<Parcel>,
+    parcels: Vec<InFlightMessage>,
     known: HashSet<Digest>,
     /// By author: the vote, and its leaves.
     votes: Vec<(usize, ReceivedVote, Vec<Leaf>)>,
@@ -60,7 +60,7 @@ pub(super) struct Post {
     arrived: HashMap<KeyId, u64>,
 }
 
-impl Post {
+impl SimulatedNetwork {
     pub(super) fn new(logs: &Logs) -> Self {
         let (parcels, known, votes, statements, arrived) = Default::default();
         Self { logs: logs.clone(), parcels, known, votes, statements, arrived }
@@ -70,11 +70,11 @@ impl Post {
         self.parcels.len()
     }
 
-    pub(super) fn take(&mut self, place: usize) -> Parcel {
+    pub(super) fn take(&mut self, place: usize) -> InFlightMessage {
         self.parcels.swap_remove(place)
     }
 
-    pub(super) fn copy(&self, place: usize) -> Parcel {
+    pub(super) fn copy(&self, place: usize) -> InFlightMessage {
         self.parcels[place].clone()
     }
 
@@ -86,14 +86,14 @@ impl Post {
         }
     }
 
-    pub(super) fn send(&mut self, from: usize, to: usize, parcel: &Parcel) {
+    pub(super) fn send(&mut self, from: usize, to: usize, parcel: &InFlightMessage) {
         if let Content::Vote(received) = &parcel.content {
             self.record(received);
         }
-        self.parcels.push(Parcel { from, to, ..parcel.clone() });
+        self.parcels.push(InFlightMessage { from, to, ..parcel.clone() });
     }
 
-    pub(super) fn send_all(&mut self, from: usize, parcel: &Parcel) {
+    pub(super) fn send_all(&mut self, from: usize, parcel: &InFlightMessage) {
         for to in (0..MEMBERS).filter(|to| *to != from) {
             self.send(from, to, parcel);
         }
@@ -140,12 +140,12 @@ impl Post {
     }
 }
 
-pub(super) struct Honest {
+pub(super) struct HonestMember {
     world: Arc<World>,
     index: usize,
-    place: Place,
-    past: OwnSignedMessages<Place>,
-    engine: Engine<Place>,
+    place: MemberStorage,
+    past: OwnSignedMessages<MemberStorage>,
+    engine: Engine<MemberStorage>,
     start: Instant,
     /// How far its clock is from the others', in milliseconds.
     pub(super) offset: i64,
@@ -158,7 +158,7 @@ pub(super) struct Honest {
     asked: Vec<u64>,
 }
 
-impl Honest {
+impl HonestMember {
     pub(super) fn new(
         world: &Arc<World>,
         logs: &Logs,
@@ -166,9 +166,9 @@ impl Honest {
         log: usize,
         offset: i64,
         start: Instant,
-        mutant: Option<Mutant>,
+        mutant: Option<DisabledSafetyRule>,
     ) -> Self {
-        let place = Place::new(logs, log, mutant);
+        let place = MemberStorage::new(logs, log, mutant);
         let member = SigningIdentity {
             view: Arc::new(world.view.clone()),
             index: index as u16,
@@ -191,7 +191,7 @@ impl Honest {
     }
 
     /// Applies so many entries, and votes on all that it has; `crash` says after how many steps it loses its memory.
-    pub(super) fn work(&mut self, clock: u64, few: usize, crash: Option<u32>, post: &mut Post) {
+    pub(super) fn work(&mut self, clock: u64, few: usize, crash: Option<u32>, post: &mut SimulatedNetwork) {
         let now = self.now(clock);
         self.engine.at(now);
         self.place.apply(few, now.clock);
@@ -214,7 +214,7 @@ impl Honest {
         }
     }
 
-    fn count_early(&mut self, last: u64, also: std::ops::Range<u64>, post: &mut Post) -> bool {
+    fn count_early(&mut self, last: u64, also: std::ops::Range<u64>, post: &mut SimulatedNetwork) -> bool {
         let mut touched: Vec<u64> = also.collect();
         for (from, received) in self.engine.take_early(last) {
             touched.push(received.vote.payload().sequence);
@@ -225,12 +225,12 @@ impl Honest {
     }
 
     /// As the server does it: on disk, and then sent. Whether it is still alive.
-    fn sync(&mut self, post: &mut Post) -> bool {
+    fn sync(&mut self, post: &mut SimulatedNetwork) -> bool {
         while let Some(write) = self.engine.take_write() {
             let skew = self.world.view.parameters().skew;
             let log = self.place.log();
             self.place.disk(|disk| disk.check_sight(log, &write, skew));
-            if self.place.mutant() == Some(Mutant::Sync) {
+            if self.place.mutant() == Some(DisabledSafetyRule::Sync) {
                 let disk = self.place.disk(|disk| disk.clone());
                 self.place.disk(|disk| disk.write(&write));
                 self.engine.synced(write).unwrap();
@@ -256,7 +256,7 @@ impl Honest {
         true
     }
 
-    fn record(&self, write: &DurableWrite, post: &mut Post) {
+    fn record(&self, write: &DurableWrite, post: &mut SimulatedNetwork) {
         if let DurableWrite::Ballots { choices, .. } = write {
             for (block, _) in choices {
                 let own = self.past.own_vote(block).unwrap();
@@ -276,15 +276,17 @@ impl Honest {
         }
     }
 
-    fn send(&mut self, post: &mut Post) {
+    fn send(&mut self, post: &mut SimulatedNetwork) {
         for message in self.engine.take_messages() {
             match message {
                 OutgoingMessage::Cast(votes) => {
-                    votes.into_iter().for_each(|vote| post.send_all(self.index, &Parcel::vote(vote)));
+                    votes
+                        .into_iter()
+                        .for_each(|vote| post.send_all(self.index, &InFlightMessage::vote(vote)));
                 }
                 OutgoingMessage::Acknowledge(all) => {
                     all.into_iter()
-                        .for_each(|said| post.send_all(self.index, &Parcel::acknowledgement(said)));
+                        .for_each(|said| post.send_all(self.index, &InFlightMessage::acknowledgement(said)));
                 }
                 OutgoingMessage::Ask(sequence) => self.asked.push(sequence),
                 OutgoingMessage::Note { signer, number, bytes } => {
@@ -296,7 +298,7 @@ impl Honest {
     }
 
     /// Loses its memory, and perhaps what was written lately as well.
-    pub(super) fn restart(&mut self, clock: u64, set_back: bool, post: &mut Post) {
+    pub(super) fn restart(&mut self, clock: u64, set_back: bool, post: &mut SimulatedNetwork) {
         if set_back {
             self.place.disk(|disk| *disk = self.before.clone());
         }
@@ -315,9 +317,9 @@ impl Honest {
         self.sync(post);
     }
 
-    pub(super) fn change_log(&mut self, clock: u64, post: &mut Post) {
+    pub(super) fn change_log(&mut self, clock: u64, post: &mut SimulatedNetwork) {
         self.place.change_log();
-        if self.place.mutant() != Some(Mutant::Edition) {
+        if self.place.mutant() != Some(DisabledSafetyRule::Edition) {
             self.restart(clock, false, post);
         }
     }
@@ -327,9 +329,15 @@ impl Honest {
     }
 
     /// Another member tells what it holds of this one.
-    pub(super) fn hear(&mut self, clock: u64, other: usize, newest: Option<&[u8]>, post: &mut Post) {
+    pub(super) fn hear(
+        &mut self,
+        clock: u64,
+        other: usize,
+        newest: Option<&[u8]>,
+        post: &mut SimulatedNetwork,
+    ) {
         self.engine.at(self.now(clock));
-        let newest = newest.filter(|_| self.place.mutant() != Some(Mutant::SetBack));
+        let newest = newest.filter(|_| self.place.mutant() != Some(DisabledSafetyRule::SetBack));
         if self.engine.hear(other as u16, newest).unwrap() {
             let touched = self.engine.add_own_votes().unwrap();
             self.engine.certify(touched);
@@ -348,7 +356,7 @@ impl Honest {
     }
 
     /// Whether something of it has come to others that goes beyond this number.
-    pub(super) fn is_ahead(&self, number: u64, post: &Post) -> bool {
+    pub(super) fn is_ahead(&self, number: u64, post: &SimulatedNetwork) -> bool {
         post.arrived.get(&self.world.key(self.index)).is_some_and(|arrived| *arrived > number)
     }
 
@@ -364,7 +372,7 @@ impl Honest {
         self.place.disk(|disk| disk.note(key, number, statement.bytes().to_vec()));
     }
 
-    pub(super) fn receive(&mut self, clock: u64, parcel: Parcel, post: &mut Post) {
+    pub(super) fn receive(&mut self, clock: u64, parcel: InFlightMessage, post: &mut SimulatedNetwork) {
         self.engine.at(self.now(clock));
         let from = parcel.from as u16;
         match parcel.content {
@@ -385,7 +393,12 @@ impl Honest {
     }
 
     /// The verdict for which it gives its share, if it gives one.
-    pub(super) fn share(&mut self, clock: u64, exchange: &ExchangeId, post: &mut Post) -> Option<Verdict> {
+    pub(super) fn share(
+        &mut self,
+        clock: u64,
+        exchange: &ExchangeId,
+        post: &mut SimulatedNetwork,
+    ) -> Option<Verdict> {
         self.engine.at(self.now(clock));
         let released = self.engine.release_any(exchange).ok();
         self.sync(post);
@@ -417,10 +430,10 @@ impl Honest {
         exchange: &ExchangeId,
         round: VotingRound,
         crash: Option<u32>,
-        post: &mut Post,
+        post: &mut SimulatedNetwork,
     ) -> Option<Cose<RoundChangeStatement>> {
         self.engine.at(self.now(clock));
-        if self.place.mutant() == Some(Mutant::Statements) {
+        if self.place.mutant() == Some(DisabledSafetyRule::Statements) {
             self.place.disk(|disk| disk.forget_statement(exchange, round));
         }
         self.crash = crash;
@@ -438,7 +451,7 @@ impl Honest {
     }
 
     /// What it does now and then by itself; gives the entries whose votes it asks for.
-    pub(super) fn look_after(&mut self, clock: u64, post: &mut Post) -> Vec<u64> {
+    pub(super) fn look_after(&mut self, clock: u64, post: &mut SimulatedNetwork) -> Vec<u64> {
         self.engine.at(self.now(clock));
         let lacking = self.engine.unacknowledged();
         self.engine.acknowledge(lacking).unwrap();
@@ -449,7 +462,7 @@ impl Honest {
     }
 
     /// Tells another member what it has on an entry.
-    pub(super) fn answer(&mut self, clock: u64, to: usize, sequence: u64, post: &mut Post) {
+    pub(super) fn answer(&mut self, clock: u64, to: usize, sequence: u64, post: &mut SimulatedNetwork) {
         self.engine.at(self.now(clock));
         let Some(block) = self.past.facts.block(sequence).unwrap() else { return };
         let tally = self.engine.held_tally(&block);
@@ -461,10 +474,10 @@ impl Honest {
             tally.add_own(&self.world.view, own);
         }
         for vote in tally.shown() {
-            post.send(self.index, to, &Parcel::vote(vote.into()));
+            post.send(self.index, to, &InFlightMessage::vote(vote.into()));
         }
         for said in tally.all_acknowledgements() {
-            post.send(self.index, to, &Parcel::acknowledgement(said.clone()));
+            post.send(self.index, to, &InFlightMessage::acknowledgement(said.clone()));
         }
     }
 }

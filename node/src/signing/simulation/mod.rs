@@ -17,7 +17,7 @@
 
 mod disk;
 mod members;
-mod mutants;
+mod mutation_tests;
 mod scenarios;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -33,9 +33,9 @@ use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
-use self::disk::{Logs, Mutant};
-use self::members::{Honest, Parcel, Post};
-use super::voting_rounds::{self, CollectedRoundReports};
+use self::disk::{DisabledSafetyRule, Logs};
+use self::members::{HonestMember, InFlightMessage, SimulatedNetwork};
+use super::voting_rounds::{self, PriorVoteReports};
 use crate::messages::NewVotingRoundReply;
 use crate::testing::{LIFETIME, World, after};
 
@@ -55,7 +55,7 @@ struct Trouble {
     /// Leaders show two logs, and members change from one to the other.
     fork: bool,
     /// A rule that does not hold.
-    mutant: Option<Mutant>,
+    mutant: Option<DisabledSafetyRule>,
 }
 
 /// What each run needs, and which takes long to make.
@@ -82,8 +82,8 @@ struct Run<'s> {
     trouble: Trouble,
     random: ChaCha8Rng,
     logs: Logs,
-    members: Vec<Honest>,
-    post: Post,
+    members: Vec<HonestMember>,
+    post: SimulatedNetwork,
     /// Milliseconds since the exchanges were made.
     clock: u64,
     /// Who gave its share, by exchange and verdict.
@@ -100,10 +100,10 @@ impl<'s> Run<'s> {
             let wrong = if index == 2 { 2 * skew } else { skew / 3 };
             let offset = random.gen_range(-wrong..=wrong);
             let log = usize::from(trouble.fork && index % 2 == 1);
-            Honest::new(&stage.world, &logs, index, log, offset, start, trouble.mutant)
+            HonestMember::new(&stage.world, &logs, index, log, offset, start, trouble.mutant)
         });
         let members = members.collect();
-        let (post, shares) = (Post::new(&logs), BTreeMap::new());
+        let (post, shares) = (SimulatedNetwork::new(&logs), BTreeMap::new());
         Self { stage, trouble, random, logs, members, post, clock: 10_000, shares }
     }
 
@@ -178,7 +178,7 @@ impl<'s> Run<'s> {
         }
     }
 
-    fn hand(&mut self, parcel: Parcel) {
+    fn hand(&mut self, parcel: InFlightMessage) {
         if !self.lies(parcel.to) {
             self.members[parcel.to].receive(self.clock, parcel, &mut self.post);
         }
@@ -233,7 +233,7 @@ impl<'s> Run<'s> {
         let Some(last) = self.logs.last(log, &exchange) else { return };
         let next = last.next().unwrap();
         let world = Arc::clone(&self.stage.world);
-        let (mut collected, clock) = (CollectedRoundReports::default(), self.clock);
+        let (mut collected, clock) = (PriorVoteReports::default(), self.clock);
         for member in asked {
             let answer = if self.lies(*member) {
                 let receipt = self.random.gen_bool(0.5).then(|| after(1));
@@ -322,13 +322,13 @@ impl<'s> Run<'s> {
         for (block, leaves) in self.logs.everything() {
             if self.random.gen_bool(0.3) {
                 let vote = self.stage.world.ballot(LIAR, &block, &leaves, 1);
-                self.post.send(LIAR, to, &Parcel::vote(vote));
+                self.post.send(LIAR, to, &InFlightMessage::vote(vote));
             }
         }
         for leaf in self.logs.later_leaves() {
             if self.random.gen_bool(0.3) {
                 let acknowledgement = self.stage.world.acknowledgement(LIAR, &leaf, |_| {});
-                self.post.send(LIAR, to, &Parcel::acknowledgement(acknowledgement));
+                self.post.send(LIAR, to, &InFlightMessage::acknowledgement(acknowledgement));
             }
         }
     }
@@ -337,7 +337,7 @@ impl<'s> Run<'s> {
     fn lie_to_all(&mut self) {
         for (block, leaves) in self.logs.everything() {
             let vote = self.stage.world.ballot(LIAR, &block, &leaves, 1);
-            self.post.send_all(LIAR, &Parcel::vote(vote));
+            self.post.send_all(LIAR, &InFlightMessage::vote(vote));
         }
     }
 

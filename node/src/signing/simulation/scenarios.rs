@@ -4,7 +4,7 @@ use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::verdict_leaf::VotingRound;
 
-use super::disk::Mutant;
+use super::disk::DisabledSafetyRule;
 use super::members::INCOMPLETE;
 use super::{FEW, LIAR, MEMBERS, Run, Stage, Trouble};
 
@@ -48,14 +48,14 @@ impl Run<'_> {
     }
 }
 
-fn with_steady_clocks(stage: &Stage, mutant: Option<Mutant>) -> Run<'_> {
+fn with_steady_clocks(stage: &Stage, mutant: Option<DisabledSafetyRule>) -> Run<'_> {
     let mut run = Run::new(stage, Trouble { liar: true, fork: false, mutant }, 1);
     run.members.iter_mut().for_each(|member| member.offset = 0);
     run
 }
 
 /// Two members vote in round 1, and the liar keeps its vote back until three have stated that there was no certificate.
-fn a_vote_kept_back(mutant: Option<Mutant>) -> Outcome {
+fn a_vote_kept_back(mutant: Option<DisabledSafetyRule>) -> Outcome {
     let stage = Stage::new(FEW);
     let mut run = with_steady_clocks(&stage, mutant);
     run.members[2].offset = 11_000;
@@ -79,11 +79,11 @@ fn a_vote_kept_back_brings_no_second_token() {
 #[test]
 #[should_panic(expected = "two tokens")]
 fn broken_promises_would_bring_a_second_token() {
-    a_vote_kept_back(Some(Mutant::Promises));
+    a_vote_kept_back(Some(DisabledSafetyRule::Promises));
 }
 
 /// Round 1 has its token, and then a second round is opened without need.
-fn a_round_too_many(mutant: Option<Mutant>) -> Outcome {
+fn a_round_too_many(mutant: Option<DisabledSafetyRule>) -> Outcome {
     let stage = Stage::new(FEW);
     let mut run = with_steady_clocks(&stage, mutant);
     run.withdraw_the_first(&[0, 1, 2]);
@@ -104,7 +104,7 @@ fn a_round_after_the_token_says_the_same() {
 #[test]
 #[should_panic(expected = "two tokens")]
 fn hidden_certificates_would_bring_a_second_token() {
-    a_round_too_many(Some(Mutant::Certificates));
+    a_round_too_many(Some(DisabledSafetyRule::Certificates));
 }
 
 /// Whether a member states for the second round of the first exchange.

@@ -3,7 +3,7 @@
 use fairpost_proto::ids::KeyId;
 
 use super::{BLAMED, Error, Store, damaged};
-use crate::signing::misbehavior::{ClearedMisbehavior, Kind, Record};
+use crate::signing::misbehavior::{ClearedByOperator, Kind, Record};
 use crate::store::{Durability, Order, WriteOps};
 
 /// In the place of a kind: when the member was last cleared.
@@ -16,10 +16,10 @@ pub(in crate::signing) enum MisbehaviorRecordUpdate<'a> {
     /// A member is not blamed for this any more.
     Remove(KeyId, Kind),
     /// A member was cleared.
-    Cleared(KeyId, &'a ClearedMisbehavior),
+    Cleared(KeyId, &'a ClearedByOperator),
 }
 
-type Blamed = (Vec<Record>, Vec<(KeyId, ClearedMisbehavior)>);
+type Blamed = (Vec<Record>, Vec<(KeyId, ClearedByOperator)>);
 
 impl Store {
     /// Everything that anybody is blamed for, and who was cleared.
@@ -33,7 +33,7 @@ impl Store {
             let member = KeyId::from_slice(member)
                 .ok_or_else(|| damaged("the database key of a misbehaviour record"))?;
             match kind {
-                [CLEARED] => cleared.push((member, ClearedMisbehavior::parse(&value)?)),
+                [CLEARED] => cleared.push((member, ClearedByOperator::parse(&value)?)),
                 [kind] => {
                     let kind =
                         Kind::from_code(*kind).ok_or_else(|| damaged("the kind of a misbehaviour record"))?;

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use super::truncated_log_forks::{left_key, write_demand};
 use super::{Error, HANDED, HELD, LEFT, META, RECEIPTS, SeenRecipientReceipt, Store, VOTED, put_receipt};
 use crate::ledger::read_time;
-use crate::signing::records::InheritedMailState;
+use crate::signing::records::PreviousEpochMailState;
 use crate::store::{Durability, IdPage, WriteOps};
 
 /// Before an exchange's id. A column of its own would keep released versions from opening the store.
@@ -56,7 +56,7 @@ impl Store {
         Ok(self.database.exchange_ids(column, prefix, from)?)
     }
 
-    pub fn inherited(&self, exchange: &ExchangeId) -> Result<Option<InheritedMailState>, Error> {
+    pub fn inherited(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Error> {
         let Some(bytes) = self.database.get(META, key(exchange))? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         reader.array_of("a mail imported from the previous cluster configuration", 4, "4")?;
@@ -65,7 +65,7 @@ impl Store {
         let certificate = reader.bytes_or_null()?.map(QuorumCertificate::parse).transpose();
         let certificate = certificate.map_err(|error| Error::Damaged(error.to_string()))?;
         reader.finish()?;
-        Ok(Some(InheritedMailState { since, is_blocked, voted, certificate }))
+        Ok(Some(PreviousEpochMailState { since, is_blocked, voted, certificate }))
     }
 
     /// Writes, synced and as a whole, what an exchange brings from earlier epochs. Its evidence is submitted like
@@ -73,11 +73,11 @@ impl Store {
     pub async fn inherit(
         &self,
         exchange: &ExchangeId,
-        inherited: &InheritedMailState,
+        inherited: &PreviousEpochMailState,
         evidence: &[ClientCommand],
         receipt: Option<SeenRecipientReceipt>,
     ) -> Result<(), Error> {
-        let (InheritedMailState { since, is_blocked, voted, certificate }, mut ops) =
+        let (PreviousEpochMailState { since, is_blocked, voted, certificate }, mut ops) =
             (inherited, WriteOps::new());
         let mut writer = Writer::new();
         writer.array(4).uint(since.millis()).uint(u64::from(*is_blocked));

@@ -9,7 +9,7 @@ use fairpost_api::v1::{CommandResult, ForwardResponse};
 use fairpost_proto::ids::{Span, Verdict};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::threshold_signing::{Message, Token};
-use fairpost_proto::voting_round::CertificateAcknowledgement;
+use fairpost_proto::voting_round::QuorumCertificateAck;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -185,7 +185,7 @@ impl Members for Link {
         self.others().for_each(|handle| handle.receive(self.own, votes.clone()));
     }
 
-    fn acknowledge(&self, acknowledgements: Vec<Signed<CertificateAcknowledgement>>) {
+    fn acknowledge(&self, acknowledgements: Vec<Signed<QuorumCertificateAck>>) {
         self.others().for_each(|handle| handle.receive_acknowledgements(self.own, acknowledgements.clone()));
     }
 

@@ -20,7 +20,7 @@ use crate::ledger::{
 use crate::messages::ReceivedVote;
 use crate::signing::checkpoint;
 use crate::signing::store::TruncatedEntry;
-use crate::signing::vote_tally::{EntryOutcomeBitmap, Tally};
+use crate::signing::vote_tally::{Tally, VoteBitmap};
 use crate::state_machine::LedgerStateMachine;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -341,7 +341,7 @@ async fn a_certificate_that_the_ledger_does_not_have_is_not_passed_over_in_a_sta
         for (number, verdict) in [(2, Verdict::Refused), (1, Verdict::Withdrawn)].into_iter().skip(skipped) {
             other.order(&world, after(11), &[world.command(number, verdict)]);
         }
-        let certified = (Tally::new(other.blocks.last().unwrap().clone()), EntryOutcomeBitmap::of(1, [0]));
+        let certified = (Tally::new(other.blocks.last().unwrap().clone()), VoteBitmap::of(1, [0]));
         let put = async |store: &Store| store.put_certificates(&[certified]).await.unwrap();
         with_store(folder.path(), &world, put).await;
 

@@ -17,7 +17,7 @@ use crate::ledger::AppliedEntryRecord;
 use crate::members::NoOpMembers;
 use crate::messages::ReceivedVote;
 use crate::signing::engine::AddVoteResult;
-use crate::signing::vote_tally::EntryOutcomeBitmap;
+use crate::signing::vote_tally::VoteBitmap;
 use crate::state_machine::LedgerStateMachine;
 use crate::store::ColumnFamilySpec;
 
@@ -194,7 +194,7 @@ pub(super) fn counted_for(
     number: u64,
     places: std::ops::Range<usize>,
 ) -> ReceivedVote {
-    world.ballot(member, block, &EntryOutcomeBitmap::of(block.leaves.len(), places), number)
+    world.ballot(member, block, &VoteBitmap::of(block.leaves.len(), places), number)
 }
 
 /// The votes of all others on this entry, each with who sent it.

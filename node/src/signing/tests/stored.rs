@@ -12,8 +12,8 @@ use crate::keys::KeyShareProvider as _;
 use crate::ledger::AppliedEntryRecord;
 use crate::ledger::tests::Memory as LedgerMemory;
 use crate::signing::safety_rules;
-use crate::signing::store::{PersistedRoundReport, PersistedVoteBatch, SeenRecipientReceipt, name};
-use crate::signing::vote_tally::{EntryOutcomeBitmap, Tally};
+use crate::signing::store::{PersistedVoteBatch, SeenRecipientReceipt, StoredPriorVoteReport, name};
+use crate::signing::vote_tally::{Tally, VoteBitmap};
 use crate::store::ColumnFamilySpec;
 
 /// A new store, in a folder that goes with what is given.
@@ -31,7 +31,7 @@ fn decided(world: &World, verdict: Verdict) -> AppliedEntryRecord {
 
 /// The certificate of a block's only leaf.
 async fn certify(store: &Store, block: &AppliedEntryRecord) {
-    store.put_certificates(&[(Tally::new(block.clone()), EntryOutcomeBitmap::of(1, [0]))]).await.unwrap();
+    store.put_certificates(&[(Tally::new(block.clone()), VoteBitmap::of(1, [0]))]).await.unwrap();
 }
 
 #[tokio::test]
@@ -73,7 +73,7 @@ async fn a_choice_is_for_the_leaves_it_was_made_for() {
     let world = World::new();
     let (store, _folder) = new(&world).await;
     let (chosen, other) = (decided(&world, Verdict::Released), decided(&world, Verdict::Withdrawn));
-    let leaves = EntryOutcomeBitmap::of(1, [0]);
+    let leaves = VoteBitmap::of(1, [0]);
     store.choose(&[(chosen.clone(), leaves.clone())], &[]).await.unwrap();
     assert_eq!(store.chosen(&chosen).unwrap(), Some(PersistedVoteBatch { number: 1, leaves }));
     assert_eq!(store.chosen(&other).unwrap(), None, "the same sequence, another block");
@@ -143,9 +143,9 @@ async fn votes_statements_and_acknowledgements_share_one_counter() {
     let (store, _folder) = new(&world).await;
     let block = decided(&world, Verdict::Released);
     let (first, second) = (block.leaves[0], round(2));
-    store.choose(&[(block, EntryOutcomeBitmap::none(1))], &[]).await.unwrap();
+    store.choose(&[(block, VoteBitmap::none(1))], &[]).await.unwrap();
     let certificate = Some(world.certificate(first, &[0, 1, 2]));
-    let stated = PersistedRoundReport { number: 0, certificate, receipt: Some(after(9)), clock: after(12) };
+    let stated = StoredPriorVoteReport { number: 0, certificate, receipt: Some(after(9)), clock: after(12) };
     assert_eq!(store.state(&first.exchange, second, stated, &[]).await.unwrap().number, 2);
     let leaf = Leaf { round: second, ..first };
     store.acknowledge(&[leaf]).await.unwrap();

@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tracing::debug;
 
-use crate::ledger::{EpochHandoverStage, EpochMailScope};
+use crate::ledger::{EpochHandoverStage, EpochTimeRange};
 use crate::members::Members;
 use crate::messages::{ReplicatedVerdictSignature, TOKENS};
 
@@ -19,7 +19,7 @@ pub(super) async fn run(
     mut made: mpsc::Receiver<ReplicatedVerdictSignature>,
     others: Vec<u16>,
     members: Arc<dyn Members>,
-    ownership: &EpochMailScope,
+    ownership: &EpochTimeRange,
 ) {
     while let Some(first) = made.recv().await {
         gather(GATHER, ownership).await;
@@ -45,7 +45,7 @@ pub(super) async fn run(
 }
 
 /// Ends early in a handover: the members wait for the last tokens before they freeze, and clients wait for that.
-async fn gather(longest: Duration, ownership: &EpochMailScope) {
+async fn gather(longest: Duration, ownership: &EpochTimeRange) {
     let _ = timeout(
         longest,
         ownership.reached(|stage| matches!(stage, EpochHandoverStage::Stopped | EpochHandoverStage::Frozen)),
@@ -61,7 +61,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_handover_sends_tokens_without_delay() {
-        let ownership = EpochMailScope::default();
+        let ownership = EpochTimeRange::default();
         let mut gathering = std::pin::pin!(gather(Duration::from_secs(3600), &ownership));
         assert!(poll!(gathering.as_mut()).is_pending());
         ownership.reach(EpochHandoverStage::Stopped);

@@ -1,4 +1,4 @@
-use fairpost_proto::evidence_log::Ballot;
+use fairpost_proto::evidence_log::VoteRecord;
 use fairpost_proto::ids::{Span, Verdict};
 use fairpost_proto::verdict_leaf::Leaf;
 
@@ -12,7 +12,8 @@ fn log(world: &World, numbers: &[u8], voters: &[usize], has_tokens: bool) -> Vec
         let (exchange, time) = (world.exchange(*number), after(sequence));
         let leaf = Leaf { exchange, ..world.leaf(1, Verdict::Released, time) };
         frontier.push(leaf.hash());
-        let ballot = |member: &usize| Ballot { vote: world.vote(*member, sequence, |_| ()), leaves: vec![1] };
+        let ballot =
+            |member: &usize| VoteRecord { vote: world.vote(*member, sequence, |_| ()), leaves: vec![1] };
         let (log_size, log_root, votes) =
             (frontier.size(), frontier.root(), voters.iter().map(ballot).collect());
         let kept = StoredVerdictRecord {

@@ -10,7 +10,7 @@ fn a_second_dealing_takes_the_first_one_out() {
     let dealt = harness.attempt().dealings[0].signed.payload().clone();
     let dealer = harness.attempt().dealings[0].dealer;
     let commitment = Polynomial::random(3, &mut ChaCha20Rng::seed_from_u64(1)).unwrap().commitment().unwrap();
-    harness.deliver(sign(Dealing { commitment, ..dealt }, &identity(dealer))).unwrap();
+    harness.deliver(sign(KeyShareDealing { commitment, ..dealt }, &identity(dealer))).unwrap();
     let progress = harness.ceremony.progress();
     assert!(matches!(
         progress.misdeeds[0].offence,
@@ -19,7 +19,7 @@ fn a_second_dealing_takes_the_first_one_out() {
     let (context, dealings) = (harness.attempt().context, harness.attempt().dealings_digest.unwrap());
     for member in harness.members() {
         harness
-            .deliver(sign(DealingReport { context, dealings, complaints: vec![] }, &identity(member)))
+            .deliver(sign(ShareCheckReport { context, dealings, complaints: vec![] }, &identity(member)))
             .unwrap();
     }
     assert_eq!(harness.attempt().qualified().count(), 2);
@@ -34,7 +34,7 @@ fn a_dealing_of_the_set_stays_in_it_whatever_comes_afterwards() {
     let (context, dealings) = (harness.attempt().context, harness.attempt().dealings_digest.unwrap());
     let [one, other] = [1, 2].map(|next| (dealt.dealer + next) % 8);
     let report =
-        |complaints, member| sign(DealingReport { context, dealings, complaints }, &identity(member));
+        |complaints, member| sign(ShareCheckReport { context, dealings, complaints }, &identity(member));
     for member in harness.members().filter(|member| ![one, other].contains(member)) {
         harness.deliver(report(vec![], member)).unwrap();
     }
@@ -45,12 +45,12 @@ fn a_dealing_of_the_set_stays_in_it_whatever_comes_afterwards() {
     let polynomial = |seed| Polynomial::random(5, &mut ChaCha20Rng::seed_from_u64(seed)).unwrap();
     let again = |seed| {
         let commitment = polynomial(seed).commitment().unwrap();
-        sign(Dealing { commitment, ..dealt.signed.payload().clone() }, &identity(dealt.dealer))
+        sign(KeyShareDealing { commitment, ..dealt.signed.payload().clone() }, &identity(dealt.dealer))
     };
     harness.deliver(again(1)).unwrap();
     let refusal = harness.deliver(again(2)).unwrap_err();
     assert!(matches!(refusal, Refusal::Repeated { kind: Kind::Dealing, .. }), "{refusal}");
-    let opening = |row| ComplaintAnswer { context, dealing: dealt.digest, reader: one, row };
+    let opening = |row| DisputedShareReveal { context, dealing: dealt.digest, reader: one, row };
     let wrong = |seed| sign(opening(polynomial(seed).row(one)), &identity(dealt.dealer));
     harness.deliver(wrong(1)).unwrap();
     let refusal = harness.deliver(wrong(2)).unwrap_err();
@@ -69,7 +69,7 @@ fn a_dealing_of_the_set_stays_in_it_whatever_comes_afterwards() {
         }
     }
     assert_eq!(readers, [one]);
-    let signed = |member| sign(QualifiedSetVote { context, set }, &identity(member));
+    let signed = |member| sign(AcceptedDealersVote { context, set }, &identity(member));
     harness.deliver(signed(one)).unwrap();
     assert!(matches!(harness.deliver(signed(other)), Err(Refusal::Unresolved { .. })));
     assert_eq!(harness.attempt().set.as_ref().unwrap().digest, set);
@@ -82,7 +82,7 @@ fn a_dealing_for_another_threshold_or_other_readers_is_refused() {
     let mut deal = |q: usize, readers: usize| {
         let commitment = Polynomial::random(q, &mut rng).unwrap().commitment().unwrap();
         let rows = vec![vec![0; PolynomialRow::size(q) + OVERHEAD]; readers];
-        harness.deliver(sign(Dealing { context, commitment, rows }, &identity(0)))
+        harness.deliver(sign(KeyShareDealing { context, commitment, rows }, &identity(0)))
     };
     for q in [2, 4] {
         let refusal = deal(q, 4).unwrap_err();
@@ -101,7 +101,7 @@ fn a_dealing_of_which_a_wrong_row_was_opened_is_out_for_good() {
     let (dealer, dealing) = (harness.attempt().dealings[0].dealer, harness.attempt().dealings[0].digest);
     let (context, dealings) = (harness.attempt().context, harness.attempt().dealings_digest.unwrap());
     let report =
-        |complaints, member| sign(DealingReport { context, dealings, complaints }, &identity(member));
+        |complaints, member| sign(ShareCheckReport { context, dealings, complaints }, &identity(member));
     let reader = (dealer + 1) % 4;
     harness.deliver(report(vec![0], reader)).unwrap();
     let (kept, mut rng) = (harness.kept(dealer), ChaCha20Rng::seed_from_u64(1));
@@ -111,7 +111,7 @@ fn a_dealing_of_which_a_wrong_row_was_opened_is_out_for_good() {
         _ => None,
     });
     let row = Polynomial::random(3, &mut rng).unwrap().row(reader);
-    harness.deliver(sign(ComplaintAnswer { context, dealing, reader, row }, &identity(dealer))).unwrap();
+    harness.deliver(sign(DisputedShareReveal { context, dealing, reader, row }, &identity(dealer))).unwrap();
     let refusal = harness.deliver(right.unwrap()).unwrap_err();
     assert!(matches!(refusal, Refusal::NotAsked { .. }), "{refusal}");
     for member in harness.members().filter(|member| *member != reader) {
@@ -127,7 +127,7 @@ fn who_can_get_no_row_any_more_is_not_counted_on() {
     let dealer = harness.attempt().dealings[0].dealer;
     let (context, dealings) = (harness.attempt().context, harness.attempt().dealings_digest.unwrap());
     let report =
-        |complaints, member| sign(DealingReport { context, dealings, complaints }, &identity(member));
+        |complaints, member| sign(ShareCheckReport { context, dealings, complaints }, &identity(member));
     // One complains and gets its row; one more complains when the set is closed, and that is too many.
     let [one, late, liar] = [1, 2, 3].map(|next| (dealer + next) % 7);
     harness.deliver(report(vec![0], one)).unwrap();
@@ -146,7 +146,7 @@ fn who_can_get_no_row_any_more_is_not_counted_on() {
     let progress = harness.ceremony.progress();
     assert_eq!((progress.step, progress.dead), (Step::Signing, None));
     // Five are left where six have to sign.
-    let another = QualifiedSetVote { context, set: Digest::of(b"another") };
+    let another = AcceptedDealersVote { context, set: Digest::of(b"another") };
     harness.deliver(sign(another, &identity(liar))).unwrap();
     let dead = AttemptFailure::Members { kind: Kind::Qualified, needed: 6, left: 5 };
     assert_eq!(harness.ceremony.progress().dead, Some(dead));
@@ -159,7 +159,7 @@ fn whose_dealing_is_not_its_own_opens_no_row() {
     let (context, mut rng) = (harness.attempt().context, ChaCha20Rng::seed_from_u64(1));
     let commitment = Polynomial::random(3, &mut rng).unwrap().commitment().unwrap();
     let rows = vec![vec![0; PolynomialRow::size(3) + OVERHEAD]; 4];
-    harness.deliver(sign(Dealing { context, commitment, rows }, &identity(0))).unwrap();
+    harness.deliver(sign(KeyShareDealing { context, commitment, rows }, &identity(0))).unwrap();
     for member in [1, 2] {
         let kept = harness.kept(member);
         for action in harness.ceremony.next(&identity(member), kept.as_ref(), &mut rng).unwrap() {
@@ -169,7 +169,7 @@ fn whose_dealing_is_not_its_own_opens_no_row() {
         }
     }
     let dealings = harness.attempt().dealings_digest.unwrap();
-    harness.deliver(sign(DealingReport { context, dealings, complaints: vec![0] }, &identity(1))).unwrap();
+    harness.deliver(sign(ShareCheckReport { context, dealings, complaints: vec![0] }, &identity(1))).unwrap();
     let kept = harness.kept(0);
     let lost = harness.ceremony.next(&identity(0), kept.as_ref(), &mut rng).err();
     assert!(matches!(lost, Some(MemberError::Other { kind: Kind::Dealing })), "{lost:?}");
@@ -182,7 +182,7 @@ fn a_dealing_with_an_open_complaint_waits() {
     let (context, dealings) = (harness.attempt().context, harness.attempt().dealings_digest.unwrap());
     for member in harness.members() {
         let complaints = if member == 2 { vec![0, 1] } else { vec![] };
-        harness.deliver(sign(DealingReport { context, dealings, complaints }, &identity(member))).unwrap();
+        harness.deliver(sign(ShareCheckReport { context, dealings, complaints }, &identity(member))).unwrap();
     }
     assert!(harness.attempt().set.is_none());
     let dealers: Vec<u16> = harness.attempt().dealings[..2].iter().map(|dealt| dealt.dealer).collect();
@@ -218,7 +218,7 @@ fn who_lacks_a_row_does_not_sign_whatever_was_said_in_its_name() {
     let (context, dealings) = (harness.attempt().context, harness.attempt().dealings_digest.unwrap());
     for member in harness.members() {
         harness
-            .deliver(sign(DealingReport { context, dealings, complaints: vec![] }, &identity(member)))
+            .deliver(sign(ShareCheckReport { context, dealings, complaints: vec![] }, &identity(member)))
             .unwrap();
     }
     assert_eq!(harness.ceremony.progress().step, Step::Signing);

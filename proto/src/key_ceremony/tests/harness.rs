@@ -226,7 +226,7 @@ impl Harness {
         let parsed = parse(message);
         let (place, reader) = match &parsed {
             Message::Opening(signed) => {
-                let ComplaintAnswer { dealing, reader, .. } = signed.payload();
+                let DisputedShareReveal { dealing, reader, .. } = signed.payload();
                 let dealings = &self.attempt().dealings;
                 (dealings.iter().position(|dealt| dealt.digest == *dealing).unwrap() as u16, *reader)
             }

@@ -58,7 +58,7 @@ fn even_where_nobody_is_compromised_no_dealer_knows_the_key() {
     let mut harness = honest_until(2, 0, |step| step == Step::Reporting);
     let (context, dealings) = (harness.attempt().context, harness.attempt().dealings_digest.unwrap());
     for (member, complaints) in [(0, vec![0]), (1, vec![])] {
-        harness.deliver(sign(DealingReport { context, dealings, complaints }, &identity(member))).unwrap();
+        harness.deliver(sign(ShareCheckReport { context, dealings, complaints }, &identity(member))).unwrap();
     }
     assert!(harness.attempt().set.is_none());
     assert_eq!(harness.ceremony.progress().dead, Some(AttemptFailure::Dealings { needed: 2, left: 1 }));
@@ -356,7 +356,7 @@ fn a_row_is_published_for_those_only_who_complained() {
     let dealt = harness.attempt().dealings[0].clone();
     let (context, dealing) = (harness.attempt().context, dealt.digest);
     let polynomial = Polynomial::random(3, &mut ChaCha20Rng::seed_from_u64(1)).unwrap();
-    let opening = |reader| ComplaintAnswer { context, dealing, reader, row: polynomial.row(reader) };
+    let opening = |reader| DisputedShareReveal { context, dealing, reader, row: polynomial.row(reader) };
     let refusal = harness.deliver(sign(opening(1), &identity(dealt.dealer))).unwrap_err();
     assert!(matches!(refusal, Refusal::NotAsked { answered: 1, reader: 1, .. }), "{refusal}");
     let other = (dealt.dealer + 1) % 4;
@@ -371,7 +371,7 @@ fn a_dealer_answers_no_more_complaints_than_there_may_be_liars() {
     let (context, dealings) = (harness.attempt().context, harness.attempt().dealings_digest.unwrap());
     for member in [0, 1] {
         let complaints = (0..harness.attempt().dealings.len() as u16).collect();
-        harness.deliver(sign(DealingReport { context, dealings, complaints }, &identity(member))).unwrap();
+        harness.deliver(sign(ShareCheckReport { context, dealings, complaints }, &identity(member))).unwrap();
     }
     let progress = harness.ceremony.progress();
     assert_eq!(progress.dead, Some(AttemptFailure::Dealings { needed: 2, left: 0 }));
@@ -416,7 +416,7 @@ fn a_member_signs_only_with_all_its_rows() {
         (attempt.dealings[0].dealer, attempt.dealings.iter().map(|dealt| dealt.digest).collect::<Vec<_>>());
     for member in 0..4 {
         let complaints = if member == 3 { vec![0] } else { vec![] };
-        harness.deliver(sign(DealingReport { context, dealings, complaints }, &identity(member))).unwrap();
+        harness.deliver(sign(ShareCheckReport { context, dealings, complaints }, &identity(member))).unwrap();
     }
     // The dealing that was complained of is not in the set, unless it is opened in time.
     let set = digest_of_set(&digests[1..]);
@@ -426,7 +426,7 @@ fn a_member_signs_only_with_all_its_rows() {
     let awaited = harness.ceremony.progress().awaited;
     assert!(awaited.iter().all(|each| each.kind == Kind::Qualified), "{awaited:?}");
     let whole = digest_of_set(&digests);
-    harness.deliver(sign(QualifiedSetVote { context, set: whole }, &identity(3))).unwrap();
+    harness.deliver(sign(AcceptedDealersVote { context, set: whole }, &identity(3))).unwrap();
     let offence = &harness.ceremony.progress().misdeeds[0].offence;
     assert!(
         matches!(offence, MisbehaviorKind::OtherLog { expected, found, .. } if (*expected, *found) == (set, whole))
@@ -441,12 +441,12 @@ fn who_complains_after_the_set_is_closed_can_sign_once_its_row_is_published() {
     let dealer = attempt.dealings[0].dealer;
     let late = (dealer + 1) % 6;
     let report =
-        |complaints, member| sign(DealingReport { context, dealings, complaints }, &identity(member));
+        |complaints, member| sign(ShareCheckReport { context, dealings, complaints }, &identity(member));
     for member in harness.members().filter(|member| *member != late) {
         harness.deliver(report(vec![], member)).unwrap();
     }
     let set = harness.attempt().set.as_ref().unwrap().digest;
-    let signature = sign(QualifiedSetVote { context, set }, &identity(late));
+    let signature = sign(AcceptedDealersVote { context, set }, &identity(late));
     let refusal = harness.deliver(signature.clone()).unwrap_err();
     assert!(matches!(refusal, Refusal::Unresolved { .. }), "it has not reported: {refusal}");
     harness.deliver(report(vec![0], late)).unwrap();
@@ -510,7 +510,7 @@ fn a_share_of_another_logs_set_is_replaced_by_that_of_the_key() {
     let mut shown = harness.ceremony.clone();
     for member in harness.members().filter(|member| *member != late) {
         let complaints = if member == liar { vec![0] } else { vec![] };
-        let report = sign(DealingReport { context, dealings, complaints }, &identity(member));
+        let report = sign(ShareCheckReport { context, dealings, complaints }, &identity(member));
         shown.apply(&parse(&report)).unwrap();
     }
     let kept = harness.kept(victim).unwrap().back_at(Step::Reporting);

@@ -298,7 +298,7 @@ fn second_and_late_dealings_do_not_count() {
         harness.deliver(sign(dealt.signed.payload().clone(), &identity(late.unwrap()))).unwrap_err();
     assert!(matches!(refusal, Refusal::Late { dealings: 5, .. }), "{refusal}");
     let commitment = Polynomial::random(4, &mut ChaCha20Rng::seed_from_u64(1)).unwrap().commitment().unwrap();
-    let again = Dealing { commitment, ..dealt.signed.payload().clone() };
+    let again = KeyShareDealing { commitment, ..dealt.signed.payload().clone() };
     harness.deliver(sign(again, &identity(dealt.dealer))).unwrap();
     let misdeeds = harness.ceremony.progress().misdeeds;
     assert!(
@@ -321,7 +321,7 @@ fn only_those_deal_who_were_members_before() {
     let q = harness.q();
     let commitment = Polynomial::random(q, &mut rng).unwrap().commitment().unwrap();
     let rows = vec![vec![0; threshold_signing::PolynomialRow::size(q) + super::super::message::OVERHEAD]; 7];
-    let dealing = Dealing { context, commitment, rows };
+    let dealing = KeyShareDealing { context, commitment, rows };
     let refusal = harness.deliver(sign(dealing, &identity(1))).unwrap_err();
     assert!(matches!(&refusal, Refusal::NothingToDeal { member } if member == "server-01"), "{refusal}");
 }

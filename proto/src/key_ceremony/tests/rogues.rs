@@ -90,7 +90,7 @@ impl Rogue {
                 Opens::Never => vec![],
                 Opens::Wrong => {
                     let row = Polynomial::random(harness.q(), &mut rng).unwrap().row(0);
-                    vec![sign(ComplaintAnswer { row, ..signed.payload().clone() }, &key)]
+                    vec![sign(DisputedShareReveal { row, ..signed.payload().clone() }, &key)]
                 }
             },
             (Self::Copies, Message::Dealing(_)) => {
@@ -105,13 +105,16 @@ impl Rogue {
                 let rows =
                     participants.map(|reader| sealed(harness, me, *reader, &other.row(*reader))).collect();
                 let commitment = other.commitment().unwrap();
-                vec![sign(Dealing { commitment, rows, ..signed.payload().clone() }, &key)]
+                vec![sign(KeyShareDealing { commitment, rows, ..signed.payload().clone() }, &key)]
             }
             (Self::Misfit, Message::Dealing(signed)) => {
                 let rows = |q| vec![vec![0; PolynomialRow::size(q) + OVERHEAD]; signed.payload().rows.len()];
                 let commitment = |q| Polynomial::random(q, &mut rng.clone()).unwrap().commitment().unwrap();
-                let misfit =
-                    |q| Dealing { commitment: commitment(q), rows: rows(q), ..signed.payload().clone() };
+                let misfit = |q| KeyShareDealing {
+                    commitment: commitment(q),
+                    rows: rows(q),
+                    ..signed.payload().clone()
+                };
                 let mut few = signed.payload().clone();
                 few.rows.pop();
                 vec![
@@ -122,7 +125,7 @@ impl Rogue {
             }
             (Self::Complains, Message::Report(signed)) => {
                 let complaints = (0..harness.attempt().dealings.len() as u16).collect();
-                vec![sign(DealingReport { complaints, ..signed.payload().clone() }, &key)]
+                vec![sign(ShareCheckReport { complaints, ..signed.payload().clone() }, &key)]
             }
             (Self::Twice(kind), _) if *kind == parsed.kind() => {
                 vec![message.to_vec(), contrary(harness, me, &parsed)]
@@ -131,10 +134,10 @@ impl Rogue {
                 let other = Digest::of(b"another");
                 vec![match &parsed {
                     Message::Report(signed) => {
-                        sign(DealingReport { dealings: other, ..signed.payload().clone() }, &key)
+                        sign(ShareCheckReport { dealings: other, ..signed.payload().clone() }, &key)
                     }
                     Message::Qualified(signed) => {
-                        sign(QualifiedSetVote { set: other, ..signed.payload().clone() }, &key)
+                        sign(AcceptedDealersVote { set: other, ..signed.payload().clone() }, &key)
                     }
                     Message::Proof(signed) => {
                         sign(KeyShareProof { genesis: other, ..signed.payload().clone() }, &key)
@@ -196,13 +199,13 @@ fn contrary(harness: &Harness, me: u16, message: &Message) -> Vec<u8> {
         }
         Message::Dealing(signed) => {
             let commitment = Polynomial::random(harness.q(), &mut rng).unwrap().commitment().unwrap();
-            sign(Dealing { commitment, ..signed.payload().clone() }, &key)
+            sign(KeyShareDealing { commitment, ..signed.payload().clone() }, &key)
         }
         Message::Report(signed) => {
-            sign(DealingReport { complaints: vec![0], ..signed.payload().clone() }, &key)
+            sign(ShareCheckReport { complaints: vec![0], ..signed.payload().clone() }, &key)
         }
         Message::Qualified(signed) => {
-            sign(QualifiedSetVote { set: Digest::of(b"another"), ..signed.payload().clone() }, &key)
+            sign(AcceptedDealersVote { set: Digest::of(b"another"), ..signed.payload().clone() }, &key)
         }
         Message::Proof(signed) => {
             let Some(Ok(made)) = &harness.attempt().made else { panic!("nothing to prove") };
@@ -340,7 +343,7 @@ fn a_row_that_does_not_fit_names_its_dealer() {
                 panic!("not the messages");
             };
             assert_eq!(opening.payload().dealing, dealing.digest());
-            let ComplaintAnswer { reader, row, .. } = opening.payload();
+            let DisputedShareReveal { reader, row, .. } = opening.payload();
             assert!(!dealing.payload().commitment.holds(*reader, row));
             assert!(harness.attempt().qualified().all(|dealt| dealt.dealer != misdeed.member));
         }

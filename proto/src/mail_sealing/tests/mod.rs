@@ -8,8 +8,8 @@ use super::seal::seal_plaintext;
 use super::*;
 use crate::ids::{ClusterId, Protocol, Verdict};
 use crate::key_encryption::EncryptedFileKey;
+use crate::test_vectors;
 use crate::threshold_signing::{Message, PublicKey, Token, combine, deal};
-use crate::vectors;
 
 mod hostile;
 mod streams;
@@ -164,24 +164,24 @@ fn a_fresh_key_is_another_each_time_and_comes_back_from_its_bytes() {
 
 #[test]
 fn every_vector_is_taken_or_refused_by_name() {
-    for vector in vectors::load("sealed/container.json") {
+    for vector in test_vectors::load("sealed/container.json") {
         let container = vector.bytes("container");
         let mut reader = &container[..];
         let Some(header) = vector.check(read_header(&mut reader)) else { continue };
         assert_eq!(header, vector.bytes("header"), "{}", vector.name);
         assert_eq!(reader, vector.bytes("body"), "{}", vector.name);
     }
-    for vector in vectors::load("sealed/keys.json") {
+    for vector in test_vectors::load("sealed/keys.json") {
         vector.check(SealingPublicKey::from_bytes(vector.array("key")));
     }
-    for vector in vectors::load("sealed/mails.json") {
+    for vector in test_vectors::load("sealed/mails.json") {
         if let Some(mail) = vector.check(open_vector(&vector)) {
             assert_eq!(mail, vector.bytes("mail"), "{}", vector.name);
         }
     }
 }
 
-fn open_vector(vector: &vectors::Vector) -> Result<Vec<u8>, Error> {
+fn open_vector(vector: &test_vectors::Vector) -> Result<Vec<u8>, Error> {
     let protocol = match vector.text("protocol") {
         "CMP1" => Protocol::Cmp1,
         "CMP2" => Protocol::Cmp2,

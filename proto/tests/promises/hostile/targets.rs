@@ -35,7 +35,7 @@ use fairpost_proto::tls_binding::TlsKeyBinding;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verdict_leaf::Leaf;
 use fairpost_proto::vote::{QuorumCertificate, Vote};
-use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
+use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use fairpost_proto::{armor, log_reset, sealed_mail_header};
 
 use super::{a_grant, a_suspicion, a_transfer, a_trust_file, an_entry};
@@ -224,7 +224,7 @@ fn what_people_and_servers_sign() {
             statement(world, 0, |statement| (statement.certificate, statement.receipt) = (None, None))
                 .bytes(),
         ),
-        signed::<CertificateAcknowledgement>("acknowledgement", acknowledgement(world, 0).bytes()),
+        signed::<QuorumCertificateAck>("acknowledgement", acknowledgement(world, 0).bytes()),
         signed::<EntryHeader>("entry-head", Entry::parse(&an_entry(true)).unwrap().head.bytes()),
     ]);
 }
@@ -284,10 +284,10 @@ fn what_is_said_and_kept_in_a_key_ceremony() {
     run(vec![
         target(signed::<key_ceremony::BeginAttempt>("ceremony-begin", &said(Kind::Begin))),
         target(signed::<key_ceremony::JoinAttempt>("ceremony-join", &said(Kind::Join))),
-        target(signed::<key_ceremony::Dealing>("ceremony-dealing", &said(Kind::Dealing))),
-        target(signed::<key_ceremony::DealingReport>("ceremony-report", &said(Kind::Report))),
-        target(signed::<key_ceremony::ComplaintAnswer>("ceremony-opening", &said(Kind::Opening))),
-        target(signed::<key_ceremony::QualifiedSetVote>("ceremony-set", &said(Kind::Qualified))),
+        target(signed::<key_ceremony::KeyShareDealing>("ceremony-dealing", &said(Kind::Dealing))),
+        target(signed::<key_ceremony::ShareCheckReport>("ceremony-report", &said(Kind::Report))),
+        target(signed::<key_ceremony::DisputedShareReveal>("ceremony-opening", &said(Kind::Opening))),
+        target(signed::<key_ceremony::AcceptedDealersVote>("ceremony-set", &said(Kind::Qualified))),
         target(signed::<key_ceremony::KeyShareProof>("ceremony-proof", &said(Kind::Proof))),
         target(Target::one_encoding("ceremony-message", |bytes| {
             Message::parse(bytes).map(|message| message.bytes().to_vec())

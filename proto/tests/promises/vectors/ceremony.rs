@@ -5,7 +5,8 @@ use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{Payload, Signed};
 use fairpost_proto::ids::KeyId;
 use fairpost_proto::key_ceremony::{
-    Action, Ceremony, ComplaintAnswer, Dealing, DealingReport, KeyShareProof, Kind, MemberSecrets, Message,
+    Action, Ceremony, DisputedShareReveal, KeyShareDealing, KeyShareProof, Kind, MemberSecrets, Message,
+    ShareCheckReport,
 };
 use fairpost_proto::threshold_signing::KeyShare;
 use rand::SeedableRng as _;
@@ -317,7 +318,7 @@ fn ceremonies_go_as_in_the_vectors() {
     let Message::Opening(opening) = convicted(message) else { panic!("no opening") };
     let (_, other) = first(&log, Kind::Dealing);
     let Message::Dealing(dealt) = convicted(other) else { panic!("no dealing") };
-    let wrong = ComplaintAnswer { row: row_of(&dealt), ..opening.payload().clone() };
+    let wrong = DisputedShareReveal { row: row_of(&dealt), ..opening.payload().clone() };
     let (name, meaning) =
         ("opening-wrong", "The row does not fit: its dealer is named, and its dealing is out.");
     let fields = |message: Vec<u8>, place: usize, member: &str, misdeed: &str| json!({ "after": place, "message": hex::encode(message), "names": member, "misdeed": misdeed });
@@ -328,7 +329,7 @@ fn ceremonies_go_as_in_the_vectors() {
     );
     let (place, message) = first(&log, Kind::Report);
     let Message::Report(report) = convicted(message) else { panic!("no report") };
-    let other = DealingReport { complaints: vec![2], ..report.payload().clone() };
+    let other = ShareCheckReport { complaints: vec![2], ..report.payload().clone() };
     made.valid(
         "report-contradicted",
         "Another report by the same member: both together convict it.",
@@ -390,7 +391,7 @@ fn identity_points(count: usize) -> Item {
 }
 
 /// Any row that does not fit the dealing.
-fn row_of(dealt: &Signed<Dealing>) -> fairpost_proto::threshold_signing::PolynomialRow {
+fn row_of(dealt: &Signed<KeyShareDealing>) -> fairpost_proto::threshold_signing::PolynomialRow {
     let row = fairpost_proto::threshold_signing::PolynomialRow::parse(&[1; 96]).unwrap();
     assert!(!dealt.payload().commitment.holds(1, &row));
     row

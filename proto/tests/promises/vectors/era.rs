@@ -3,7 +3,7 @@
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
-use fairpost_proto::log_reset::{self, EraId, LedgerPoint, LogResetAnnouncement, ResetVote};
+use fairpost_proto::log_reset::{self, EraId, LedgerEntryId, LogResetAnnouncement, ResetVote};
 use serde_json::json;
 
 use super::envelope::Envelope;
@@ -19,7 +19,7 @@ const FURTHEST: [u64; 4] = [7, 9, 9, 8];
 pub(crate) fn call(number: u32, member: usize) -> Signed<ResetVote> {
     let (world, last) = (world(), FURTHEST[member]);
     let landmarks = [last, last - 1, last - 3]
-        .map(|sequence| LedgerPoint { sequence, history: Digest::of(&sequence.to_be_bytes()) });
+        .map(|sequence| LedgerEntryId { sequence, history: Digest::of(&sequence.to_be_bytes()) });
     let era = EraId::new(&world.genesis, number);
     let call = ResetVote { era, clock: after(member as u64), landmarks: landmarks.to_vec() };
     Signed::sign(call, key_id(&world.members[member].verifying_key()), &world.members[member])
@@ -85,7 +85,7 @@ fn eras_begin_as_in_the_vectors() {
     let error = "a landmark is 8, expected one before the last";
     let same_twice = forged(&|call| call.landmarks = vec![call.landmarks[0]; 2]);
     refused("landmark-twice", "Landmarks go back.", error, 1, same_twice);
-    let first = LedgerPoint { sequence: 0, history: Digest::new([0; 32]) };
+    let first = LedgerEntryId { sequence: 0, history: Digest::new([0; 32]) };
     let zero = forged(&|call| call.landmarks.push(first));
     refused("landmark-zero", "There is no entry 0.", "a landmark is 0", 1, zero);
     let mut spoiled = calls(1, &[0, 1, 2]);

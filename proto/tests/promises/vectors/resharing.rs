@@ -4,7 +4,8 @@ use std::sync::LazyLock;
 
 use ed25519_dalek::SigningKey;
 use fairpost_proto::key_ceremony::{
-    Action, Dealing, KeyShareProof, Kind, MemberSecrets, Message, NewShares, Resharing, ResharingTranscript,
+    Action, KeyShareDealing, KeyShareProof, Kind, MemberSecrets, Message, NewShares, Resharing,
+    ResharingTranscript,
 };
 use fairpost_proto::threshold_signing::{KeyShare, Polynomial};
 use rand::SeedableRng as _;
@@ -104,7 +105,10 @@ fn resharings_go_as_in_the_vectors() {
     let names = |after: usize, message: &[u8], member: &str, misdeed: &str| json!({ "after": after, "message": hex::encode(message), "names": member, "misdeed": misdeed });
     let (place, Message::Dealing(dealt)) = first(Kind::Dealing) else { panic!("no dealing") };
     let deals = |polynomial: &Polynomial| {
-        sign(Dealing { commitment: polynomial.commitment().unwrap(), ..dealt.payload().clone() }, &members[0])
+        sign(
+            KeyShareDealing { commitment: polynomial.commitment().unwrap(), ..dealt.payload().clone() },
+            &members[0],
+        )
     };
     let mut rng = ChaCha20Rng::seed_from_u64(1);
     let another = deals(&Polynomial::random(3, &mut rng).unwrap());

@@ -6,7 +6,7 @@ use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ExchangeId, KeyId, Verdict};
 use fairpost_proto::log_entry::NewRoundJustification;
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
-use fairpost_proto::voting_round::{CertificateAcknowledgement, RoundChangeStatement};
+use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use serde_json::{Value, json};
 
 use super::envelope::Envelope;
@@ -46,13 +46,13 @@ pub(crate) fn statement(
 }
 
 /// A member's acknowledgement in the second round.
-pub(crate) fn acknowledgement(world: &World, member: usize) -> Signed<CertificateAcknowledgement> {
+pub(crate) fn acknowledgement(world: &World, member: usize) -> Signed<QuorumCertificateAck> {
     let leaf = Leaf { round: second(), ..world.leaf(Verdict::Released) };
     let (cluster, exchange, round) = (world.cluster(), leaf.exchange, leaf.round);
     signed(
         world,
         member,
-        CertificateAcknowledgement { cluster, epoch: 0, exchange, round, leaf: leaf.hash(), number: 9 },
+        QuorumCertificateAck { cluster, epoch: 0, exchange, round, leaf: leaf.hash(), number: 9 },
     )
 }
 
@@ -190,7 +190,5 @@ fn acknowledgements_are_taken_as_in_the_vectors() {
     let vote = world.vote(0, &world.leaf(Verdict::Released), |_| {}).0;
     let error = "the signed object is of type \"application/vnd.fairpost.vote+cose\"";
     made.invalid("vote", "It acknowledges nothing.", error, fields(vote.bytes()));
-    made.keep("acknowledgement.json", |vector| {
-        judged::<CertificateAcknowledgement>(vector, "acknowledgement")
-    });
+    made.keep("acknowledgement.json", |vector| judged::<QuorumCertificateAck>(vector, "acknowledgement"));
 }

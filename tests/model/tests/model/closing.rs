@@ -11,7 +11,7 @@
 //! Later rounds are one step here: [`super::machine`] checks what happens within them. What a server inherits, and what
 //! a round decides, is for the server's own rules to say ([`combine`], [`choose`], [`may_vote_on_inherited`]).
 
-use fairpost_node::ledger::voting_round::{MemberRoundReport, OutcomeForNewRound, choose};
+use fairpost_node::ledger::voting_round::{OutcomeForNewRound, PriorVoteReport, choose};
 use fairpost_node::reconfiguration::state_transfer::merge_member_reports::{ReportedMailState, combine};
 use fairpost_node::signing::safety_rules::may_vote_on_inherited;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
@@ -205,7 +205,7 @@ impl Machine {
             let own = statement.certificate.filter(|it| it.epoch == epoch || self.0 == Without::Agreement);
             let inherited = statement.certificate.filter(|_| own.is_none() && self.0 != Without::Stating);
             let receipt = statement.has_receipt.then(time);
-            MemberRoundReport {
+            PriorVoteReport {
                 certified: own.map(leaf),
                 inherited: inherited.map(leaf),
                 receipt,

@@ -4,9 +4,9 @@
 //!
 //! Four servers, one of which lies: it signs and votes whatever serves. Anybody may ask any server to end its epoch so or so, at any time: two operators, or one
 //! whose command was cut off. Time passes in steps of ten seconds, and in each an exchange is created. Whether a server may sign is for the server's own rules to say
-//! ([`sign_next_config::is_in_time`]), and whose exchange it is ([`EpochMailScope`]).
+//! ([`sign_next_config::is_in_time`]), and whose exchange it is ([`EpochTimeRange`]).
 
-use fairpost_node::ledger::{EpochEndTime, EpochMailScope, EpochResponsibleForMail};
+use fairpost_node::ledger::{EpochEndTime, EpochResponsibleForMail, EpochTimeRange};
 use fairpost_node::reconfiguration::sign_next_config;
 use fairpost_proto::ids::{Span, Timestamp};
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
@@ -48,7 +48,7 @@ impl Server {
 
     /// Whether it votes for an exchange that was created then.
     fn votes_for(&self, created: u8, keeps_earliest: bool) -> bool {
-        let tenure = EpochMailScope::default();
+        let tenure = EpochTimeRange::default();
         if let Some((signed, heard)) = self.signed.zip(self.heard)
             && keeps_earliest
             && signed.view == heard.view

@@ -22,8 +22,8 @@ use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::key_ceremony::{
-    Action, AttemptContext, Ceremony, ComplaintAnswer, Dealing, Kind, MemberSecrets, Message, Step,
-    Transcript,
+    Action, AttemptContext, Ceremony, DisputedShareReveal, KeyShareDealing, Kind, MemberSecrets, Message,
+    Step, Transcript,
 };
 use fairpost_proto::threshold_signing::{Polynomial, PolynomialRow};
 use fairpost_tests::{Cluster, Settings, eventually, within};
@@ -182,7 +182,7 @@ fn done(state: &Ceremony) -> bool {
     state.outcome().is_some_and(|outcome| outcome.token.is_some())
 }
 
-fn sign(dealing: Dealing, key: &SigningKey) -> Vec<u8> {
+fn sign(dealing: KeyShareDealing, key: &SigningKey) -> Vec<u8> {
     Signed::sign(dealing, key_id(&key.verifying_key()), key).bytes().to_vec()
 }
 
@@ -224,10 +224,10 @@ async fn whoever_publishes_a_wrong_row_is_convicted_by_name_and_its_dealing_is_o
         Message::Report(_) if !has_answered(state) => vec![],
         Message::Dealing(_) => spoiled(&message, key).into_iter().collect(),
         Message::Opening(signed) => {
-            let ComplaintAnswer { context, dealing, reader, .. } = signed.payload().clone();
+            let DisputedShareReveal { context, dealing, reader, .. } = signed.payload().clone();
             let threshold = state.proposal().quorum().q();
             let row: PolynomialRow = Polynomial::random(threshold, &mut OsRng).unwrap().row(reader);
-            let opening = ComplaintAnswer { context, dealing, reader, row };
+            let opening = DisputedShareReveal { context, dealing, reader, row };
             vec![Signed::sign(opening, key_id(&key.verifying_key()), key).bytes().to_vec()]
         }
         _ => vec![message.bytes().to_vec()],
@@ -393,7 +393,7 @@ fn foreign(key: &SigningKey, threshold: usize) -> Vec<u8> {
     let commitment = Polynomial::random(threshold, &mut OsRng).unwrap().commitment().unwrap();
     // What HPKE adds to a row.
     let rows = vec![vec![0; PolynomialRow::size(threshold) + 48]];
-    sign(Dealing { context, commitment, rows }, key)
+    sign(KeyShareDealing { context, commitment, rows }, key)
 }
 
 /// Has a node read such dealings again and again, in both ways that a member has.

@@ -20,7 +20,7 @@ use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{Payload, Signed};
 use fairpost_proto::ids::KeyId;
 use fairpost_proto::key_ceremony::{
-    Action, Dealing, KeyShareProof, MemberSecrets, Message, ResharingTranscript,
+    Action, KeyShareDealing, KeyShareProof, MemberSecrets, Message, ResharingTranscript,
 };
 use fairpost_proto::threshold_signing::{self, Polynomial};
 use fairpost_proto::trust::Trust;
@@ -55,7 +55,10 @@ impl Rogue {
                 Action::Send(message) => said.push(match Message::parse(&message).unwrap() {
                     Message::Dealing(dealing) if self.deals => {
                         let commitment = Polynomial::random(QUORUM, &mut OsRng).unwrap().commitment();
-                        self.sign(Dealing { commitment: commitment.unwrap(), ..dealing.payload().clone() })
+                        self.sign(KeyShareDealing {
+                            commitment: commitment.unwrap(),
+                            ..dealing.payload().clone()
+                        })
                     }
                     Message::Proof(proof) if !self.deals => {
                         let (_, shares) = threshold_signing::deal(QUORUM, 4, &mut OsRng).unwrap();

@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 
 use super::*;
 use crate::certify;
-use crate::model::{Mail, SenderScope, Stage};
+use crate::model::{AddressOrDomain, Mail, Stage};
 use crate::smtp::tests::{Heard, no_cards, serve as serve_relay, willing};
 
 use crate::testing::Provider;
@@ -134,7 +134,7 @@ async fn each_recipient_gets_his_own_answer() {
     assert!(answers[1..].iter().all(|answer| answer.starts_with("250 2.0.0 certified as ")), "{answers:?}");
     let mails = gateway
         .store
-        .mails_of(&SenderScope::Domain("example.org".to_owned()), &Default::default(), None, 9)
+        .mails_of(&AddressOrDomain::Domain("example.org".to_owned()), &Default::default(), None, 9)
         .await
         .unwrap();
     let mut found: Vec<_> = mails.iter().map(|mail| (mail.recipient.as_str(), mail.protocol)).collect();

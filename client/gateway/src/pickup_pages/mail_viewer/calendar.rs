@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use time::macros::format_description;
 use time::{Date, Duration, PrimitiveDateTime, Time};
 
-use super::plain::linked;
+use super::plain_text::linked;
 use crate::i18n::LocalizedTexts;
 use crate::mime::charset;
 

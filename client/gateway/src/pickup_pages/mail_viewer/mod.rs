@@ -3,7 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | [`mime_walk`] | decides for each part whether it is shown, listed or unwrapped |
-//! | [`tnef`], [`rtf`], [`smime`], [`plain`], [`data_urls`], [`calendar`] | read one format each |
+//! | [`tnef`], [`rtf`], [`smime`], [`plain_text`], [`data_urls`], [`calendar`] | read one format each |
 //! | [`render`], [`html`], [`images_and_links`] | turn the text into sanitized markup |
 //! | [`temp_file_ranges`], [`attachment_names`] | content on disk; file names and media types |
 //!
@@ -22,7 +22,7 @@ mod data_urls;
 mod html;
 mod images_and_links;
 mod mime_walk;
-mod plain;
+mod plain_text;
 pub(super) mod render;
 mod rtf;
 mod smime;
@@ -144,7 +144,7 @@ impl DisplayedHeaders {
             mailboxes
         };
         Self {
-            subject: plain::directed(&header.text("subject", charset.as_deref())),
+            subject: plain_text::directed(&header.text("subject", charset.as_deref())),
             from: mailboxes("from"),
             to: mailboxes("to"),
             copy: mailboxes("cc"),

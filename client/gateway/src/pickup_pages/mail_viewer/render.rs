@@ -6,7 +6,7 @@ use maud::{Markup, PreEscaped, html};
 
 use super::html::{self, ParseLimits};
 use super::images_and_links::ImageAndLinkResolver;
-use super::plain::{directed, linked};
+use super::plain_text::{directed, linked};
 use super::{Attachment, AttachmentRole, Block, DisplayedHeaders, MailStructure, OmittedContent};
 use crate::i18n::LocalizedTexts;
 

@@ -12,7 +12,7 @@ use mail_parser::{MessageParser, MimeHeaders as _};
 
 use super::verdicts::Post;
 use super::verdicts::support::Behaviour::{Dead, Honest};
-use crate::model::{Mail, SenderScope, Stage, Task, TaskOutcome, TimelineEventKind};
+use crate::model::{AddressOrDomain, Mail, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::queue::{attempt, cleanup, perform, take};
 use crate::store::listing::MailFilter;
 use crate::testing::{stored_file, submit, write_seal};
@@ -239,7 +239,7 @@ async fn evidence_outlasts_content_and_is_exported() {
     post.run(Task::Withdraw { mail: mail.id.clone() }).await;
     let (gateway, out) = (&post.gateway, tempfile::tempdir().unwrap());
     let export = async |gateway: &Gateway, name: &str| {
-        let (owner, directory) = (SenderScope::Domain("example.org".to_owned()), out.path().join(name));
+        let (owner, directory) = (AddressOrDomain::Domain("example.org".to_owned()), out.path().join(name));
         let filter = MailFilter {
             recipient: Some(mail.recipient.clone()),
             stage: Some(Stage::Withdrawn),

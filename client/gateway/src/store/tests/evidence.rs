@@ -3,7 +3,7 @@
 use fairpost::Span;
 
 use crate::Gateway;
-use crate::model::{SenderScope, Stage, Task, TaskOutcome, TimelineEventKind};
+use crate::model::{AddressOrDomain, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::store::listing::MailFilter;
 use crate::testing::{Provider, postgres, submit};
 
@@ -17,7 +17,7 @@ async fn evidence_is_kept_alike_in_both_databases() {
         let text = "From: anna@example.org\r\nFairpost-Reference: r1\r\nSubject: Notice\r\n\r\nJune.\r\n";
         let (mail, store) =
             (submit(&gateway, "anna@example.org", "ben@example.net", text).await.unwrap(), &gateway.store);
-        let (owner, now) = (SenderScope::Address(mail.sender.clone()), fairpost::now);
+        let (owner, now) = (AddressOrDomain::Address(mail.sender.clone()), fairpost::now);
         let reach = async |stage| {
             store
                 .complete(&Task::Deliver { mail: mail.id.clone() }, &TaskOutcome::Reached { stage, at: None })
@@ -68,7 +68,8 @@ async fn evidence_is_kept_alike_in_both_databases() {
         );
         store.count_sms(&mail.sender).await.unwrap();
         store.erase(&mail.sender).await.unwrap();
-        let usage = store.usage(Some(&SenderScope::Domain("example.org".to_owned())), None).await.unwrap();
+        let usage =
+            store.usage(Some(&AddressOrDomain::Domain("example.org".to_owned())), None).await.unwrap();
         assert_eq!((usage[0].sender.as_deref(), usage[0].mails, usage[0].sms), (None, 1, 1));
     }
 }

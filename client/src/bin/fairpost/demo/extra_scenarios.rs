@@ -3,7 +3,7 @@
 use fairpost::local_cluster::{self, Servers};
 use serde_json::Value;
 
-use super::exchange::DemoMail;
+use super::mail_steps::DemoMail;
 use super::main_scenario::{STATUS, WORKING, poll, start_server};
 use super::narrated_commands::{DemoRun, EVERYTHING, TRUST_FILE};
 

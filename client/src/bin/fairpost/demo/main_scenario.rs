@@ -9,8 +9,8 @@ use mail_parser::MessageParser;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use super::exchange::DemoMail;
 use super::extra_scenarios;
+use super::mail_steps::DemoMail;
 use super::narrated_commands::{DemoRun, EVERYTHING, LAST_LINE, NOTHING, TRUST_FILE, first};
 
 /// The exit codes of `fairpostctl status` for a working cluster: fine, or degraded (by a nearly full disk, say).

@@ -1,6 +1,6 @@
 //! `fairpost demo`: a guided tour on a temporary cluster.
 //!
-//! [`main_scenario`] is the main story and [`extra_scenarios`] what `--all` adds. [`exchange`] has the steps of one
+//! [`main_scenario`] is the main story and [`extra_scenarios`] what `--all` adds. [`mail_steps`] has the steps of one
 //! mail, [`narrated_commands`] runs and prints commands, [`fairpost::local_cluster`] owns the server processes, and
 //! [`mail`] is the sample mail.
 //!
@@ -12,9 +12,9 @@
 //!   cancels the story's future, which drops its `Servers` (test `closing_the_terminal_stops_the_servers`). Under
 //!   nohup, SIGHUP is ignored.
 
-mod exchange;
 mod extra_scenarios;
 mod mail;
+mod mail_steps;
 mod main_scenario;
 mod narrated_commands;
 

@@ -5,7 +5,7 @@ use std::io::{Read as _, Seek as _};
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
-use fairpost::saved_files::{self, Kind};
+use fairpost::file_import::{self, Kind};
 use fairpost::spool::Spool;
 use fairpost::{delivery_certificate, mail};
 use fairpost_proto::cbor::Reader;
@@ -45,14 +45,14 @@ pub(crate) fn read_evidence(path: &Path) -> anyhow::Result<Evidence> {
     }
     // It is searched twice.
     let mut file =
-        Spool::of(bytes.as_slice().chain(input.take(saved_files::MAX_MAIL))).with_context(|| shown(path))?;
+        Spool::of(bytes.as_slice().chain(input.take(file_import::MAX_MAIL))).with_context(|| shown(path))?;
     let mut found = BTreeSet::new();
-    let searched = saved_files::pieces(&mut file, |piece| {
+    let searched = file_import::pieces(&mut file, |piece| {
         if Kind::of(&piece.bytes) == Some(Kind::Proof) {
             found.insert(piece.bytes.clone());
         }
     });
-    if let Err(saved_files::Error::Io(error)) = searched {
+    if let Err(file_import::Error::Io(error)) = searched {
         return Err(anyhow::Error::new(error).context(shown(path)));
     }
     match (found.pop_first(), found.len()) {

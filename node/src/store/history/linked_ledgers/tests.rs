@@ -2,7 +2,7 @@ use std::os::unix::fs::MetadataExt as _;
 
 use bytes::Bytes;
 use fairpost_proto::cbor::Writer;
-use fairpost_proto::evidence_log::Ballot;
+use fairpost_proto::evidence_log::VoteRecord;
 use fairpost_proto::ids::{Digest, Span, Verdict};
 
 use super::*;
@@ -90,7 +90,7 @@ impl Epoch {
             exchanges.push(DecidedMailRecord { leaf, sequence, place, nro, evidence, dropped });
         }
         let block = state.close(sequence, exchanges.iter().map(|exchange| exchange.leaf).collect());
-        let ballot = |member| Ballot {
+        let ballot = |member| VoteRecord {
             vote: world.vote(member, sequence, |_| ()),
             leaves: vec![(1 << leaves.len()) - 1],
         };
@@ -211,7 +211,7 @@ async fn a_linked_log_equals_a_copied_one() {
     let linked = epoch.history("linked");
     epoch.append(&[(10, 1)], 3, true).await;
     let mut log = epoch.log.clone();
-    log[1].entry.votes.push(Ballot { vote: epoch.world.vote(3, 2, |_| ()), leaves: vec![1] });
+    log[1].entry.votes.push(VoteRecord { vote: epoch.world.vote(3, 2, |_| ()), leaves: vec![1] });
     log[3].kept[0].token = Some(epoch.world.token(&epoch.world.exchange(5), Verdict::Released).to_bytes());
     for history in [&linked, &copied] {
         assert!(history.put_entries(&epoch.world.view, OWN, log.clone()).unwrap());

@@ -1,6 +1,6 @@
 //! The rules, which are the server's own: each question that can come up is put to them once, and the answers are kept.
 
-use fairpost_node::ledger::voting_round::{self, MemberRoundReport, OutcomeForNewRound};
+use fairpost_node::ledger::voting_round::{self, OutcomeForNewRound, PriorVoteReport};
 use fairpost_node::signing::safety_rules::{
     MailFirstSeenTimes, PriorSignatures, QuorumCertAckCount, ReasonsToRetryVoting, VotingRoundStatus,
     may_acknowledge, may_share, may_state, may_vote,
@@ -231,20 +231,20 @@ impl Rules {
         let known = |code: usize| {
             let statement = Statement(code as u8);
             let certified = statement.certificate();
-            statement.is_there().then(|| MemberRoundReport {
+            statement.is_there().then(|| PriorVoteReport {
                 certified: certified.map(|(round, verdict)| leaf(round.into(), verdict.into())),
                 inherited: None,
                 receipt: statement.receipt().then(time),
                 clock: time(),
             })
         };
-        let known: Vec<Option<MemberRoundReport>> = (0..END).map(known).collect();
+        let known: Vec<Option<PriorVoteReport>> = (0..END).map(known).collect();
         let f = Quorum::new(HONEST + LIAR, LIAR).unwrap().f();
         for first in 0..END {
             for second in first..END {
                 for third in second..END {
                     let set = [first, second, third].map(|code| known[code]);
-                    let set: Vec<MemberRoundReport> = set.into_iter().flatten().collect();
+                    let set: Vec<PriorVoteReport> = set.into_iter().flatten().collect();
                     if set.len() < self.quorum() {
                         continue;
                     }

@@ -7,7 +7,7 @@ use std::io::{self, Read as _};
 use super::temp_file_ranges::TempFileRange;
 use super::{
     Attachment, AttachmentRole, Block, DisplayedHeaders, MailStructure, OmittedContent, attachment_names,
-    calendar, data_urls, html, plain, tnef,
+    calendar, data_urls, html, plain_text, tnef,
 };
 use crate::i18n::LocalizedTexts;
 use crate::mime::{Encoding, Entity, TransferDecoder, charset, flowed};
@@ -276,7 +276,7 @@ impl Walk<'_> {
         flow: Option<bool>,
         context: Context,
     ) -> io::Result<()> {
-        let split = plain::split(content, MAX_PLAIN.min(self.text_room))?;
+        let split = plain_text::split(content, MAX_PLAIN.min(self.text_room))?;
         self.spend(split.text.len(), split.is_truncated);
         let mut text = charset::decode(&split.text, charset).replace('\0', "");
         if let Some(delete_space) = flow {

@@ -9,14 +9,14 @@ use super::{domain, is_same};
 /// Whose mails a key is for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 
-pub enum SenderScope {
+pub enum AddressOrDomain {
     /// One sender's.
     Address(Address),
     /// Those of all senders in a domain.
     Domain(String),
 }
 
-impl SenderScope {
+impl AddressOrDomain {
     /// Whether the mails of this sender are its own.
     pub fn owns(&self, sender: &Address) -> bool {
         match self {
@@ -34,7 +34,7 @@ impl SenderScope {
     }
 }
 
-impl fmt::Display for SenderScope {
+impl fmt::Display for AddressOrDomain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Address(address) => address.fmt(f),
@@ -50,7 +50,7 @@ pub struct ApiKey {
     /// Its id: `key_` and 12 hexadecimal digits.
     pub id: String,
     /// Whose mails it is for.
-    pub owner: SenderScope,
+    pub owner: AddressOrDomain,
     /// What it is for, in the words of whoever made it.
     pub name: String,
     /// When it was made.

@@ -27,12 +27,12 @@ fn history(log: &[u8]) -> Digest {
     Digest::of(log)
 }
 
-fn landmarks(log: &[u8]) -> Vec<LedgerPoint> {
+fn landmarks(log: &[u8]) -> Vec<LedgerEntryId> {
     let ends = (1..=log.len()).rev();
-    ends.map(|end| LedgerPoint { sequence: end as u64, history: history(&log[..end]) }).collect()
+    ends.map(|end| LedgerEntryId { sequence: end as u64, history: history(&log[..end]) }).collect()
 }
 
-fn has(log: &[u8], landmark: &LedgerPoint) -> bool {
+fn has(log: &[u8], landmark: &LedgerEntryId) -> bool {
     let end = usize::try_from(landmark.sequence).unwrap();
     log.get(..end).is_some_and(|log| history(log) == landmark.history)
 }
@@ -50,7 +50,7 @@ struct Cluster<'w> {
 }
 
 impl Cluster<'_> {
-    fn sign(&self, member: u16, number: u32, landmarks: Vec<LedgerPoint>) -> Signed<ResetVote> {
+    fn sign(&self, member: u16, number: u32, landmarks: Vec<LedgerEntryId>) -> Signed<ResetVote> {
         let call = ResetVote { era: EraId::new(&self.view, number), clock: after(0), landmarks };
         let member = usize::from(member);
         Signed::sign(call, self.world.key(member), &self.world.identities[member])

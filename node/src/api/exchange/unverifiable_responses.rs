@@ -40,12 +40,12 @@ impl ForwardedResponse for Streaming<Outcome> {}
 
 /// What a client compares of an answer that it cannot verify.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) enum UnprovenAnswer {
+pub(super) enum UnverifiableResponse {
     Undecided,
     Rejected { code: Code, reason: String },
 }
 
-impl UnprovenAnswer {
+impl UnverifiableResponse {
     /// None if the answer is a verdict, which the client verifies.
     pub(super) fn of<T: ForwardedResponse>(answer: &GrpcResult<T>) -> Option<Self> {
         match answer {
@@ -65,15 +65,15 @@ impl UnprovenAnswer {
     }
 }
 
-pub(super) struct UnprovenAnswerTally {
+pub(super) struct ResponseTally {
     trust: Arc<Trust>,
     /// The epochs that may own the exchange.
     epochs: Range<u32>,
     /// By key, because a member may be asked at several addresses.
-    answers: BTreeMap<KeyId, UnprovenAnswer>,
+    answers: BTreeMap<KeyId, UnverifiableResponse>,
 }
 
-impl UnprovenAnswerTally {
+impl ResponseTally {
     pub(super) const fn new(trust: Arc<Trust>, epochs: Range<u32>) -> Self {
         Self { trust, epochs, answers: BTreeMap::new() }
     }
@@ -83,7 +83,7 @@ impl UnprovenAnswerTally {
     }
 
     /// Records a member's answer. Returns whether that answer may now be passed on.
-    pub(super) fn add(&mut self, member: KeyId, answer: &UnprovenAnswer) -> bool {
+    pub(super) fn add(&mut self, member: KeyId, answer: &UnverifiableResponse) -> bool {
         self.answers.insert(member, answer.clone());
         let owners = || self.epochs.clone().filter_map(|epoch| self.trust.view_of(epoch));
         // Current members answer from their history.
@@ -91,11 +91,11 @@ impl UnprovenAnswerTally {
             .chain([self.trust.view()])
             .any(|view| self.count(view, |other| other == answer) > view.quorum().f());
         let rules_out_token =
-            |view: &View| self.count(view, UnprovenAnswer::is_denial) >= view.quorum().denials();
+            |view: &View| self.count(view, UnverifiableResponse::is_denial) >= view.quorum().denials();
         has_honest_source && (!answer.is_denial() || owners().any(rules_out_token))
     }
 
-    fn count(&self, view: &View, matches: impl Fn(&UnprovenAnswer) -> bool) -> usize {
+    fn count(&self, view: &View, matches: impl Fn(&UnverifiableResponse) -> bool) -> usize {
         self.answers
             .iter()
             .filter(|(key, answer)| view.member_by_key(**key).is_some() && matches(answer))

@@ -11,13 +11,13 @@ use super::output::print;
 /// Print the built-in texts of mails, pages and certificates, to override or translate them.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway texts en > texts/nl.ftl")]
-pub(super) struct Texts {
+pub(super) struct PrintTranslations {
     /// The language: en, de, es, fr or it.
     #[arg(default_value = "en")]
     language: String,
 }
 
-impl Texts {
+impl PrintTranslations {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let found = built_in_file(&self.language).zip(Language::from_code(&self.language));
         let (own, certificate) = found.with_context(|| {

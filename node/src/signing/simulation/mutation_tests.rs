@@ -3,14 +3,14 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;
 
-use super::disk::Mutant;
+use super::disk::DisabledSafetyRule;
 use super::{FEW, Run, Stage, Trouble, first_seed};
 
 /// How many runs it may take until a missing rule is found.
 const MOST: u64 = 50_000;
 
 /// Runs without a rule until that is found.
-fn is_found(mutant: Mutant, liar: bool, fork: bool) {
+fn is_found(mutant: DisabledSafetyRule, liar: bool, fork: bool) {
     let (stage, began) = (Stage::new(FEW), Instant::now());
     let trouble = Trouble { liar, fork, mutant: Some(mutant) };
     for seed in first_seed()..first_seed() + MOST {
@@ -29,40 +29,40 @@ fn is_found(mutant: Mutant, liar: bool, fork: bool) {
 
 #[test]
 fn forgotten_votes_are_found() {
-    is_found(Mutant::Votes, true, true);
+    is_found(DisabledSafetyRule::Votes, true, true);
 }
 
 #[test]
 fn second_statements_are_found() {
-    is_found(Mutant::Statements, true, false);
+    is_found(DisabledSafetyRule::Statements, true, false);
 }
 
 #[test]
 fn signatures_before_the_disk_are_found() {
-    is_found(Mutant::Sync, false, true);
+    is_found(DisabledSafetyRule::Sync, false, true);
 }
 
 #[test]
 fn two_logs_of_one_size_are_found() {
-    is_found(Mutant::Log, false, true);
+    is_found(DisabledSafetyRule::Log, false, true);
 }
 
 #[test]
 fn signing_after_a_set_back_is_found() {
-    is_found(Mutant::SetBack, false, false);
+    is_found(DisabledSafetyRule::SetBack, false, false);
 }
 
 #[test]
 fn tallies_of_another_ledger_are_found() {
-    is_found(Mutant::Edition, true, true);
+    is_found(DisabledSafetyRule::Edition, true, true);
 }
 
 #[test]
 fn votes_against_a_receipt_are_found() {
-    is_found(Mutant::Receipts, false, false);
+    is_found(DisabledSafetyRule::Receipts, false, false);
 }
 
 #[test]
 fn votes_for_late_entries_are_found() {
-    is_found(Mutant::Skew, false, false);
+    is_found(DisabledSafetyRule::Skew, false, false);
 }

@@ -9,12 +9,12 @@ use fairpost_proto::mail_sealing;
 use super::mime_walk::{MimeLeafPart, PartVisitResult, Visitor, walk};
 use super::normalize::peek;
 use super::{Error, MAGIC, MEDIA_TYPE};
-use crate::saved_files::Kind;
+use crate::file_import::Kind;
 use crate::spool::Spool;
 
 /// How a sealed part was recognized. The first variant is the strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum MatchedBy {
+pub enum DetectionMethod {
     /// Its media type.
     MediaType,
     /// The extension of its file name.
@@ -27,7 +27,7 @@ pub enum MatchedBy {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SealedPart {
     /// How it was recognized.
-    pub mark: MatchedBy,
+    pub mark: DetectionMethod,
     /// The media type in its header; `None` if the input was the bare attachment.
     pub media_type: Option<String>,
     /// Its file name, without control characters.
@@ -40,9 +40,9 @@ pub struct SealedPart {
 
 /// Finds the sealed part in `input`, a mail, an mbox file or the bare attachment, and writes its bytes to `out`.
 ///
-/// Reads `input` once, to its end. Exactly one part must have the strongest [`MatchedBy`], or else exactly one of those
-/// must also begin with [`MAGIC`]. Identical parts count as one. The caller must check that the bytes are a complete
-/// sealed mail.
+/// Reads `input` once, to its end. Exactly one part must have the strongest [`DetectionMethod`], or else exactly one of
+/// those must also begin with [`MAGIC`]. Identical parts count as one. The caller must check that the bytes are a
+/// complete sealed mail.
 ///
 /// # Errors
 ///
@@ -54,7 +54,7 @@ pub fn find(mut input: impl Read, mut out: impl Write) -> Result<SealedPart, Err
         let size = io::copy(&mut head.as_slice().chain(input), &mut out)?;
         out.flush()?;
         return Ok(SealedPart {
-            mark: MatchedBy::FirstBytes,
+            mark: DetectionMethod::FirstBytes,
             media_type: None,
             name: None,
             forwarded: 0,
@@ -84,7 +84,7 @@ struct Search {
     spool: Spool,
     spooled: u64,
     /// By mark, and whether it begins with the magic: at most six.
-    claims: BTreeMap<(MatchedBy, bool), Claim>,
+    claims: BTreeMap<(DetectionMethod, bool), Claim>,
     /// The first thing in which a sealed part may be, and that can't be looked into.
     closed: Option<Kind>,
 }
@@ -94,11 +94,11 @@ impl Visitor for Search {
     fn visit(&mut self, leaf: &MimeLeafPart, content: &mut dyn Read) -> Result<PartVisitResult, Error> {
         let has_magic = leaf.head.starts_with(MAGIC);
         let mark = if leaf.media_type.as_deref() == Some(MEDIA_TYPE) {
-            MatchedBy::MediaType
+            DetectionMethod::MediaType
         } else if leaf.has_extension {
-            MatchedBy::Extension
+            DetectionMethod::Extension
         } else if has_magic {
-            MatchedBy::FirstBytes
+            DetectionMethod::FirstBytes
         } else {
             self.closed = self
                 .closed
