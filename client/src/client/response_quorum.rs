@@ -69,13 +69,11 @@ impl ResponseTally {
         self.said.entry(place).or_insert(said);
     }
 
-    /// How many must reject for this reason. Who holds the verdict gives it, whatever came too late or holds no more:
-    /// an honest server that does not hold it yet may say so as well.
-    const fn needed(&self, reason: &Reason) -> usize {
-        match reason {
-            Reason::TooLate | Reason::Certificate | Reason::Invalid => self.denials,
-            _ => self.enough,
-        }
+    /// How many servers must reject for this reason.
+    fn needed(&self, reason: &Reason) -> usize {
+        let is_denial =
+            fairpost_api::DENIAL_REASONS.iter().any(|name| Reason::parse((*name).into()) == *reason);
+        if is_denial { self.denials } else { self.enough }
     }
 
     /// The places of the servers that were silent.

@@ -23,6 +23,10 @@ pub const GROUP: &str = "fairpost-group-bin";
 /// call is for the newest epoch at the port that was dialled.
 pub const FOR_EPOCH: &str = "fairpost-for-epoch";
 
+/// The `ErrorInfo` reasons that deny that an exchange has a verdict. A server that has the verdict returns it instead,
+/// but an honest server that lags may give them, so `f + 1` such rejections prove nothing.
+pub const DENIAL_REASONS: [&str; 4] = ["UNDECIDED", "TOO_LATE", "CERTIFICATE", "INVALID"];
+
 /// The compiled .proto files, for server reflection: a `google.protobuf.FileDescriptorSet`.
 pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("fairpost");
 

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use fairpost_api::DENIAL_REASONS;
 use fairpost_api::v1::{Outcome, ProofParts, State};
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::ids::KeyId;
@@ -16,9 +17,6 @@ use tonic::{Code, Streaming};
 use tonic_types::StatusExt as _;
 
 use crate::api::error::GrpcResult;
-
-/// The rejections that a member with the verdict would not have given.
-const REASONS: [&str; 4] = ["UNDECIDED", "TOO_LATE", "CERTIFICATE", "INVALID"];
 
 /// The successful response to a call that can be forwarded.
 pub(super) trait ForwardedResponse {
@@ -60,7 +58,7 @@ impl UnverifiableResponse {
     pub(super) fn is_denial(&self) -> bool {
         match self {
             Self::Undecided => true,
-            Self::Rejected { reason, .. } => REASONS.contains(&reason.as_str()),
+            Self::Rejected { reason, .. } => DENIAL_REASONS.contains(&reason.as_str()),
         }
     }
 }
