@@ -1,6 +1,9 @@
 //! Determines who has a copy of an epoch, and from whom to fetch it. Pure.
 
+use std::collections::BTreeSet;
+
 use fairpost_api::v1::{Holding, HoldingState};
+use fairpost_proto::ids::KeyId;
 use fairpost_proto::trust::Trust;
 
 use crate::store::{ArchivedEpochMetadata, EpochImportStatus};
@@ -13,6 +16,20 @@ pub fn holders(holdings: &[&Holding], faults: usize) -> impl Iterator<Item = boo
         let ahead = holdings.iter().filter(|other| is_archived(other) && other.verdicts > holding.verdicts);
         holding.state() == HoldingState::InLedger || is_archived(holding) && ahead.count() <= faults
     })
+}
+
+/// Whether an honest member has more verdicts of the epoch than this one's `verdicts`, or has not archived it yet. The
+/// first member to offer an epoch may lag, so its copy does not settle that. A member may be listed at several addresses.
+pub(super) fn expects_more<'a>(
+    verdicts: u64,
+    holdings: impl Iterator<Item = (KeyId, &'a Holding)>,
+    faults: usize,
+) -> bool {
+    let ahead = holdings.filter(|(_, holding)| {
+        holding.verdicts > verdicts
+            || matches!(holding.state(), HoldingState::HandingOver | HoldingState::InLedger)
+    });
+    ahead.map(|(member, _)| member).collect::<BTreeSet<_>>().len() > faults
 }
 
 /// Whether a log of this size reaches as far as the next view says that the epoch had come.
@@ -115,6 +132,18 @@ mod tests {
         assert_eq!(found.iter().map(|source| source.place).collect::<Vec<_>>(), [1, 2, 0]);
         let lone = found[2];
         assert!(!lone.may_append && !lone.may_replace && lone.completeness == EpochImportStatus::Unfinished);
+    }
+
+    #[test]
+    fn a_lagging_first_copy_is_not_final() {
+        let world = World::new();
+        let [short, long] = [39, 62].map(|verdicts| offer(HoldingState::Archived, 1, verdicts));
+        let unarchived = offer(HoldingState::InLedger, 1, 0);
+        let expects = |holdings: &[(usize, &Holding)]| {
+            expects_more(39, holdings.iter().map(|(member, holding)| (world.key(*member), *holding)), 1)
+        };
+        assert!(expects(&[(0, &short), (0, &long), (1, &unarchived), (2, &short)]));
+        assert!(!expects(&[(0, &long), (0, &unarchived), (1, &short), (2, &short)]), "one member may lie");
     }
 
     #[test]

@@ -246,6 +246,14 @@ impl Handle {
         others.iter().filter(|other| other.verdicts > own.verdicts).count() > self.trust().view().quorum().f()
     }
 
+    /// Whether current or former members are yet to supply verdicts of this epoch.
+    pub fn expects_more(&self, epoch: u32) -> bool {
+        let (verdicts, faults, peers) =
+            (self.state(epoch).verdicts, self.trust().view().quorum().f(), self.peers());
+        let holdings = peers.iter().filter_map(|peer| Some((peer.member.key_id(), peer.holding(epoch)?)));
+        fetch_plan::expects_more(verdicts, holdings, faults)
+    }
+
     /// Whether this epoch runs here, and has inherited everything by closings.
     pub fn has_complete_closings(&self, epoch: u32) -> bool {
         self.engine(epoch).is_some_and(|local| local.hand_over.has_complete_closings())

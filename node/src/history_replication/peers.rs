@@ -85,8 +85,9 @@ impl Handle {
     pub(super) fn list_peers(&self) {
         let trust = self.trust();
         let (newest, is_member) = (trust.view().epoch(), self.current_engine().is_some());
-        let incomplete =
-            (0..newest).find(|epoch| self.state(*epoch).completeness != EpochImportStatus::Complete);
+        let incomplete = (0..newest).find(|epoch| {
+            self.state(*epoch).completeness != EpochImportStatus::Complete || self.expects_more(*epoch)
+        });
         let unerased = newest.checked_sub(1).and_then(|before| trust.view_of(before));
         let unerased = unerased.filter(|view| self.state(view.epoch()).erased.len() < view.members().len());
         let oldest = incomplete.or(unerased.map(View::epoch)).unwrap_or(newest);

@@ -167,6 +167,7 @@ impl RequestToEpochRouter {
     fn is_abandoned(&self, oldest: &RunningEpochServices, exchange: &ExchangeId, created: Timestamp) -> bool {
         oldest.member.hand_over.can_never_take_over(exchange, created)
             && self.history.missing_epochs(oldest.epoch()).is_empty()
+            && !(0..oldest.epoch()).any(|epoch| self.history.expects_more(epoch))
     }
 
     fn not_here(&self, before: u32) -> Status {
