@@ -52,7 +52,9 @@ impl Handle {
     /// Does one step towards the limit on linked ledgers. Returns whether more are needed.
     pub(super) async fn shrink_linked_ledgers(&self) -> Result<bool, Error> {
         let Some(store) = self.store() else { return Ok(false) };
-        if let Some(epoch) = store.surplus_linked_epoch() {
+        // Pending mails wait for a handover, so it goes first.
+        let is_taking_over = self.current_engine().is_some_and(|current| !current.hand_over.has_taken_over());
+        if let Some(epoch) = store.surplus_linked_epoch().filter(|_| !is_taking_over) {
             self.check_room()?;
             let size = store.state(epoch).log_size;
             background_work::spawn_for(size, move || store.copy_linked_entries(epoch)).await??;

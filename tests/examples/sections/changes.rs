@@ -11,7 +11,7 @@ use fairpost_tests::release::Release;
 use fairpost_tests::{Cluster, People, Settings, begun, disk_usage, open, peak_memory};
 use tokio::time::sleep;
 
-use super::{filled, launch};
+use super::{filled, foreground_rate, launch};
 
 /// So many mails are open at any time.
 const OPEN: usize = 400;
@@ -46,7 +46,8 @@ pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String
         "## Reconfiguration\n\nOne client opens a mail every {} ms, each {OPEN} mails after it was sealed. Each cluster \
          is restarted one server at a time, and then rotates its key shares twice. Each rotation is measured until the \
          old epoch has retired, which deletes its databases. One cluster has had {MAX_LINKED_LEDGERS} earlier \
-         rotations, so each further one also [merges a ledger](reconfiguration.md#epochs). The extra disk space is \
+         rotations with at least 5000 mails each, so that it keeps the \
+         [most archived databases](reconfiguration.md#epochs) possible. The extra disk space is \
          mostly the new epoch's reserve for a full disk.\n\n\
          | servers | stored | past epochs | longest wait in the restart (s) | in the two changes (s) | \
          until retired (s) | peak memory before, with the changes (MB) | peak extra disk (MB) | \
@@ -86,7 +87,11 @@ pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String
 async fn measure(cluster: &mut Cluster, past_epochs: usize) -> anyhow::Result<Costs> {
     launch(cluster).await?;
     for _ in 0..past_epochs {
-        under_load(cluster, refresh).await?;
+        // A smaller ledger would be merged at the next change.
+        while cluster.status(0).await?.evidence_log_size < 5000 {
+            foreground_rate(cluster, 4).await?;
+        }
+        refresh(cluster).await?;
     }
     let memory = |cluster: &Cluster| {
         let peaks = cluster.nodes.iter().filter_map(|node| peak_memory(node.process()?));

@@ -9,8 +9,9 @@
 //! The ledger is its own index for regular entries, which its [summary](crate::store::proof_summary) has counted. The
 //! caller merges the few irregular ones like those of any other copy.
 //!
-//! Every lookup searches each linked ledger, and each has threads and files open. So beyond [`MAX_LINKED_LEDGERS`] the
-//! smallest is copied into the store's columns, and deleted.
+//! Every lookup searches each linked ledger, and each has threads and files open. So a ledger is copied into the store's
+//! columns and deleted if it is small and a later one is linked, or if it is the smallest of more than
+//! [`MAX_LINKED_LEDGERS`].
 //!
 //! # Guarantees
 //!
@@ -22,6 +23,7 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -44,6 +46,8 @@ use crate::store::{
 };
 
 pub const MAX_LINKED_LEDGERS: usize = 16;
+/// A ledger with fewer leaves is copied in about a second.
+const SMALL_LEDGER: u64 = 4096;
 /// Linking reconciles the epoch's single records in one write, so with more of them the ledger is copied instead.
 const MAX_RECORDS: u64 = 100_000;
 /// How many entries and leaves are copied in one write, about.
@@ -92,6 +96,15 @@ impl LinkedLedger {
     fn summary(&self) -> Result<ProofSummary, Error> {
         ProofSummary::read(&self.ledger.generation().database)
     }
+}
+
+fn surplus(epochs: &BTreeMap<u32, ArchivedEpochMetadata>) -> Option<u32> {
+    let linked = || epochs.iter().filter(|(_, state)| state.linked_until > 0);
+    let (latest, are_too_many) = (linked().next_back()?.0, linked().count() > MAX_LINKED_LEDGERS);
+    let candidates =
+        linked().filter(|(epoch, state)| are_too_many || state.log_size < SMALL_LEDGER && *epoch < latest);
+    // A copy that has begun comes first.
+    candidates.min_by_key(|(_, state)| (state.copied_until == 0, state.log_size)).map(|(epoch, _)| *epoch)
 }
 
 /// The member's data directory around it records the real owner.
@@ -260,14 +273,9 @@ impl PastEpochStore {
             .collect()
     }
 
-    /// The epoch whose ledger should be [copied](Self::copy_linked_entries), if too many are linked.
+    /// The epoch whose ledger should be [copied](Self::copy_linked_entries) next, if any.
     pub fn surplus_linked_epoch(&self) -> Option<u32> {
-        let linked = self.linked_epochs();
-        let rank = |epoch: &u32| {
-            let state = self.state(*epoch);
-            (state.copied_until == 0, state.log_size)
-        };
-        linked.iter().copied().min_by_key(rank).filter(|_| linked.len() > MAX_LINKED_LEDGERS)
+        surplus(&self.0.epochs.read())
     }
 
     /// Copies the next entries of a linked ledger into the store's columns, and removes the link after the last one.

@@ -73,7 +73,8 @@ async fn one_process_and_port_serve_every_epoch() {
     let (mut second, after_one) = (seal(), resources(&cluster, 0));
     open(&client(), &people, &mut second).await.unwrap();
     refresh(&mut cluster).await;
-    assert_eq!(resources(&cluster, 0), (after_one.0, String::new()));
+    let is_merged = async || (resources(&cluster, 0) == (after_one.0, String::new())).then_some(());
+    eventually("no more databases than after one change", is_merged).await.unwrap();
     assert_eq!(cluster.trust.view().members(), first.view().members());
     // The gauge is sampled periodically.
     let is_whole =

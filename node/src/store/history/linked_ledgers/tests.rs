@@ -241,14 +241,10 @@ async fn surplus_ledgers_are_copied_and_deleted() {
     let mut epoch = Epoch::mixed().await;
     let (linked, copied) = (epoch.history("linked"), epoch.copied());
     epoch.archive(&linked).await;
-    let mut larger = Epoch::new();
-    for number in 100..112 {
-        larger.append(&[(number, 1)], 3, true).await;
-    }
-    for later in (1..).take(MAX_LINKED_LEDGERS) {
-        assert_eq!(linked.surplus_linked_epoch(), None);
-        larger.link(&linked, later).await;
-    }
+    assert_eq!(linked.surplus_linked_epoch(), None);
+    let mut later = Epoch::new();
+    later.append(&[(100, 1)], 3, true).await;
+    later.link(&linked, 1).await;
     assert_eq!(linked.surplus_linked_epoch(), Some(0));
     // Nothing is due, but retention moves past the regular entries.
     while linked.drop_due(0, Span::from_seconds(100), after(0)).unwrap().is_some() {}
@@ -268,6 +264,19 @@ async fn surplus_ledgers_are_copied_and_deleted() {
     }
     assert!(linked.find(&epoch.world.trust(), &epoch.world.exchange(1)).unwrap().unwrap().nro.is_none());
     epoch.assert_same(&linked, &copied);
+}
+
+#[test]
+fn the_smallest_of_too_many_ledgers_is_surplus() {
+    let linked = |log_size| ArchivedEpochMetadata { log_size, linked_until: 1, ..Default::default() };
+    let mut epochs: BTreeMap<_, _> =
+        (0..16).map(|epoch| (epoch, linked(50_000 - u64::from(epoch % 5)))).collect();
+    epochs.insert(16, ArchivedEpochMetadata::default());
+    assert_eq!(surplus(&epochs), None);
+    epochs.insert(17, linked(60_000));
+    assert_eq!(surplus(&epochs), Some(4));
+    epochs.insert(1, ArchivedEpochMetadata { copied_until: 1, ..linked(70_000) });
+    assert_eq!(surplus(&epochs), Some(1));
 }
 
 #[tokio::test]
