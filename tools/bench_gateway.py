@@ -354,7 +354,7 @@ Postfix, gateway, a cluster of four and the clients share {len(os.sched_getaffin
 | --- | --: | --: | --: | --: |
 {chr(10).join(rows)}
 
-A certified mail passes through Postfix's queue twice, before and after encryption, and the notification to its sender passes once. Postfix itself uses {work:.1f} times as much CPU time for it as for an ordinary mail. So where Postfix keeps all cores busy, {1 / work:.2f} of its own rate is the most that any gateway could reach.
+A certified mail passes through Postfix's queue twice, before and after encryption, and the notification to its sender passes once. Postfix itself uses {work:.1f} times as much CPU time for a certified mail as for an ordinary one. If Postfix is CPU-bound, even an infinitely fast gateway could therefore deliver certified mail at only {1 / work:.2f} times the rate of ordinary mail.
 
 In the table above, each sender gets a proof of posting as a signed (sealed) PDF, with the signing key in a file and no time-stamp service. The next table repeats the run without proofs of posting and PDF signatures:
 
@@ -365,13 +365,13 @@ In the table above, each sender gets a proof of posting as a signed (sealed) PDF
 
 Proofs of posting and PDF signatures raise the CPU time per mail {cpu("fairpost-gateway")} in the gateway, and {cpu("fairpostd")} in the cluster.
 
-From "accept" to the readable page {answers.people} people at once wait {answers.part(50):.0f} ms (median) and {answers.part(95):.0f} ms (p95). Gateway and cluster use {answers.used:.0f} ms of CPU time for each of them.
+When {answers.people} recipients click "accept" at the same time, they can read their mails after {answers.part(50):.0f} ms (median) and {answers.part(95):.0f} ms (p95). The gateway and the cluster together use {answers.used:.0f} ms of CPU time for each accepted mail.
 
 | certified mails of | the gateway's peak memory |
 | --- | --: |
 {chr(10).join(memory)}
 
-When a mail is accepted, the gateway embeds it in the delivery certificate. The gateway uses at most 256 MB for all the certificates that it is generating at a time.
+The gateway embeds an accepted mail in its PDF delivery certificate, and uses at most 256 MB of memory for all the PDFs that it is generating at a time.
 """
 
 

@@ -183,19 +183,19 @@ def page(results: Results) -> str:
 ## Exchanges
 
 {rates(results)}
-An exchange is one delivery: the recipient submits a signed receipt and gets the token that decrypts the mail, and the sender then fetches the proof. The columns p50 and p99 show how long the recipient waits. The **bound** is the throughput that all cores would reach if they did nothing but the required cryptography, whose cost is measured in the same run. With {many["clients"]} clients, the cryptography for one mail takes {ms(many["bound"]["seconds_per_exchange"])} ms of CPU time, summed over all servers. These operations take the most, in ms: {costs(many)}. If other programs used more than a small fraction of a core, repeat the benchmark.
+An exchange is one delivery: the recipient submits a signed receipt and gets the token that decrypts the mail, and the sender then fetches the proof. The columns p50 and p99 show how long the recipient waits. The **bound** is the throughput that all cores would reach if they did nothing but the required cryptography, whose cost is measured in the same run. With {many["clients"]} clients, the cryptography for one mail takes {ms(many["bound"]["seconds_per_exchange"])} ms of CPU time, summed over all servers. Most of the CPU time for cryptography goes to the threshold signature (token), its shares, and the signatures of sender (NRO) and recipient (NRR), in ms: {costs(many)}. If other programs used more than a small fraction of a core, repeat the benchmark.
 
 With one client the median latency is {one["unavoidable"]["latency_ratio"]:.1f} times the {ms(one["unavoidable"]["seconds"])} ms that are unavoidable for disk syncs and cryptography. With {many["clients"]} clients, the servers reported these latencies:
 
 {stages(many)}
 ## Comparison with etcd
 
-etcd is the baseline for replication with a trusted leader and without signatures. It runs without TLS, on the same disk and with the same number of clients and members as Fairpost. Each etcd put writes a new key with 1 KiB, about the size of the signed messages for one mail. Delivering a mail takes three disk syncs on each server, whereas an etcd put takes one.
+etcd is the baseline for replication with a trusted leader and without signatures. In this benchmark etcd runs without TLS, on the same disk and with the same number of clients and members as Fairpost. Each etcd put writes a new key with 1 KiB, about the size of the signed messages for one mail. Delivering a mail takes three disk syncs on each server, whereas an etcd put takes one.
 
 {beside_etcd(results)}
 ## Growth of the database
 
-Two clusters run side by side, one with {small["exchanges"]:,} exchanges stored and one with {large["exchanges"]:,}. The same load alternates between them, in {len(small["rounds"])} rounds.
+To show the effect of database size, the benchmark compares a cluster that stores {small["exchanges"]:,} delivered mails with one that stores {large["exchanges"]:,}. Both clusters run side by side and get the same load in turn, {len(small["rounds"])} times each.
 
 {growth(results)}
 A mail's delivery record takes **{stored:.0f} bytes** on each server's disk, including all signatures.

@@ -58,18 +58,16 @@ def section(sweeps: dict[str, Report], recipes: list[Report]) -> str:
     ]
     return f"""## Overload
 
-All four servers share one core, and the load comes from another. The scenario *starved* adds 16 busy loops, which leave the servers
-a fifth of their core. The scenario *slow disk* adds 100 ms to each sync of the leader. Each measurement uses a new
-cluster and lasts {SECONDS} s. On the starved host it lasts {SECONDS * STARVED_FACTOR} s, and is made
-{STARVED_ROUNDS} times; the run with the median rate is shown. The peak is the highest rate at any load.
+All four servers share one core, and the load comes from another. In the scenario *starved*, 16 CPU-bound processes compete with the servers and leave them a fifth of one core. The scenario *slow disk* adds 100 ms to each sync of the leader. Each measurement uses a new
+cluster and lasts {SECONDS} s. Under CPU starvation, each measurement lasts {SECONDS * STARVED_FACTOR} s and is made {STARVED_ROUNDS} times, and the run with the median throughput is shown. The peak is the highest rate at any load.
 
 ![Goodput and p99 by offered load](overload.svg)
 
-The plot shows an open loop (`fairpostctl bench --rate`), in which requests are sent at a fixed rate and never retried. In a closed loop, each client retries after the delay that the server asks for. The table gives no p99 latency for clients that retry, because many are still waiting when the measurement ends. etcd queues the requests that it can't serve.
+The plot shows an open loop (`fairpostctl bench --rate`), in which requests are sent at a fixed rate and never retried. In the runs with a fixed number of clients (closed loop), a client retries a rejected request after the delay that the server asks for. The table gives no p99 latency for clients that retry, because many are still waiting when the measurement ends. etcd queues the requests that it can't serve.
 
 {table(["host", "load", "answered/s", "of the peak", "p99 (s)"], rows)}
-In all of Fairpost's runs together there were {elections:.0f} elections and {eras:.0f} Raft log resets (eras).
+Across all these overload tests, Fairpost held {elections:.0f} leader elections and discarded its Raft log (began a new era) {eras:.0f} times.
 
-In the next table, clients load a starved or frozen host for {recipes[0]["seconds"]} s. On the *frozen* host, each server process runs for 0.1 s, and is then suspended for 0.25 to 0.75 s, repeatedly. When the load has ended, one mail is opened while the host is still starved or frozen.
+For the next table, clients send requests for {recipes[0]["seconds"]} s to servers that are starved of CPU or repeatedly paused. To simulate a host that keeps freezing (*frozen*), each server process alternately runs for 0.1 s and is suspended for 0.25 to 0.75 s. After the clients have stopped, the benchmark times the opening of one mail while the servers are still being slowed down.
 
 {table(["host", "version", "verdicts/s", "elections", "eras", "then a mail opens in (s)"], sudden)}"""

@@ -53,11 +53,11 @@ pub(super) async fn section(exchanges: usize) -> anyhow::Result<String> {
         }
     }
     let mut text = format!(
-        "## Background work\n\n{CLIENTS} clients load a cluster that has {exchanges} exchanges to work through, and \
-         four \
-         times as many for retention. The kinds of work alternate for {TURNS} turns each. A rate is the median of \
-         the turns in which that work was active. [History](#history) has the \
-         rate during a catch-up.\n\n| background work | turns | verdicts/s | of the rate without |\n| --- | --: | --: | --: |\n"
+        "## Background work\n\nWhile {CLIENTS} clients send requests, a background job processes {exchanges} stored \
+         mails (four times as many for the job that deletes expired data). The background jobs are measured in turn, \
+         {TURNS} times each. The table shows the median throughput of the runs (turns) in which the background job was \
+         active. For the throughput while a new member catches up, see the section [History](#history).\n\n\
+         | background work | turns | verdicts/s | of the rate without |\n| --- | --: | --: | --: |\n"
     );
     let rows = rows.map(|(_, name, rates)| (name, rates.len(), median(rates)));
     let [(.., without), ..] = rows;

@@ -41,12 +41,13 @@ pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String
 
     let mut text = format!(
         "## History\n\n\
-         In the test data, every mail has a threshold signature and a quorum's votes. Each log entry has {BLOCK} \
-         exchanges, and there are {PEOPLE} \
-         people.\n\n\
-         The **bound** is the rate of the cryptography alone on all cores: the Ed25519 signatures of NRO, receipt and \
-         votes, the token's decompression and subgroup check, its hash to the curve, and one pairing equation for \
-         {BATCH} tokens. The rates of the bound and of `backup verify` are the medians of {TURNS} alternating runs.\n\n\
+         In the test data, every mail has a threshold signature and a quorum's votes. The test data has {BLOCK} mails \
+         per log entry, and {PEOPLE} different users.\n\n\
+         The **bound** is the throughput that all cores reach if they do nothing but verify signatures. Each mail has \
+         Ed25519 signatures from its sender, its recipient and the voting servers, and one BLS threshold signature. \
+         Verifying a BLS signature takes a decompression, a subgroup check and a hash to the curve, plus one pairing \
+         equation per batch of {BATCH}. Pure signature verification and `backup verify` are measured alternately, \
+         {TURNS} times each, and the table shows the medians.\n\n\
          | | exchanges | exchanges/s | of the bound | peak memory (MB) |\n| --- | --: | --: | --: | --: |\n\
          | the bound | | {bound:.0} | | |\n"
     );
@@ -166,8 +167,8 @@ async fn foreground(cluster: &mut Cluster) -> anyhow::Result<String> {
     let mean = |rates: &[f64]| rates.iter().sum::<f64>() / rates.len() as f64;
     let (seconds, during, without) = (during.len(), mean(&during), mean(&without));
     Ok(format!(
-        "With {CLIENTS} clients the cluster decides {without:.0} exchanges/s, and {during:.0} while a new member \
-         catches up: {:.2} of its rate. Load and catch-up overlapped for {seconds} s.",
+        "With {CLIENTS} clients the cluster delivers {without:.0} mails/s, and {during:.0} while a new member catches \
+         up ({:.2} times as many). The throughput during the new member's catch-up was measured over {seconds} s.",
         during / without
     ))
 }

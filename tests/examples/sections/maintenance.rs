@@ -33,9 +33,9 @@ async fn upgrades() -> anyhow::Result<String> {
     }
     let [upgrade, restart] = pauses.map(median);
     Ok(format!(
-        "\nWhile four servers are drained and restarted one after the other, the longest wait for an open mail is \
-         {restart:.2} s. In a rolling upgrade from 0.1.0 it is {upgrade:.2} s. The two are not comparable, because the \
-         old servers are a debug build.\n"
+        "\nDuring a rolling restart of four servers, each drained first, a recipient waits at most {restart:.2} s to \
+         open a mail. During a rolling upgrade from version 0.1.0, a recipient waits at most {upgrade:.2} s. The \
+         upgrade is not comparable with the restart, because the 0.1.0 servers are a debug build.\n"
     ))
 }
 
@@ -66,8 +66,9 @@ async fn backups(exchanges: usize) -> anyhow::Result<String> {
     }
     let rates = seconds.map(|seconds| megabytes / median(seconds));
     let mut text = format!(
-        "\nA backup of {exchanges} exchanges has {megabytes:.0} MB. Saving and restoring both verify the records from \
-         before the last reconfiguration, as [`backup verify`](#history) does.\n\n\
+        "\nA backup of the delivery records of {exchanges} mails takes {megabytes:.0} MB. Both `backup save` and \
+         `backup restore` verify the delivery records from before the last reconfiguration, as \
+         [`backup verify`](#history) does.\n\n\
          | | MB/s | exchanges/s | of the copy |\n| --- | --: | --: | --: |\n"
     );
     let [plain, ..] = rates;
