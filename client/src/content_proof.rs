@@ -54,8 +54,8 @@ pub enum Error {
     NotAnOpening,
     /// It belongs to another mail.
     #[error(
-        "the opening (disclosed plaintext) is for another mail: it belongs to exchange {found}, but the proof is \
-         about {expected}"
+        "the opening file discloses the content of another mail: it belongs to exchange ID {found}, but the proof is \
+         for exchange ID {expected}"
     )]
     OtherExchange {
         /// The exchange of the proof.
@@ -65,7 +65,8 @@ pub enum Error {
     },
     /// Mail or salt differ from what the sender signed.
     #[error(
-        "the opening (disclosed plaintext) does not match the hash that the sender signed: it was changed or truncated"
+        "the disclosed mail content does not match the hash that the sender signed: the opening file was modified or \
+         truncated"
     )]
     Mismatch,
     /// It should be inside a certificate, which can't be read.

@@ -71,7 +71,7 @@ pub enum Error {
     #[error("this is not an identity file: {0}")]
     Address(#[from] AddressError),
     /// A PEM block is missing, duplicated or unexpected.
-    #[error("this is not an identity file: expected one block {expected}, found {found}")]
+    #[error("this is not an identity file: expected one PEM block labelled {expected}, found {found}")]
     Blocks {
         /// The label.
         expected: &'static str,

@@ -23,7 +23,7 @@ pub enum Error {
         found: usize,
     },
     /// The card is malformed.
-    #[error("cannot parse the card: {0}")]
+    #[error("cannot parse the recipient's public key (card): {0}")]
     Cose(#[from] cose::Error),
     /// The card does not verify against the cluster's CAs.
     #[error(transparent)]

@@ -41,7 +41,7 @@ pub enum Error {
     /// It can't be reached, which says nothing of whether there is one.
     #[error("the configuration {path} can't be read: {source}")]
     Unreached { path: PathBuf, source: io::Error },
-    #[error("the configuration {path}: {}", shown(.source))]
+    #[error("cannot load the configuration file {path}: {}", shown(.source))]
     Invalid { path: PathBuf, source: Box<figment::Error> },
     #[error("the configuration {path}: {problem}")]
     Conflict { path: PathBuf, problem: String },

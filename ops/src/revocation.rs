@@ -39,7 +39,10 @@ pub enum Error {
         problem: String,
     },
     /// No server answers.
-    #[error("no server of epoch {epoch} accepted the revocation: {problems}")]
+    #[error(
+        "the request to revoke a certificate or list revocations failed on every server of configuration epoch \
+         {epoch}: {problems}"
+    )]
     Silent {
         epoch: u32,
         /// Why not, one by one.

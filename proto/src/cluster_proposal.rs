@@ -28,7 +28,7 @@ const TAG: &str = "fairpost/proposal/v1";
 
 /// What is wrong with a proposal.
 #[derive(Debug, thiserror::Error)]
-#[error("invalid cluster proposal: {0}")]
+#[error("invalid cluster configuration in the bootstrap proposal: {0}")]
 pub struct Error(#[from] cluster_view::Error);
 
 impl From<cbor::Error> for Error {

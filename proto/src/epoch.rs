@@ -42,7 +42,8 @@ pub enum Error {
     Cose(#[from] cose::Error),
     /// It is of another epoch, view or time.
     #[error(
-        "a member confirmed the wrong cluster configuration or start time: found {found:?}, expected {expected:?}"
+        "a member's confirmation of when a new cluster configuration takes effect names the wrong configuration or \
+         time: found {found:?}, expected {expected:?}"
     )]
     Other {
         /// What it should be.
@@ -79,8 +80,8 @@ pub enum Error {
     /// The operators have approved another change, or one after which the members before it say when the next epoch
     /// begins.
     #[error(
-        "cannot tell when this cluster configuration took effect: the change supplied as proof is not the disaster \
-         recovery that created the configuration"
+        "cannot verify when this cluster configuration took effect: the attached operator approval is not for a \
+         disaster recovery that created this configuration"
     )]
     NoLoss,
 }

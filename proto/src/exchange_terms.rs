@@ -23,7 +23,7 @@ const TAG: &str = "fairpost/terms/v1";
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// They are not the canonical CBOR that the format requires.
-    #[error("invalid mail terms: {0}")]
+    #[error("cannot decode the mail's signed metadata: {0}")]
     Cbor(#[from] cbor::Error),
     /// An address is invalid.
     #[error("{0}")]

@@ -26,7 +26,7 @@ pub const OID: &[u64] =
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not a well-formed binding, or its signature does not verify.
-    #[error("invalid TLS binding: {0}")]
+    #[error("the peer's TLS certificate lacks a valid signature by the peer's identity key: {0}")]
     Cose(#[from] cose::Error),
     /// It binds another TLS key.
     #[error(

@@ -50,8 +50,12 @@ impl Vault {
         let own = first.with_context(|| format!("{path} contains no key: create one with `age-keygen`"))?;
         let mut recipients = vec![own];
         for recipient in recovery {
-            let problem =
-                |problem| anyhow!("recovery: {recipient:?} is not an age recipient (age1…): {problem}");
+            let problem = |problem| {
+                anyhow!(
+                    "the setting `recovery` contains {recipient:?}, which is not a valid public key for \
+                    the encryption tool age (age1…): {problem}"
+                )
+            };
             recipients.push(recipient.trim().parse().map_err(problem)?);
         }
         Ok(Self { identities: identities.into(), recipients: recipients.into() })
@@ -179,7 +183,7 @@ mod tests {
         let own = Identity::generate();
         let file = key_file(&[&own]);
         let error = |recovery: &[String]| format!("{:#}", Vault::open(file.path(), recovery).err().unwrap());
-        assert!(error(&["age1x".to_owned()]).contains("recovery: \"age1x\""));
+        assert!(error(&["age1x".to_owned()]).contains("`recovery` contains \"age1x\""));
         set_permissions(file.path(), Permissions::from_mode(0o640)).unwrap();
         assert!(error(&[]).contains("chmod 600"), "{}", error(&[]));
         set_permissions(file.path(), Permissions::from_mode(0o600)).unwrap();

@@ -71,8 +71,8 @@ pub enum Error {
     Undecided,
     /// The verdict on this exchange is based on a different sender's statement (NRO) than the one in this mail.
     #[error(
-        "the cluster's verdict is about another mail with the same exchange ID: that mail's signed header has digest \
-         {found}, but this mail's has {expected}"
+        "the cluster recorded an outcome for a different mail with the same ID: that mail's signed header has digest \
+         {found}, but this mail's has digest {expected}"
     )]
     OtherNro {
         /// Digest of the mail's NRO.

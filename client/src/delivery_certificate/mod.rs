@@ -71,8 +71,8 @@ pub enum Error {
     Proof(#[from] verify::Error),
     /// It is the recipient's proof of the sender's fraud.
     #[error(
-        "no delivery certificate can be made from a proof that the sender cheated: pass on the proof itself, with the \
-         sealed mail"
+        "cannot create a delivery certificate: this proof shows that the sender encrypted something other than what it \
+         signed. Share the proof file and the encrypted mail instead"
     )]
     Fraud,
     /// The sealed part is too long.

@@ -28,14 +28,15 @@ pub enum ReadError {
     Mail(mail::Error),
     /// The file exceeds the size limit.
     #[error(
-        "the PDF is larger than any delivery certificate: more than {MAX_BYTES} bytes, or {MAX_OBJECTS} objects, once \
-         it is unpacked. If it contains one, extract its files with `pdfdetach -saveall`, and give the proof and --mail"
+        "the PDF is too large for a delivery certificate: it decompresses to more than {MAX_BYTES} bytes or \
+         {MAX_OBJECTS} objects. If it embeds a proof, extract the attachments with `pdfdetach -saveall`, then pass the \
+         proof file instead of the PDF, and the mail with --mail"
     )]
     TooLarge,
     /// Parsing it takes far longer than a real certificate would.
     #[error(
-        "the PDF takes far longer to read than any delivery certificate. If it contains one, extract its files with \
-         `pdfdetach -saveall`, and give the proof and --mail"
+        "the PDF takes too long to parse for a delivery certificate. If it embeds a proof, extract the attachments \
+         with `pdfdetach -saveall`, then pass the proof file instead of the PDF, and the mail with --mail"
     )]
     TooSlow,
     /// The PDF is password-protected.

@@ -54,7 +54,7 @@ pub enum Error {
         limit: u64,
     },
     /// The file's format can't be searched.
-    #[error("this is {0}")]
+    #[error("unsupported file format: this is {0}")]
     Closed(Kind),
 }
 

@@ -41,9 +41,9 @@ pub enum CertifyError {
     },
     /// The certificate spells the address differently, and the identity's current certificate is still valid.
     #[error(
-        "the certificate is for {found:?}, and this identity is {address:?}: pending mail to that address needs \
-         the current certificate, which is valid until {not_after}. Ask your CA for a certificate for \
-         {address:?}, spelled exactly like that, or install this one after that date"
+        "the new certificate spells the address {found:?}, but pending mail needs the current spelling, {address:?}. \
+         Ask your CA for a certificate with exactly that spelling, or install this one after the current certificate \
+         expires at {not_after}"
     )]
     OtherSpelling {
         /// The address in the certificate.

@@ -448,7 +448,9 @@ fn undecided() -> Status {
 }
 
 fn elsewhere() -> Status {
-    error::unavailable("this server does not have the quorum certificate; try another server")
+    error::unavailable(
+        "this server does not have the quorum's signed votes on the mail's outcome; try another server",
+    )
 }
 
 fn dropped_by_policy(dropped: Timestamp) -> Status {

@@ -66,7 +66,7 @@ impl Handle {
             for path in &unused {
                 directory_layout::delete_databases(path, &data)?;
                 remove(path)?;
-                info!(path = %path.display(), "deleted an archived ledger that the history store no longer needs");
+                info!(path = %path.display(), "deleted the unused database of an earlier cluster configuration");
             }
             Ok::<_, Error>(!unused.is_empty())
         });

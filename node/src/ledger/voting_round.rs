@@ -53,8 +53,8 @@ pub enum Error {
     #[error("cannot open a new voting round on mail {0}: the log has no first round for that mail")]
     NoFirst(ExchangeId),
     #[error(
-        "cannot open a new voting round on mail {0}: an earlier command in the same log entry already proposes \
-         its outcome"
+        "cannot restart the vote on the outcome of mail {0}: an earlier command in the same log entry has just started \
+         a vote on it"
     )]
     SameEntry(ExchangeId),
     #[error("the vote on the outcome of mail {0} has reached the maximum number of voting rounds")]
@@ -88,8 +88,8 @@ pub enum Error {
     #[error("the evidence for the mail outcome {verdict} at {time} is invalid: {source}")]
     Evidence { verdict: Verdict, time: Timestamp, source: evidence::Error },
     #[error(
-        "the evidence submitted for the new voting round differs from what the quorum voted on: its digests are \
-         {found:?}, expected {expected:?}"
+        "cannot restart the vote on the mail's outcome: the request has sender and recipient messages with digests \
+         {found:?}, but a quorum already voted on digests {expected:?}"
     )]
     ForeignEvidence {
         /// The digests that the leaf names: of the NRO and of the evidence.

@@ -52,16 +52,17 @@ pub enum Error {
     #[error("the quorum certificate is invalid: {0}")]
     Certificate(#[from] vote::Error),
     #[error(
-        "the quorum voted on evidence with the digests {expected:?}, but its certificate came with evidence that has \
-         {found:?}"
+        "the sender and recipient messages attached to a quorum's votes have digests {found:?}, but the votes are for \
+         digests {expected:?}"
     )]
     Evidence { expected: (Digest, Option<Digest>), found: (Digest, Option<Digest>) },
     /// An acknowledgement is by nobody in the view, for something else, or there twice.
     #[error(
-        "the acknowledgement that member {0} signed is a duplicate, or is for a different quorum certificate"
+        "member {0} acknowledged storing the quorum's votes on a mail, but the acknowledgement is a duplicate or names \
+         a different mail, round or outcome"
     )]
     Acknowledgement(KeyId),
-    #[error("a member's acknowledgement of the quorum certificate is invalid: {0}")]
+    #[error("a member's signed acknowledgement that it stored the quorum's votes on a mail is invalid: {0}")]
     Signer(#[from] SignerError),
     #[error("{found} members have acknowledged the quorum certificate, but {needed} are required")]
     NotAcknowledged { needed: usize, found: usize },

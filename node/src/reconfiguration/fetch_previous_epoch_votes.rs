@@ -86,16 +86,17 @@ impl PreviousEpochVoteFetcher<'_> {
                         self.tenure.hear(place, claims);
                         return info!(
                             member = member.name,
-                            "fetched a previous member's list of the mails that it has voted on or may still vote on"
+                            "reconfiguration: fetched an old member's list of the mails that stay with the old \
+                             configuration"
                         );
                     }
                     Err(Error::NotGiven(status)) => {
-                        debug!(member = member.name, %status, "failed to fetch a previous member's list of the mails \
-                            that it has voted on or may still vote on; retrying")
+                        debug!(member = member.name, %status, "reconfiguration: failed to fetch an old member's list \
+                            of the mails that stay with the old configuration; retrying")
                     }
                     Err(Error::NotKept(error)) => {
-                        warn!(member = member.name, %error, "failed to store a previous member's list of the mails \
-                            that it has voted on or may still vote on; retrying");
+                        warn!(member = member.name, %error, "reconfiguration: failed to store an old member's list of \
+                            the mails that stay with the old configuration; retrying");
                         sleep(REST).await;
                     }
                 }

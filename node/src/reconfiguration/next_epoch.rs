@@ -53,8 +53,8 @@ const DERIVED: &str = "# Derived at each start from the member's configuration: 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(
-        "no port from {first} to {last} is free for running the new cluster configuration; after `fairpostctl upgrade \
-         finish`, a reconfiguration needs no additional port"
+        "cannot prepare the reconfiguration: it needs a second listening port, and none of the candidates from {first} \
+         to {last} is free. Free one, or run `fairpostctl upgrade finish`, after which no second port is needed"
     )]
     NoPort { first: u16, last: u16 },
     #[error("this server is not listed as a member in the cluster configuration that it runs")]

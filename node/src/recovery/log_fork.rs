@@ -369,8 +369,8 @@ async fn bring_in(
         }
         Handed::Missing => Ok(Some(Turn { from: clock::now(), exchange, expires: None })),
         Handed::Refused(problem) => {
-            warn!(%exchange, ?deadline, "a client request lost in a log truncation was rejected on resubmission: \
-                after the mail's deadline, this server will propose to record the mail as expired");
+            warn!(%exchange, ?deadline, "a client request was lost when the log was truncated, and its resubmission \
+                was rejected; this server will propose expiring the mail after its deadline");
             // What is wrong with a certificate may name its person.
             debug!(%exchange, problem, "reason why the resubmitted client request was rejected");
             Ok(deadline.map(|deadline| Turn { from: deadline, exchange, expires: Some(deadline) }))

@@ -13,14 +13,14 @@ use crate::{consensus, keys, members, reconfiguration, signing, store, telemetry
 /// Why a node does not start, or stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("{what} {path}: {problem}")]
+    #[error("cannot use {what} {path}: {problem}")]
     File { what: &'static str, path: PathBuf, problem: String },
     #[error(
         "there is neither a trust file at {trust} nor a proposal at {proposal}: put the approved proposal there, \
          start all its servers, and run `fairpostctl key ceremony`"
     )]
     NoCluster { trust: PathBuf, proposal: PathBuf },
-    #[error("the proposal {path}: {problem}")]
+    #[error("cannot bootstrap the cluster from the proposal file {path}: {problem}")]
     Proposal { path: PathBuf, problem: String },
     #[error("the key ceremony failed: {0}")]
     Ceremony(#[from] crate::key_ceremony::Error),

@@ -35,7 +35,7 @@ pub enum Error {
     #[error(transparent)]
     Refused(#[from] RefusalToSign),
     /// This server does not sign: its share is closed.
-    #[error("this server does not sign: {0}")]
+    #[error("this server cannot sign votes or mail outcomes: {0}")]
     Closed(String),
     #[error(transparent)]
     Store(#[from] store::Error),

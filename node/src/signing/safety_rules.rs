@@ -18,8 +18,8 @@ pub enum RefusalToSign {
     )]
     AlreadyVoted { round: VotingRound, held: Digest, asked: Digest },
     #[error(
-        "this server cannot sign in round {asked}: it has signed a request for a new voting round ({promised}), \
-         which rules that out"
+        "refusing to sign in round {asked} of the vote on a mail's outcome: this server has already promised to move \
+         on to round {promised}"
     )]
     Promised { promised: VotingRound, asked: VotingRound },
     #[error("the log entry's timestamp is {time}, but the entry arrived at {seen}: more than {skew} apart")]
@@ -49,13 +49,13 @@ pub enum RefusalToSign {
     )]
     AlreadyAcknowledged { round: VotingRound, held: Digest, asked: Digest },
     #[error(
-        "round {asked} is the mail's first voting round, which needs neither acknowledgements nor a request for \
-         a new voting round"
+        "invalid request for round {asked} of the vote on a mail's outcome: only later rounds need a round change or \
+         acknowledgements"
     )]
     FirstRound { asked: VotingRound },
     #[error(
-        "this server cannot sign a request for a new voting round ({asked}): it must directly follow the mail's last \
-         round in the log ({last})"
+        "refusing to move the vote on a mail's outcome to round {asked}: rounds must be consecutive, and the last one \
+         in this server's log is round {last}"
     )]
     NotNext {
         /// The exchange's last round in the applied log; none if it has none.
@@ -70,8 +70,8 @@ pub enum RefusalToSign {
     #[error("the mail's outcome is already decided: this server has the cluster's threshold signature on it")]
     Decided,
     #[error(
-        "this server cannot produce its quorum certificate for voting round {round}: the votes are for another \
-         branch of a forked log"
+        "this server cannot supply the quorum's votes from round {round} of the vote on a mail: the log has forked, \
+         and this server lacks the entry that they refer to"
     )]
     Elsewhere { round: VotingRound },
     #[error(
@@ -85,8 +85,8 @@ pub enum RefusalToSign {
     )]
     OtherEpoch,
     #[error(
-        "this server cannot vote on the mail in this round, which an earlier cluster configuration already used: a \
-         new voting round is required"
+        "refusing to vote on the mail's outcome: this round was already used before the last reconfiguration, so the \
+         vote must restart in a new round"
     )]
     Inherited,
 }

@@ -114,7 +114,7 @@ const ROLLED_BACK: &[u8] = b"rolled back";
 /// Why the witness store can't be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("witness database: {0}")]
+    #[error("cannot access the database that records what this server has signed (witness database): {0}")]
     Store(#[from] store::Error),
     #[error("a record in the witness database (what this server has signed) is damaged: {0}")]
     Damaged(String),

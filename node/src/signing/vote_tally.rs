@@ -95,8 +95,8 @@ pub enum InvalidVoteReason {
     )]
     Ballot { expected: Digest, found: Digest },
     #[error(
-        "a member acknowledged a mail outcome that the log entry does not propose (outcome {found}, voting round \
-         {round})"
+        "invalid acknowledgement from a member: it refers to mail outcome {found} in round {round}, which is not in \
+         the log entry being voted on"
     )]
     NoLeaf { round: VotingRound, found: Digest },
     #[error("{}", contradiction(both))]

@@ -94,8 +94,8 @@ pub enum Error {
         "the snapshot's last block is from entry {found}, but the snapshot claims to end at entry {expected}"
     )]
     Beyond { expected: u64, found: u64 },
-    #[error("the snapshot has voting round {found} of mail {exchange} out of order, after {} \
-        rounds", last.map_or(0, VotingRound::get))]
+    #[error("invalid snapshot: the vote on the outcome of mail {exchange} has round {found} out of sequence, after \
+        round {}", last.map_or(0, VotingRound::get))]
     Round { exchange: ExchangeId, last: Option<VotingRound>, found: VotingRound },
     #[error("fork detected: the snapshot has the log {found:?}, but this server has {expected:?}")]
     Fork { expected: MerkleRootAtEntry, found: MerkleRootAtEntry },

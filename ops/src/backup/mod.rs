@@ -101,8 +101,8 @@ pub enum Error {
     Invalid(String),
     /// The server is of the epoch that the backup is of.
     #[error(
-        "the backup has nothing from before this server's current epoch, {epoch}. Only data from before a \
-         reconfiguration is restored: a member replicates the current data from its peers"
+        "nothing to restore: the backup has no data from before the current cluster configuration (epoch {epoch}). \
+         Only data from earlier configurations is restored; a server replicates current data from its peers"
     )]
     Nothing {
         /// The server's epoch.

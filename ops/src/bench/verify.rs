@@ -31,8 +31,8 @@ pub enum Error {
     Certificate { exchange: ExchangeId, source: vote::Error },
     /// A proof convinces, and is of something else.
     #[error(
-        "the proof for test mail {exchange} does not match that mail: the proof is for mail {found}, and the content \
-         check returned {opening:?}"
+        "benchmark verification failed: the proof returned for mail {exchange} is for another mail or does not decrypt \
+         it. The proof names mail {found}; decryption result: {opening:?}"
     )]
     Other {
         exchange: ExchangeId,

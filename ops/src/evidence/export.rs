@@ -101,7 +101,7 @@ pub enum Error {
     #[error("{node} refuses: {reason}")]
     Refused { node: String, reason: String },
     /// The file can't be written or read.
-    #[error("{path}: {source}; {advice}")]
+    #[error("cannot read or write the export file {path}: {source}; {advice}")]
     File {
         path: PathBuf,
         source: io::Error,

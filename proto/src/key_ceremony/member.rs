@@ -41,8 +41,8 @@ pub enum MemberError {
     },
     /// What is kept belongs to an attempt of the same number that began otherwise.
     #[error(
-        "the saved DKG state belongs to another attempt with the same number: its start message has digest {found}, \
-         but the one in the log has {expected}"
+        "the saved key generation state is from a different run with the same attempt number: its start message has \
+         digest {found}, but the one in the log has digest {expected}"
     )]
     Begin {
         /// The log's.

@@ -40,8 +40,8 @@ pub enum Refusal {
     },
     /// It belongs to an attempt of this number that began otherwise.
     #[error(
-        "the DKG message belongs to another attempt with the same number: it refers to start message {found}, but the \
-         running attempt has {expected}"
+        "the key generation message is from a different run with the same attempt number: it refers to start message \
+         {found}, but the current run began with message {expected}"
     )]
     Begun {
         /// The digest of the begin here.

@@ -132,13 +132,13 @@ impl Resharing {
 #[non_exhaustive]
 pub enum NewSharesError {
     /// It is not the canonical CBOR that the format requires.
-    #[error("invalid new shares of the key: {0}")]
+    #[error("the new shares from resharing the cluster's signing key are invalid: {0}")]
     Cbor(#[from] cbor::Error),
     /// The commitment or a proof is malformed.
-    #[error("invalid new shares of the key: {0}")]
+    #[error("the new shares from resharing the cluster's signing key are invalid: {0}")]
     Threshold(#[from] threshold_signing::Error),
     /// The change is not one of this cluster.
-    #[error("invalid new shares of the key: {0}")]
+    #[error("the new shares from resharing the cluster's signing key are invalid: {0}")]
     Change(#[from] config_change::Error),
     /// They are of another key.
     #[error("the new shares belong to the public key {found}, but the cluster's key is {expected}")]

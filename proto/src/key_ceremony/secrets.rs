@@ -26,10 +26,10 @@ const SENT: [Kind; 5] = [Kind::Join, Kind::Dealing, Kind::Report, Kind::Qualifie
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not the canonical CBOR that the format requires.
-    #[error("what is kept on disk of the DKG state is invalid: {0}")]
+    #[error("the key generation state saved on disk is invalid: {0}")]
     Cbor(#[from] cbor::Error),
     /// Its share is malformed.
-    #[error("what is kept on disk of the DKG state is invalid: {0}")]
+    #[error("the key generation state saved on disk is invalid: {0}")]
     Share(#[from] threshold_signing::Error),
 }
 

@@ -135,7 +135,11 @@ impl Subcommands {
                 let names = || certificates.iter().map(|path| shown(path)).collect::<Vec<_>>().join(", ");
                 let certified = certify(&mut held, &bundle, cluster.as_deref(), now).with_context(names)?;
                 held.save(&identity)?;
-                say!("{} is certified for {}.", identity.display(), held.address());
+                say!(
+                    "Installed the certificate in identity file {} for address {}.",
+                    identity.display(),
+                    held.address()
+                );
                 if let Some(why) = held.standing(None, now).refused_at_level_1 {
                     say!("Note: {}.", check::level_1(&why));
                 }
@@ -165,7 +169,9 @@ impl Subcommands {
 fn read_address(typed: &str) -> Result<Address, UsageError> {
     let address = address::read(typed).map_err(|error| UsageError(error.to_string()))?;
     if address.as_str() != typed {
-        say!("The address is written {address} in certificates and mails.");
+        say!(
+            "The address you entered was normalized to {address}. Certificates and mails will use that form."
+        );
     }
     if address.as_str().bytes().any(|byte| byte.is_ascii_uppercase()) {
         say!(
@@ -206,7 +212,10 @@ fn certify(
         }
     };
     let certified = identity.certify(bundle, None, now)?;
-    say!("FAIRPOST_CLUSTER is {}: {why}.", cluster.display());
+    say!(
+        "Warning about the cluster in trust file {}, which FAIRPOST_CLUSTER selects: {why}.",
+        cluster.display()
+    );
     Ok(certified)
 }
 

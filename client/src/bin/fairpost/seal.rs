@@ -232,7 +232,7 @@ impl Seal {
         }
         let file = files.mails.write(to, &mut result)?;
         if let Some(warning) = Warning::of_length(length).filter(|_| !self.bare) {
-            say!("Warning: {warning} (--bare writes only the sealed part)");
+            say!("Warning: {warning} (--bare writes only the encrypted attachment, without the cover mail)");
         }
         let place = file.map(|path| format!(" It is in {}.", path.display())).unwrap_or_default();
         say!(

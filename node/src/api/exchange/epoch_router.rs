@@ -173,7 +173,8 @@ impl RequestToEpochRouter {
     fn not_here(&self, before: u32) -> Status {
         let missing: Vec<String> = self.history.missing_epochs(before).iter().map(u32::to_string).collect();
         error::unavailable(if missing.is_empty() {
-            "no reachable member can decide or prove this exchange yet: retry".to_owned()
+            "no reachable server can decide the mail's outcome or return its proof yet; retry later"
+                .to_owned()
         } else {
             let missing = missing.join(", ");
             format!(
@@ -254,8 +255,11 @@ impl Service for RequestToEpochRouter {
             engine.contact.ledger.tenure().owner_of(&request.get_ref().nro) == EpochResponsibleForMail::This
         };
         let engine = self.engines.all().into_iter().find(owns);
-        let engine = engine
-            .ok_or_else(|| error::unavailable("the epoch of this exchange is not running on this server"))?;
+        let engine = engine.ok_or_else(|| {
+            error::unavailable(
+                "this server is not running the cluster configuration (epoch) that is responsible for this mail",
+            )
+        })?;
         engine.exchange.get_share(request).await
     }
 }

@@ -73,8 +73,9 @@ impl Forwarder {
         });
         let trust = history.trust();
         order_by_history(&mut peers, trust.view().epoch());
-        let otherwise =
-            error::unavailable("the epoch that decides this exchange has not begun on this server yet");
+        let otherwise = error::unavailable(
+            "this server has not yet switched to the cluster configuration (epoch) that is responsible for this mail",
+        );
         let epochs = match direction {
             ForwardingDirection::Earlier => 0..from,
             ForwardingDirection::Later => from + 1..trust.view().epoch() + 1,

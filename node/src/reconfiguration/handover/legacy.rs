@@ -94,8 +94,8 @@ impl EpochHandover {
         .await;
         info!(
             bytes = claims.size(),
-            "epoch closed: this server keeps the mails that it has voted on or may still vote on, and the members of \
-             the new cluster configuration take over the rest"
+            "old configuration closed: under it, this server now votes only on mails that it already has on record; \
+             the new members take over the rest"
         );
         ledger.tenure().reach(EpochHandoverStage::Closed(Arc::new(claims)));
     }

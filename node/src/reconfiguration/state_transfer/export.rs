@@ -155,7 +155,8 @@ impl StateExporter {
                     while self.ledger.edition() == edition && changed.changed().await.is_ok() {}
                 }
                 Err(error) => {
-                    warn!(%error, "failed to list this server's mails for the members of the new cluster configuration")
+                    warn!(%error, "reconfiguration: failed to build the list of mails to transfer to the new members; \
+                        retrying")
                 }
             }
             pauses.pause().await;

@@ -92,8 +92,8 @@ impl<F: EngineInputs> Engine<F> {
         match checked.and_then(|object| object.check(view, own)) {
             Ok(number) => number,
             Err(problem) => {
-                warn!(member, %problem, "ignoring a member's answer to the check for whether this server's data was \
-                    rolled back: the signature in it is not this server's");
+                warn!(member, %problem, "disk rollback check: ignoring a member's reply, which should contain the last \
+                    message that this server signed, but has no valid signature by this server");
                 0
             }
         }

@@ -256,7 +256,7 @@ const CEREMONY: &[&str] = &[
     "the complaints",
     "a complaint",
     "share",
-    "what is kept",
+    "state saved on disk",
     "digest",
 ];
 

@@ -27,7 +27,7 @@ impl<'s> DemoMail<'s> {
         let sealed = scene.read(&format!("{name}.sealed"))?;
         ensure!(
             !String::from_utf8_lossy(&sealed).contains(mail::SECRET),
-            "{name}.sealed contains the plain text of {name}.eml"
+            "demo step failed: the file {name}.sealed should be encrypted, but contains plaintext from {name}.eml"
         );
         Ok(Self { scene, name })
     }
@@ -64,7 +64,7 @@ impl<'s> DemoMail<'s> {
         let opened = self.open(1).await?;
         ensure!(
             opened.is_empty(),
-            "the mail must not open here, but `fairpost open` wrote {} bytes",
+            "demo step failed: `fairpost open` should have refused to decrypt the mail, but it wrote {} bytes",
             opened.len()
         );
         Ok(())
@@ -99,6 +99,9 @@ impl<'s> DemoMail<'s> {
 
 fn expect(report: &Value, pointer: &str, expected: impl Into<Value>) -> anyhow::Result<()> {
     let expected = expected.into();
-    ensure!(report.pointer(pointer) == Some(&expected), "expected {expected} at {pointer} in {report}");
+    ensure!(
+        report.pointer(pointer) == Some(&expected),
+        "unexpected JSON output: field {pointer} should have the value {expected}, but the output is {report}"
+    );
     Ok(())
 }

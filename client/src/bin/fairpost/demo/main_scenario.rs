@@ -160,7 +160,10 @@ pub(super) async fn poll<T>(
         if let Some(found) = find(&scene.json(codes, line).await?) {
             return Ok(found);
         }
-        ensure!(Instant::now() < deadline, "expected {expected} from `{line}` within {TIMEOUT:?}");
+        ensure!(
+            Instant::now() < deadline,
+            "demo step timed out after {TIMEOUT:?}: the output of the command `{line}` did not show {expected}"
+        );
         sleep(Duration::from_millis(500)).await;
     }
 }

@@ -81,8 +81,8 @@ impl OutputDestination {
         not_in_place(path, inputs)?;
         if path.is_file() {
             bail!(
-                "{} exists, and an opening (the file that proves a mail's content) can't be recreated: choose another \
-                 name",
+                "refusing to overwrite the file {}: it may hold the proof of an earlier mail's content, which can't be \
+                 recreated. Choose another name for --opening",
                 path.display()
             );
         }
