@@ -33,7 +33,7 @@
 //! - Memory does not grow with the mail (`tests/long_draft.rs`).
 
 mod header;
-mod lines;
+mod line_reader;
 mod private_headers;
 mod scan;
 mod warning;
@@ -44,7 +44,7 @@ use std::ops::Range;
 use fairpost_proto::armor;
 use fairpost_proto::exchange_terms::Address;
 
-use scan::Findings;
+use scan::ScanResult;
 pub use warning::{FileKind, Warning};
 
 /// The longest file that is looked at whole to tell whether anything but white space is in it, in bytes.
@@ -74,7 +74,7 @@ pub struct Draft<M> {
     position: u64,
     /// What is left out, in its order, counted from there.
     cuts: Vec<Range<u64>>,
-    findings: Findings,
+    findings: ScanResult,
 }
 
 impl<M: Read + Seek> Draft<M> {

@@ -3,9 +3,10 @@
 //!
 //! [`seal`] takes any bytes, and the recipient's card; [`seal_to_address`] works without a card. What people write goes
 //! through a [`Draft`](crate::draft::Draft) first, which leaves out what is private and has warnings for its sender;
-//! [`clock`] tells whether this machine has the right time, and [`cover_text`] customizes the text of the cover mail.
+//! [`clock_skew`] tells whether this machine has the right time, and [`cover_text`] customizes the text of the cover
+//! mail.
 
-pub mod clock;
+pub mod clock_skew;
 pub mod cover_text;
 
 use std::io::{self, Read, Seek, Write};
@@ -25,9 +26,9 @@ use crate::identity::{self, Identity};
 use crate::public_key_card::{self, Card};
 use crate::spool::Spool;
 
-// The released name, which programs may use.
+// The released names, which programs may use.
 #[doc(hidden)]
-pub use self::cover_text as wording;
+pub use self::{clock_skew as clock, cover_text as wording};
 
 /// Why a mail was not sealed. Nothing binding has left the caller.
 #[derive(Debug, thiserror::Error)]
@@ -84,7 +85,7 @@ impl Default for Options {
 /// Whom the terms name as the recipient.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub enum To<'t> {
+pub enum Addressee<'t> {
     /// The owner of a card, as in [`seal`].
     Card(&'t Card),
     /// Anybody with a valid certificate for an address, as in [`seal_to_address`]. Requires [`Protocol::Cmp1`].
@@ -122,7 +123,7 @@ pub fn seal(
     mail: impl Read + Seek,
     out: impl Write,
 ) -> Result<Sealed, Error> {
-    let (sealed, _) = seal_for(identity, To::Card(card), trust, options, mail, out)?;
+    let (sealed, _) = seal_for(identity, Addressee::Card(card), trust, options, mail, out)?;
     Ok(sealed)
 }
 
@@ -144,7 +145,7 @@ pub fn seal_to_address(
     mail: impl Read + Seek,
     out: impl Write,
 ) -> Result<Sealed, Error> {
-    let (sealed, _) = seal_for(identity, To::Address(recipient), trust, options, mail, out)?;
+    let (sealed, _) = seal_for(identity, Addressee::Address(recipient), trust, options, mail, out)?;
     Ok(sealed)
 }
 
@@ -157,7 +158,7 @@ pub fn seal_to_address(
 /// Those of [`seal`] and [`seal_to_address`]. Discard both outputs then.
 pub fn seal_with_opening(
     identity: &Identity,
-    to: To<'_>,
+    to: Addressee<'_>,
     trust: &Trust,
     options: Options,
     mut mail: impl Read + Seek,
@@ -178,23 +179,23 @@ pub fn seal_with_opening(
 
 /// The recipient for the terms, and who can open the lock.
 fn resolve(
-    to: To<'_>,
+    to: Addressee<'_>,
     sender: &Identity,
     trust: &Trust,
     protocol: Protocol,
     now: Timestamp,
 ) -> Result<(Recipient, DecryptionPolicy), Error> {
     let (address, key) = match to {
-        To::Card(card) => {
+        Addressee::Card(card) => {
             card.check(trust, now)?;
             (card.address(), Some(card.key_id()))
         }
-        To::Address(address) => (address, None),
-        To::Key(address, key) => (address, Some(key)),
+        Addressee::Address(address) => (address, None),
+        Addressee::Key(address, key) => (address, Some(key)),
     };
     let access = match (protocol, to) {
         (Protocol::Cmp1, _) => DecryptionPolicy::Cmp1,
-        (Protocol::Cmp2, To::Card(card)) => {
+        (Protocol::Cmp2, Addressee::Card(card)) => {
             DecryptionPolicy::Cmp2 { recipient: card.sealing_key(), sender: sender.sealing_key().public() }
         }
         (Protocol::Cmp2, _) => {
@@ -213,7 +214,7 @@ fn resolve(
 /// Seals, and also returns the salt of the commitment.
 fn seal_for(
     identity: &Identity,
-    to: To<'_>,
+    to: Addressee<'_>,
     trust: &Trust,
     options: Options,
     mut mail: impl Read + Seek,

@@ -121,9 +121,9 @@ impl SealedMail {
     /// may be truncated anywhere after the NRO.
     ///
     /// The header is enough for [`Client::status`], [`Client::watch`], [`Client::withdraw`], [`Client::refuse`] and
-    /// [`Client::proof`]. If the lock was cut off as well, a proof under CMP2 requires [`Disclosure::Acceptance`].
-    /// [`Client::open`], [`Client::redeem`], [`SealedMail::part`] and [`SealedMail::unlock`] fail: for them
-    /// [`SealedMail::read`] the whole mail.
+    /// [`Client::proof`]. If the lock was cut off as well, a proof under CMP2 requires
+    /// [`ContentDisclosure::Acceptance`]. [`Client::open`], [`Client::redeem`], [`SealedMail::part`] and
+    /// [`SealedMail::unlock`] fail: for them [`SealedMail::read`] the whole mail.
     ///
     /// [`Client::status`]: crate::Client::status
     /// [`Client::watch`]: crate::Client::watch
@@ -132,7 +132,7 @@ impl SealedMail {
     /// [`Client::proof`]: crate::Client::proof
     /// [`Client::open`]: crate::Client::open
     /// [`Client::redeem`]: crate::Client::redeem
-    /// [`Disclosure::Acceptance`]: crate::client::Disclosure::Acceptance
+    /// [`ContentDisclosure::Acceptance`]: crate::client::ContentDisclosure::Acceptance
     ///
     /// # Errors
     ///

@@ -5,9 +5,9 @@
 //! - A file is made with mode 0600, and one that others can open is not read (`read`; test
 //!   `a_file_that_others_may_read_is_refused`).
 //! - A file is created or replaced atomically; a link, a pipe, a device or what a process has open, such as
-//!   `/dev/stdout`, stays what it is ([`Destination`]; tests `a_link_stays_one_and_its_target_changes`,
+//!   `/dev/stdout`, stays what it is ([`OutputPath`]; tests `a_link_stays_one_and_its_target_changes`,
 //!   `a_pipe_stays_one_and_its_reader_gets_all`, `what_a_process_has_open_is_added_to`).
-//! - A file that may not be written is not replaced either, though its directory would allow it ([`Destination::find`];
+//! - A file that may not be written is not replaced either, though its directory would allow it ([`OutputPath::find`];
 //!   test `a_write_protected_file_is_not_replaced_and_nothing_is_signed`).
 //! - One that can't be replaced, since something is mounted there, is refused before anything is done (`is_mounted`;
 //!   test `a_file_that_is_a_mount_point_is_refused_before_anything_is_signed`).
@@ -20,11 +20,15 @@ use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use fairpost_api::platform::{self, MAX_SECRET_BYTES, directory_of};
+use fairpost_api::files_and_env::{self, MAX_SECRET_BYTES, directory_of};
 use fairpost_proto::armor;
 use rustix::fs::{AtFlags, CWD, linkat};
 use tempfile::{NamedTempFile, TempPath};
 use zeroize::Zeroizing;
+
+// The released name, which programs may use.
+#[doc(hidden)]
+pub use self::OutputPath as Destination;
 
 /// Where the system names what this process has open.
 const OPEN: &str = "/proc/self/fd";
@@ -76,18 +80,18 @@ pub(crate) fn create(path: &Path, text: &str) -> Result<(), Error> {
 
 /// Writes a file in the place of the one that is there, if one is.
 pub(crate) fn replace(path: &Path, text: &str) -> Result<(), Error> {
-    Destination::find(path)?.write(|file| file.write_all(text.as_bytes()))
+    OutputPath::find(path)?.write(|file| file.write_all(text.as_bytes()))
 }
 
 /// An output path: a new or existing file, or a pipe or device.
 #[derive(Debug)]
-pub struct Destination {
+pub struct OutputPath {
     path: PathBuf,
     /// What is there, if it is no file to be replaced.
     other: Option<File>,
 }
 
-impl Destination {
+impl OutputPath {
     /// Checks that `path` can be written, and changes nothing. For a pipe, this blocks until it has a reader.
     ///
     /// # Errors
@@ -228,13 +232,13 @@ pub fn read(path: &Path) -> Result<Zeroizing<String>, Error> {
         return Err(io(io::ErrorKind::IsADirectory.into()));
     }
     let mode = metadata.mode() & 0o7777;
-    if !platform::is_private(&metadata) {
+    if !files_and_env::is_private(&metadata) {
         return Err(Error::Mode { path: path.to_owned(), mode });
     }
     if metadata.len() > MAX_SECRET_BYTES {
         return Err(Error::TooLarge { path: path.to_owned(), found: metadata.len() });
     }
-    let bytes = platform::read_zeroizing(&file, MAX_SECRET_BYTES, MAX_SECRET_BYTES).map_err(io)?;
+    let bytes = files_and_env::read_zeroizing(&file, MAX_SECRET_BYTES, MAX_SECRET_BYTES).map_err(io)?;
     Ok(armor::secret_text(&bytes))
 }
 
@@ -339,7 +343,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         symlink("new/", folder.path().join("link")).unwrap();
         for path in ["new/", "new/.", "link"] {
-            let refused = Destination::find(&folder.path().join(path));
+            let refused = OutputPath::find(&folder.path().join(path));
             assert!(
                 matches!(&refused, Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::IsADirectory),
                 "{path}: {refused:?}"

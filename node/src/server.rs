@@ -28,7 +28,7 @@ use tokio::task::JoinSet;
 
 use crate::config::Config;
 use crate::host::systemd_notify::SystemdNotifier;
-use crate::key_ceremony::Paths;
+use crate::key_ceremony::CeremonyFilePaths;
 use crate::key_ceremony::install_key_files::complete;
 use crate::recovery::{evidence_retention, log_fork, log_reset};
 use crate::signing::{self, verdict_signature_replication};
@@ -96,7 +96,7 @@ async fn serve(
     let mut showing = JoinSet::new();
     showing.spawn(service.run());
 
-    let made = Paths::new(&config);
+    let made = CeremonyFilePaths::new(&config);
     if made.is_due(&config)
         && !crate::reconfiguration::epoch_files::EpochFilePaths::new(&config.data).is_retired()
     {

@@ -3,8 +3,8 @@
 //! It contains no rules: [`crate::ledger`] decides, and [`crate::store`] persists.
 
 mod partial_snapshot;
-mod snapshot_boundary;
 mod snapshot_import;
+mod snapshot_index;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,20 +22,20 @@ use futures::future::BoxFuture;
 use prost::Message as _;
 
 use self::partial_snapshot::PartialSnapshot;
-pub use self::snapshot_boundary::SnapshotIndexSelector;
 #[cfg(test)]
 pub(crate) use self::snapshot_import::SnapshotReader;
 use self::snapshot_import::{BLOCK, EXCHANGE, HELD, STATE};
 pub use self::snapshot_import::{Error as IntakeError, describe};
+pub use self::snapshot_index::SnapshotIndexSelector;
 use crate::consensus::state_machine_trait::{
     AppliedPosition, CommittedEntry, Error, RecordSink, ReplicatedStateMachine, Snapshot, SnapshotRecords,
     SnapshotSource, SnapshotStager, StagedSnapshot,
 };
 use crate::host::clock;
 use crate::host::log_throttle::{LogThrottle, throttled};
-use crate::ledger::{self, CommandOutcome, InvalidEntry, LedgerPosition, UnverifiedSnapshotPosition};
+use crate::ledger::{self, ClaimedLedgerPosition, CommandOutcome, InvalidEntry, LedgerPosition};
 use crate::members::Members;
-use crate::store::{self, Ledger, Record};
+use crate::store::{self, Ledger, SnapshotRecord};
 
 /// The ledger as the machine that Raft's log drives.
 #[derive(Clone)]
@@ -46,7 +46,7 @@ pub struct LedgerStateMachine {
     strange: Arc<AtomicU64>,
     reported: Arc<LogThrottle<&'static str>>,
     ends: Option<SnapshotIndexSelector>,
-    agreed: Option<UnverifiedSnapshotPosition>,
+    agreed: Option<ClaimedLedgerPosition>,
     unfinished: PartialSnapshot,
     clock: fn() -> Timestamp,
 }
@@ -80,7 +80,7 @@ impl LedgerStateMachine {
     }
 
     /// The same, where a quorum has agreed that everybody's ledger stands there: a snapshot that ends so needs no other witnesses.
-    pub fn agreeing(self, agreed: Option<UnverifiedSnapshotPosition>) -> Self {
+    pub fn agreeing(self, agreed: Option<ClaimedLedgerPosition>) -> Self {
         Self { agreed, ..self }
     }
 
@@ -211,10 +211,10 @@ impl SnapshotSource for Kept {
         // Who says nothing that can be read is sent all of it.
         let read = self.0.read(LedgerPosition::parse(held).ok(), &mut |record| {
             let (kind, bytes) = match record {
-                Record::State(bytes) => (STATE, bytes),
-                Record::Block(bytes) => (BLOCK, bytes),
-                Record::Exchange(bytes) => (EXCHANGE, bytes),
-                Record::Held(bytes) => (HELD, bytes),
+                SnapshotRecord::State(bytes) => (STATE, bytes),
+                SnapshotRecord::Block(bytes) => (BLOCK, bytes),
+                SnapshotRecord::Exchange(bytes) => (EXCHANGE, bytes),
+                SnapshotRecord::Held(bytes) => (HELD, bytes),
             };
             sink(&[&[kind][..], bytes].concat()).map_err(Failed)
         });
@@ -256,7 +256,7 @@ impl SnapshotStager for LedgerStateMachine {
     }
 }
 
-struct Taken(store::CompleteReplacementLedger);
+struct Taken(store::RestoredLedger);
 
 impl StagedSnapshot for Taken {
     fn check(&self) -> Result<(), Error> {

@@ -19,7 +19,7 @@ use fairpost_proto::cluster_proposal::Proposal;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::key_ceremony::{
-    BeginAttempt, Ceremony, Kind, Message, Refusal, Transcript, TranscriptError,
+    BeginAttempt, Ceremony, Kind, Message, MessageRejection, Transcript, TranscriptError,
 };
 use fairpost_proto::trust::Trust;
 use futures::future::join_all;
@@ -207,7 +207,7 @@ pub async fn run(
         Message::Begin(Signed::sign(begin, key_id(&key.verifying_key()), key))
     };
     // What no node would take is not sent to any.
-    let refused = |refusal: Refusal| Error::Refused(refusal.to_string());
+    let refused = |refusal: MessageRejection| Error::Refused(refusal.to_string());
     Ceremony::new(proposal.clone()).apply(&begin(1)).map_err(refused)?;
     let nodes = connect(proposal, operator, options.patience)?;
     let enough = proposal.quorum().f() + 1;
@@ -261,7 +261,7 @@ pub async fn run(
             wanted = wanted.or_else(|| agreed.as_ref().map(|progress| progress.attempt.saturating_add(1)));
             if let Some(wanted) = wanted.filter(|wanted| attempt < *wanted) {
                 if fixed {
-                    return Err(refused(Refusal::Fixed { attempt }));
+                    return Err(refused(MessageRejection::Fixed { attempt }));
                 }
                 submit(&nodes, &answers, &[&begin(wanted)], options.patience).await;
             } else if let Some(progress) = agreed.filter(|progress| !progress.dead.is_empty()) {

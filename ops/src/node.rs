@@ -57,7 +57,7 @@ const BEFORE_SHARE: &str = "before.share.toml";
 
 /// What server to prepare.
 #[derive(Clone, Debug)]
-pub struct Options {
+pub struct InitOptions {
     /// The folder for everything; it must be empty, or not exist.
     pub folder: PathBuf,
     /// Its name in the cluster.
@@ -95,7 +95,7 @@ pub enum JoinMode {
 /// # Errors
 ///
 /// If the address is none, the folder is not empty, or a file can't be written.
-pub fn init(options: &Options, now: Timestamp) -> Result<Member, Error> {
+pub fn init(options: &InitOptions, now: Timestamp) -> Result<Member, Error> {
     make(options, None, now)
 }
 
@@ -104,12 +104,12 @@ pub fn init(options: &Options, now: Timestamp) -> Result<Member, Error> {
 /// # Errors
 ///
 /// As [`init`]; and if the cluster's files can't be read.
-pub fn init_joining(options: &Options, joins: &JoinMode, now: Timestamp) -> Result<Member, Error> {
+pub fn init_joining(options: &InitOptions, joins: &JoinMode, now: Timestamp) -> Result<Member, Error> {
     make(options, Some(joins), now)
 }
 
-fn make(options: &Options, joins: Option<&JoinMode>, now: Timestamp) -> Result<Member, Error> {
-    let Options { folder, name, address, listen, state } = options;
+fn make(options: &InitOptions, joins: Option<&JoinMode>, now: Timestamp) -> Result<Member, Error> {
+    let InitOptions { folder, name, address, listen, state } = options;
     // As members and clients will read it.
     let _reachable: Target =
         address.parse().map_err(|source| Error::Address { address: address.clone(), source })?;
@@ -314,7 +314,7 @@ mod tests {
     fn a_card_is_read_from_a_saved_mail() {
         let folder = tempfile::tempdir().unwrap();
         let (node, saved) = (folder.path().join("node"), folder.path().join("saved.eml"));
-        let options = Options {
+        let options = InitOptions {
             folder: node.clone(),
             name: "athens".into(),
             address: "athens.example.org:7401".into(),

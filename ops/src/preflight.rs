@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use fairpost_node::config::{Config, credential};
-use fairpost_node::key_ceremony::Paths;
+use fairpost_node::key_ceremony::CeremonyFilePaths;
 use fairpost_node::keys::{self, KeyShareAvailability, KeyShareFile, KeyShareProvider as _, read_passphrase};
 use fairpost_node::reconfiguration::joining;
 
@@ -38,7 +38,7 @@ pub enum Error {
 /// If it would not.
 pub fn validate(path: &Path) -> Result<Config, Error> {
     let config = settings::validate(path)?;
-    let ceremony = Paths::new(&config);
+    let ceremony = CeremonyFilePaths::new(&config);
     if !joining::due(&config).map_err(settings::Error::from)?.is_nothing()
         || ceremony.is_due(&config)
         || ceremony.is_without_share(&config)

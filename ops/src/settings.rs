@@ -8,7 +8,7 @@ use ed25519_dalek::SigningKey;
 use fairpost::trust::{self, Trust};
 use fairpost_api::tls::{Credentials, CredentialsError};
 use fairpost_node::config::{self, Config};
-use fairpost_node::key_ceremony::Paths;
+use fairpost_node::key_ceremony::CeremonyFilePaths;
 use fairpost_node::keys::{self, KeyShareFile, read_private};
 use fairpost_node::reconfiguration::epoch_files;
 use fairpost_node::reconfiguration::joining::{self, JoinStage};
@@ -115,7 +115,7 @@ pub fn exported() -> Vec<String> {
 /// Where a value comes from. What stands first here wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Source {
+pub enum ValueSource {
     /// A variable of the environment.
     Environment,
     /// The configuration file.
@@ -124,7 +124,7 @@ pub enum Source {
     Default,
 }
 
-impl fmt::Display for Source {
+impl fmt::Display for ValueSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Environment => "environment",
@@ -142,7 +142,7 @@ pub struct Setting {
     /// The value in force; paths are resolved.
     pub value: String,
     /// Where it comes from.
-    pub source: Source,
+    pub source: ValueSource,
 }
 
 /// All values of a configuration. Serialised, this is the JSON form of `fairpostctl config show`.
@@ -177,7 +177,11 @@ impl Settings {
             ("telemetry.otlp", config.telemetry.otlp.is_none()),
         ];
         for (key, _) in unset.into_iter().filter(|(_, unset)| *unset) {
-            values.push(Setting { key: key.to_owned(), value: UNSET.to_owned(), source: Source::Default });
+            values.push(Setting {
+                key: key.to_owned(),
+                value: UNSET.to_owned(),
+                source: ValueSource::Default,
+            });
         }
         if !config.metrics_remote {
             let key = "metrics_remote".to_owned();
@@ -190,7 +194,7 @@ impl Settings {
 
     /// A table for people; without `defaults` only what somebody has set.
     pub fn table(&self, defaults: bool) -> String {
-        let shown = || self.values.iter().filter(|value| defaults || value.source != Source::Default);
+        let shown = || self.values.iter().filter(|value| defaults || value.source != ValueSource::Default);
         let width = |cell: fn(&Setting) -> &str| {
             shown().map(|setting| cell(setting).chars().count()).max().unwrap_or(0)
         };
@@ -213,24 +217,24 @@ fn flatten(table: &Table, path: &mut Vec<String>, leaves: &mut Vec<(Vec<String>,
     }
 }
 
-fn source(key: &[String], file: &Table, variables: &[String]) -> Source {
+fn source(key: &[String], file: &Table, variables: &[String]) -> ValueSource {
     let variable = format!("{PREFIX}{}", key.join(SEPARATOR));
     if variables.iter().any(|name| name.eq_ignore_ascii_case(&variable)) {
-        return Source::Environment;
+        return ValueSource::Environment;
     }
     let mut place = Some(file);
-    let Some((last, tables)) = key.split_last() else { return Source::Default };
+    let Some((last, tables)) = key.split_last() else { return ValueSource::Default };
     for name in tables {
         place = place.and_then(|table| table.get(name)).and_then(Value::as_table);
     }
-    if place.is_some_and(|table| table.contains_key(last)) { Source::File } else { Source::Default }
+    if place.is_some_and(|table| table.contains_key(last)) { ValueSource::File } else { ValueSource::Default }
 }
 
 /// Reads the configuration at `path` and every file that it names, and checks that they are one node's.
 pub fn validate(path: &Path) -> Result<Config, Error> {
     let config = Config::load_from_outside(path)?;
     // Before the key ceremony, the proposal says who the members are.
-    let ceremony = Paths::new(&config);
+    let ceremony = CeremonyFilePaths::new(&config);
     let joining = joining::due(&config)?;
     let due = !joining.is_nothing() || ceremony.is_due(&config);
     let identity = match (joining, &config.joins) {
@@ -335,11 +339,11 @@ mod tests {
         let settings = settings(&["FAIRPOSTD_LIMITS__BATCH", "PATH"]);
         assert_eq!(
             one(&settings, "name"),
-            &Setting { key: "name".into(), value: "n1".into(), source: Source::File }
+            &Setting { key: "name".into(), value: "n1".into(), source: ValueSource::File }
         );
-        assert_eq!(one(&settings, "raft.heartbeat_millis").source, Source::File);
-        assert_eq!(one(&settings, "raft.election_min_millis").source, Source::Default);
-        assert_eq!(one(&settings, "limits.batch").source, Source::Environment);
+        assert_eq!(one(&settings, "raft.heartbeat_millis").source, ValueSource::File);
+        assert_eq!(one(&settings, "raft.election_min_millis").source, ValueSource::Default);
+        assert_eq!(one(&settings, "limits.batch").source, ValueSource::Environment);
         assert_eq!(one(&settings, "metrics_listen").value, UNSET);
         assert_eq!(one(&settings, "telemetry.otlp").value, UNSET);
     }

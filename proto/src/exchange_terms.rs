@@ -68,7 +68,7 @@ impl Address {
         if is_address(text) {
             Ok(Self(text.to_owned()))
         } else {
-            Err(AddressError { found: crate::error_snippets::text(text) })
+            Err(AddressError { found: crate::quote_input::text(text) })
         }
     }
 

@@ -18,7 +18,7 @@ use anyhow::{Context as _, ensure};
 use fairpost::client::{Client, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::{Outcome, State};
-use fairpost_node::consensus::log_reset_term_encoding;
+use fairpost_node::consensus::log_ids_after_reset;
 use fairpost_node::consensus::message::Vote as RaftVote;
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
 use fairpost_proto::log_entry::Command;
@@ -242,7 +242,7 @@ impl Mix {
             // Exchanges that are contested from before may have gone on.
             let status = cluster.status(leads).await?;
             if status.role == "leader"
-                && status.last_log_index == log_reset_term_encoding::within(branch.last.index)
+                && status.last_log_index == log_ids_after_reset::within(branch.last.index)
             {
                 return Ok((leads, branch));
             }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::bail;
 use fairpost::ca;
-use fairpost::client::{Client, Disclosure, Opening};
+use fairpost::client::{Client, ContentDisclosure, OpenOutcome};
 use fairpost::identity::Identity;
 use fairpost::public_key_card::Card;
 use fairpost::seal;
@@ -144,18 +144,18 @@ impl People {
 /// The recipient opens the mail; gives it.
 pub async fn open(client: &Client, people: &People, mail: &mut SealedMail) -> anyhow::Result<Vec<u8>> {
     match client.open(&people.recipient, mail).await? {
-        Opening::Opened { mail: mut opened, .. } => {
+        OpenOutcome::Opened { mail: mut opened, .. } => {
             let mut bytes = Vec::new();
             opened.read_to_end(&mut bytes)?;
             Ok(bytes)
         }
-        Opening::Shut(outcome) => bail!("the mail stays shut: {}", outcome.verdict),
+        OpenOutcome::Shut(outcome) => bail!("the mail stays shut: {}", outcome.verdict),
     }
 }
 
 /// The sender proves the verdict, and the judge accepts the proof after it was written down and read again.
 pub async fn prove(client: &Client, people: &People, mail: &mut SealedMail) -> anyhow::Result<Report> {
-    let (proof, _) = client.proof(&people.sender, mail, Disclosure::Content).await?;
+    let (proof, _) = client.proof(&people.sender, mail, ContentDisclosure::Content).await?;
     let proof = Proof::parse(&proof.to_bytes())?;
     let report = verify::verify(&proof, client.trust())?;
     if report.verdict != Verdict::Released {

@@ -71,9 +71,9 @@ impl Cluster {
 }
 
 /// All clusters of the configuration.
-pub struct Clusters(Vec<(Cluster, u32)>);
+pub struct ClusterPool(Vec<(Cluster, u32)>);
 
-impl Clusters {
+impl ClusterPool {
     /// Reads the trust files. Connects nowhere yet. To be called in a Tokio runtime.
     ///
     /// # Errors
@@ -181,7 +181,7 @@ mod tests {
         let cluster =
             |name: &str, weight| Settings { name: name.to_owned(), trust: provider.trust_file(), weight };
         let data = tempfile::tempdir().unwrap();
-        let open = |clusters: &[Settings]| Clusters::open(clusters, data.path());
+        let open = |clusters: &[Settings]| ClusterPool::open(clusters, data.path());
         let clusters = open(&[cluster("a", 1), cluster("drained", 0), cluster("b", 3)]).unwrap();
         let chosen: Vec<_> =
             (0..5).map(|place| clusters.at(place).map(|cluster| cluster.name.as_str())).collect();

@@ -8,7 +8,7 @@ use fairpost::Address;
 use tokio::sync::watch;
 
 use crate::brand::{Brand, Brands};
-use crate::clusters::Clusters;
+use crate::clusters::ClusterPool;
 use crate::config::Config;
 use crate::customers::Customers;
 use crate::i18n::{Catalog, LocalizedTexts};
@@ -27,7 +27,7 @@ pub struct Gateway {
     /// Mails, deliveries, tasks and files.
     pub store: Store,
     /// The clusters that decide.
-    pub clusters: Arc<Clusters>,
+    pub clusters: Arc<ClusterPool>,
     /// The identities of the provider's customers.
     pub customers: Customers,
     /// The cards of recipients who are no customers.
@@ -70,7 +70,7 @@ impl Gateway {
         });
         let oidc = oidc.collect::<anyhow::Result<_>>()?;
         let store = Store::open(&config.database(), &config.files(), vault.clone()).await?;
-        let clusters = Arc::new(Clusters::open(&config.clusters, &config.data).context("clusters")?);
+        let clusters = Arc::new(ClusterPool::open(&config.clusters, &config.data).context("clusters")?);
         check_days(&config, &clusters)?;
         let customers = Customers::new(&config, store.clone(), vault.clone(), Arc::clone(&clusters))
             .context("customers")?;
@@ -123,7 +123,7 @@ impl Gateway {
 }
 
 /// Refuses a default deadline that a cluster would refuse for every mail.
-pub(crate) fn check_days(config: &Config, clusters: &Clusters) -> anyhow::Result<()> {
+pub(crate) fn check_days(config: &Config, clusters: &ClusterPool) -> anyhow::Result<()> {
     let max = clusters.max_days();
     for (table, days) in config.profiles().filter_map(|(table, profile)| Some((table, profile.days?))) {
         ensure!(

@@ -27,7 +27,7 @@ const GRACE: Duration = Duration::from_secs(20);
 
 /// A part that listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Component {
+pub enum ListeningService {
     /// Takes customers' mails from Postfix, and bounces.
     Submission,
     /// Takes incoming mails from Postfix.
@@ -42,7 +42,7 @@ pub enum Component {
     Metrics,
 }
 
-impl Component {
+impl ListeningService {
     /// All of them.
     pub const ALL: [Self; 6] =
         [Self::Submission, Self::Inbound, Self::Pickup, Self::Directory, Self::Api, Self::Metrics];
@@ -97,7 +97,7 @@ impl Component {
 /// What can't be opened, which port can't be had, or which part ended by itself.
 pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output = ()>) -> anyhow::Result<()> {
     let mut listening = Vec::new();
-    for part in Component::ALL {
+    for part in ListeningService::ALL {
         if let Some(address) = part.address(&config) {
             listening.push((part, part.listen(address).await?));
         }

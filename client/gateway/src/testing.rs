@@ -15,7 +15,7 @@ use fairpost_proto::threshold_signing::{self, KeyShare, Message, Token};
 use sqlx::any::install_default_drivers;
 use sqlx::{AnyConnection, Connection as _};
 
-use crate::certify::{Refusal, SubmittedMail, certify};
+use crate::certify::{SubmissionRejection, SubmittedMail, certify};
 use crate::model::Mail;
 use crate::vault::Vault;
 use crate::{Config, Gateway};
@@ -147,7 +147,12 @@ pub(crate) async fn send(gateway: &Gateway, from: &str, to: &str, subject: &str)
 }
 
 /// Certifies a whole mail.
-pub(crate) async fn submit(gateway: &Gateway, from: &str, to: &str, mail: &str) -> Result<Mail, Refusal> {
+pub(crate) async fn submit(
+    gateway: &Gateway,
+    from: &str,
+    to: &str,
+    mail: &str,
+) -> Result<Mail, SubmissionRejection> {
     let original = SubmittedMail::new(
         Address::parse(from).unwrap(),
         Address::parse(to).unwrap(),

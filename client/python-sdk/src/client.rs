@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use fairpost::client::{self, Disclosure, Event, Opening, Options};
+use fairpost::client::{self, ContentDisclosure, Event, OpenOutcome, Options};
 use fairpost::{SealedMail, Trust, trust};
 use pyo3::prelude::*;
 use tokio::runtime::Handle;
@@ -132,8 +132,8 @@ impl Client {
             let mut mail = SealedMail::read(mail.open_until(cancel)?)?;
             let opening = Box::pin(async { Ok(Box::pin(client.open(&recipient, &mut mail)).await?) });
             match Handle::current().block_on(cancel.clone().during(opening))? {
-                Opening::Opened { mail, .. } => Ok(Spool::of(mail)),
-                Opening::Shut(outcome) => Err(Error::not_released(outcome.verdict)),
+                OpenOutcome::Opened { mail, .. } => Ok(Spool::of(mail)),
+                OpenOutcome::Shut(outcome) => Err(Error::not_released(outcome.verdict)),
             }
         }))
     }
@@ -163,7 +163,7 @@ impl Client {
     }
 
     fn proof(&self, py: Python<'_>, identity: &Identity, header: Vec<u8>, disclose: bool) -> Result<Job> {
-        let disclosure = if disclose { Disclosure::Content } else { Disclosure::Acceptance };
+        let disclosure = if disclose { ContentDisclosure::Content } else { ContentDisclosure::Acceptance };
         self.ask(py, identity, header, move |client, identity, mail| async move {
             Ok(client.proof(&identity, &mail, disclosure).await?.0.to_bytes())
         })

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use fairpost::delivery_certificate::{self, Brand, Certificate, Language, TimeZone};
 use fairpost::file_import::{self, Kind};
 use fairpost::pades::{self, Status, TrustedCas};
-use fairpost::secret_file::Destination;
+use fairpost::secret_file::OutputPath;
 use fairpost::spool::Spool;
 use fairpost::verify::{self, ContentCheck};
 use fairpost::{PostingProof, Proof, Trust, content_proof, mail};
@@ -96,7 +96,7 @@ pub(crate) fn verify(
     wants_content: bool,
     cancel: &CancellationSignal,
 ) -> Result<(Report, Option<stream::Spool>)> {
-    let file = output.as_deref().map(Destination::find).transpose()?;
+    let file = output.as_deref().map(OutputPath::find).transpose()?;
     let evidence = Evidence::read(proof, cancel)?;
     let part = match mail {
         Some(mail) => Some(sealed_part(mail, cancel)?),

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use fairpost::draft::{Draft, Warning};
 use fairpost::mail::{self, Cover};
 use fairpost::seal::cover_text::CoverText;
-use fairpost::secret_file::Destination;
+use fairpost::secret_file::OutputPath;
 use fairpost::spool::Spool;
 use fairpost::{Card, Identity, Protocol, SealedMail, Span, Trust, address, seal};
 use pyo3::prelude::*;
@@ -75,7 +75,7 @@ impl SealArguments {
         cancel: &CancellationSignal,
     ) -> Result<(Mail, Option<stream::Spool>)> {
         let recipient = address::read(&self.address)?;
-        let file = self.output.as_deref().map(Destination::find).transpose()?;
+        let file = self.output.as_deref().map(OutputPath::find).transpose()?;
         let mut content = self.content.open_until(cancel)?;
         if content.stream_position().is_err() {
             // A pipe can't be read twice.

@@ -5,7 +5,7 @@ use std::io::{self, BufReader, Cursor, Read, Seek, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use fairpost::secret_file::Destination;
+use fairpost::secret_file::OutputPath;
 use fairpost::spool;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
@@ -145,7 +145,7 @@ impl<R: Seek> Seek for CancellableReader<'_, R> {
 /// Writes `result` to `file`, whole or not at all. Without a file, returns it for Python to copy.
 pub(crate) fn deliver(
     mut result: spool::Spool,
-    file: Option<Destination>,
+    file: Option<OutputPath>,
     cancel: &CancellationSignal,
 ) -> Result<Option<Spool>> {
     result.rewind()?;

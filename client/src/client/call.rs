@@ -26,7 +26,7 @@ use super::hedging_schedule::HedgingSchedule;
 use super::nodes::Node;
 use super::rejection_reason::Reason;
 use super::response::CheckedResponse;
-use super::response_quorum::{AgreedResponse, ResponseTally, UnsignedResponse};
+use super::response_quorum::{AgreedResponse, ResponseTally, UnverifiableResponse};
 use super::signature_shares::FromCombinedSignature;
 use super::{Client, FRESH, collect_signature_shares};
 use crate::identity::Identity;
@@ -195,11 +195,11 @@ impl Client {
                     }
                     Ok(CheckedResponse::Undecided) => {
                         self.roster.took(method, asked.elapsed());
-                        UnsignedResponse::Undecided
+                        UnverifiableResponse::Undecided
                     }
                     Err(lie) => {
                         self.lied(place, &lie);
-                        UnsignedResponse::Failed(
+                        UnverifiableResponse::Failed(
                             FailureKind::Lied,
                             format!("the server's answer does not verify: {lie}"),
                         )
@@ -212,10 +212,10 @@ impl Client {
                 Err(limit) => silent(limit),
             };
             // The call's time is over, and not the node's: it is still under way.
-            if matches!(said, UnsignedResponse::Failed(FailureKind::Silent, _)) && Instant::now() >= end {
+            if matches!(said, UnverifiableResponse::Failed(FailureKind::Silent, _)) && Instant::now() >= end {
                 continue;
             }
-            if let UnsignedResponse::Failed(fault, message) = &said {
+            if let UnverifiableResponse::Failed(fault, message) = &said {
                 if *fault != FailureKind::Lied {
                     tracing::debug!(place, message, "a server failed; trying the next");
                     self.roster.failed(place);
@@ -227,7 +227,7 @@ impl Client {
             }
             let now = Instant::now();
             schedule.failed(place, now, told, share());
-            if matches!(said, UnsignedResponse::Failed(FailureKind::Overloaded, _)) {
+            if matches!(said, UnverifiableResponse::Failed(FailureKind::Overloaded, _)) {
                 let mut throttle = self.roster.throttle();
                 throttle.shed(place, told, now);
                 if !is_hasty {
@@ -315,7 +315,7 @@ impl Client {
         for (place, alive) in silent.iter().zip(join_all(alive).await) {
             if alive {
                 let message = "is reachable, but did not answer in time".to_owned();
-                tally.hear(*place, UnsignedResponse::Failed(FailureKind::Unavailable, message));
+                tally.hear(*place, UnverifiableResponse::Failed(FailureKind::Unavailable, message));
             }
         }
         let names: Vec<&str> = self.roster.nodes.iter().map(|node| node.name.as_str()).collect();
@@ -328,14 +328,14 @@ async fn is_alive(node: &Node) -> bool {
     matches!(timeout(SIGN_OF_LIFE, cluster.get_node(GetNodeRequest {})).await, Ok(Ok(_)))
 }
 
-pub(super) fn silent(limit: Duration) -> UnsignedResponse {
-    UnsignedResponse::Failed(FailureKind::Silent, format!("no answer within {} ms", limit.as_millis()))
+pub(super) fn silent(limit: Duration) -> UnverifiableResponse {
+    UnverifiableResponse::Failed(FailureKind::Silent, format!("no answer within {} ms", limit.as_millis()))
 }
 
 /// What an error status means for the one who asked.
-pub(super) fn interpret(status: &Status) -> UnsignedResponse {
+pub(super) fn interpret(status: &Status) -> UnverifiableResponse {
     if let Some(error) = connect_error(status) {
-        return UnsignedResponse::Failed(FailureKind::Unreachable, error.to_string());
+        return UnverifiableResponse::Failed(FailureKind::Unreachable, error.to_string());
     }
     let message = plain(status.message());
     // What has a source was made on this side.
@@ -344,7 +344,7 @@ pub(super) fn interpret(status: &Status) -> UnsignedResponse {
             Code::DeadlineExceeded | Code::Cancelled => FailureKind::Silent,
             _ => FailureKind::Unreachable,
         };
-        return UnsignedResponse::Failed(fault, message);
+        return UnverifiableResponse::Failed(fault, message);
     }
     match status.code() {
         Code::InvalidArgument | Code::PermissionDenied | Code::FailedPrecondition => {
@@ -352,16 +352,16 @@ pub(super) fn interpret(status: &Status) -> UnsignedResponse {
             let reason = Reason::parse(info.map(|info| plain(&info.reason)).unwrap_or_default());
             // The same word as in an answer, and believed by the same number.
             if reason == Reason::Undecided {
-                return UnsignedResponse::Undecided;
+                return UnverifiableResponse::Undecided;
             }
             tracing::debug!(%reason, said = message.as_str(), "a server rejected the request");
-            UnsignedResponse::Rejected(Rejection { code: status.code(), reason, message })
+            UnverifiableResponse::Rejected(Rejection { code: status.code(), reason, message })
         }
         Code::Unavailable | Code::DeadlineExceeded => {
-            UnsignedResponse::Failed(FailureKind::Unavailable, message)
+            UnverifiableResponse::Failed(FailureKind::Unavailable, message)
         }
-        Code::ResourceExhausted => UnsignedResponse::Failed(FailureKind::Overloaded, message),
-        code => UnsignedResponse::Failed(FailureKind::Broken, format!("{code:?}: {message}")),
+        Code::ResourceExhausted => UnverifiableResponse::Failed(FailureKind::Overloaded, message),
+        code => UnverifiableResponse::Failed(FailureKind::Broken, format!("{code:?}: {message}")),
     }
 }
 
@@ -422,9 +422,9 @@ mod tests {
         let said = format!("\x1b[2J\u{9b}no\r\n{}", "ä".repeat(1000));
         for status in [Status::internal(&said), Status::unavailable(&said), Status::invalid_argument(&said)] {
             let shown = match interpret(&status) {
-                UnsignedResponse::Failed(_, message) => message,
-                UnsignedResponse::Rejected(rejection) => rejection.message,
-                UnsignedResponse::Undecided => panic!("{status:?}"),
+                UnverifiableResponse::Failed(_, message) => message,
+                UnverifiableResponse::Rejected(rejection) => rejection.message,
+                UnverifiableResponse::Undecided => panic!("{status:?}"),
             };
             assert!(shown.contains("[2Jnoä") && !shown.contains(char::is_control), "{shown:?}");
             assert!(shown.chars().count() <= WORDS + "Internal: ".len(), "{shown:?}");

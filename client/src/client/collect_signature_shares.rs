@@ -29,7 +29,7 @@ use super::Client;
 use super::call::{self, LONGEST_PAUSE};
 use super::error::{Error, Failure, FailureKind};
 use super::hedging_schedule::HedgingSchedule;
-use super::response_quorum::UnsignedResponse;
+use super::response_quorum::UnverifiableResponse;
 use super::signature_shares::{CombinedSignature, ReceivedSignatureShares};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
@@ -166,11 +166,11 @@ impl<'c> SignatureShareCollector<'c> {
             }
         };
         let refusal = match said {
-            UnsignedResponse::Undecided => {
+            UnverifiableResponse::Undecided => {
                 (FailureKind::Undecided, "knows no verdict for this mail".to_owned())
             }
-            UnsignedResponse::Rejected(rejection) => (FailureKind::Rejected, rejection.to_string()),
-            UnsignedResponse::Failed(fault, message) => (fault, message),
+            UnverifiableResponse::Rejected(rejection) => (FailureKind::Rejected, rejection.to_string()),
+            UnverifiableResponse::Failed(fault, message) => (fault, message),
         };
         self.refusals.insert(place, refusal);
         None

@@ -94,12 +94,9 @@ use nodes::NodeList;
 use response::CheckedResponse;
 use response_quorum::ResponseTally;
 
-// The released name, which programs may use.
+// The released names, which programs may use.
 #[doc(hidden)]
-pub use self::FailureKind as Fault;
-
-/// The preferred name of [`Opening`].
-pub type OpenOutcome = Opening;
+pub use self::{ContentDisclosure as Disclosure, FailureKind as Fault, OpenOutcome as Opening};
 
 /// The longest time in [`Options`] that counts: any clock can count it.
 const LONGEST: Duration = Duration::from_secs(365 * 86_400);
@@ -165,7 +162,7 @@ pub struct Outcome {
 
 /// The result of opening a mail.
 #[derive(Debug)]
-pub enum Opening {
+pub enum OpenOutcome {
     /// It was released, and its content is what the sender signed.
     Opened {
         /// The mail, byte for byte, positioned at its start.
@@ -181,7 +178,7 @@ pub enum Opening {
 
 /// Whether a proof lets its reader open the mail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub enum Disclosure {
+pub enum ContentDisclosure {
     /// Anybody with the proof and the sealed mail can open it, and verify that it is what was signed.
     #[default]
     Content,
@@ -247,22 +244,23 @@ impl Client {
     /// Those of [`Client::redeem`], and [`Error::Fraud`] if the sender locked something other than what it signed.
     /// [`Error::Io`] may come after the receipt was recorded, and then says so: call again once there is disk space for
     /// the mail.
-    pub async fn open(&self, identity: &Identity, mail: &mut SealedMail) -> Result<Opening, Error> {
+    pub async fn open(&self, identity: &Identity, mail: &mut SealedMail) -> Result<OpenOutcome, Error> {
         let lock = self.check_for_receipt(identity, mail).await?;
         // Nothing is signed for a mail that can't be opened here.
         mail.part()?;
         let mut content = Spool::new()?;
         let outcome = self.redeem(identity, mail).await?;
         if outcome.verdict != Verdict::Released {
-            return Ok(Opening::Shut(outcome));
+            return Ok(OpenOutcome::Shut(outcome));
         }
         match mail.unlock(&lock, &outcome.token, io::BufWriter::new(&mut content)) {
             Ok(length) => {
                 io::Seek::rewind(&mut content)?;
-                Ok(Opening::Opened { mail: content, length, outcome })
+                Ok(OpenOutcome::Opened { mail: content, length, outcome })
             }
             Err(mail_sealing::Error::Garbage(garbage)) => {
-                let proof = Box::pin(self.prove(identity, mail, Claim::Fraud, Disclosure::Content)).await;
+                let proof =
+                    Box::pin(self.prove(identity, mail, Claim::Fraud, ContentDisclosure::Content)).await;
                 let proof = proof.map(|(proof, _)| proof);
                 Err(Error::Fraud(Box::new(Fraud { garbage, proof })))
             }
@@ -330,12 +328,12 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::Undecided`], [`Error::OtherNro`], or those of [`Client::status`]. [`Error::Sealed`] if the mail was
-    /// released, but the lock to be disclosed is invalid; [`Disclosure::Acceptance`] does not need the lock.
+    /// released, but the lock to be disclosed is invalid; [`ContentDisclosure::Acceptance`] does not need the lock.
     pub async fn proof(
         &self,
         identity: &Identity,
         mail: &SealedMail,
-        disclosure: Disclosure,
+        disclosure: ContentDisclosure,
     ) -> Result<(Proof, Report), Error> {
         Box::pin(self.prove(identity, mail, Claim::Verdict, disclosure)).await
     }
@@ -353,7 +351,7 @@ impl Client {
         identity: &Identity,
         mail: &SealedMail,
     ) -> Result<(Proof, Report), Error> {
-        Box::pin(self.prove(identity, mail, Claim::Fraud, Disclosure::Content)).await
+        Box::pin(self.prove(identity, mail, Claim::Fraud, ContentDisclosure::Content)).await
     }
 
     async fn prove(
@@ -361,12 +359,12 @@ impl Client {
         identity: &Identity,
         mail: &SealedMail,
         claim: Claim,
-        disclosure: Disclosure,
+        disclosure: ContentDisclosure,
     ) -> Result<(Proof, Report), Error> {
         self.check_mail(mail).await?;
         check_party(identity, mail, Party::Either)?;
         let lock = match (mail.terms().protocol, disclosure) {
-            (Protocol::Cmp2, Disclosure::Content) => mail.lock_for(identity.sealing_key()).map(Some),
+            (Protocol::Cmp2, ContentDisclosure::Content) => mail.lock_for(identity.sealing_key()).map(Some),
             _ => Ok(None),
         };
         let disclosed = lock.as_ref().ok().and_then(Option::as_ref);

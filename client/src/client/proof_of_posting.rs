@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::call::{self, FIRST_PAUSE, LONGEST_PAUSE};
 use super::error::{Error, FailureKind, Party};
-use super::response_quorum::{AgreedResponse, UnsignedResponse};
+use super::response_quorum::{AgreedResponse, UnverifiableResponse};
 use super::{Client, check_party};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
@@ -82,7 +82,7 @@ impl Client {
                         Err(lie) => {
                             self.lied(place, &lie.to_string());
                             let lie = format!("the server's confirmation does not verify: {lie}");
-                            (UnsignedResponse::Failed(FailureKind::Lied, lie), LONGEST_PAUSE)
+                            (UnverifiableResponse::Failed(FailureKind::Lied, lie), LONGEST_PAUSE)
                         }
                     }
                 }

@@ -10,7 +10,7 @@ use super::rejection_reason::Reason;
 
 /// What a server said.
 #[derive(Clone, Debug)]
-pub(super) enum UnsignedResponse {
+pub(super) enum UnverifiableResponse {
     Undecided,
     Rejected(Rejection),
     Failed(FailureKind, String),
@@ -30,7 +30,7 @@ pub(super) struct ResponseTally {
     enough: usize,
     /// So many that those who hold a verdict, if there is one, can't all be among the others ([`Quorum::denials`]).
     denials: usize,
-    said: BTreeMap<usize, UnsignedResponse>,
+    said: BTreeMap<usize, UnverifiableResponse>,
     /// The servers that may have got what was sent.
     sent: BTreeSet<usize>,
 }
@@ -46,13 +46,15 @@ impl ResponseTally {
     }
 
     /// Takes down what the server at `place` said; says what can be trusted now.
-    pub(super) fn hear(&mut self, place: usize, said: UnsignedResponse) -> Option<AgreedResponse> {
+    pub(super) fn hear(&mut self, place: usize, said: UnverifiableResponse) -> Option<AgreedResponse> {
         let heard = said.clone();
         self.said.insert(place, said);
         let count = self.said.values().filter(|other| agree(other, &heard)).count();
         match heard {
-            UnsignedResponse::Undecided if count >= self.denials => Some(AgreedResponse::Undecided),
-            UnsignedResponse::Rejected(Rejection { code, reason, .. }) if count >= self.needed(&reason) => {
+            UnverifiableResponse::Undecided if count >= self.denials => Some(AgreedResponse::Undecided),
+            UnverifiableResponse::Rejected(Rejection { code, reason, .. })
+                if count >= self.needed(&reason) =>
+            {
                 Some(AgreedResponse::Rejected(code, reason))
             }
             _ => None,
@@ -65,7 +67,7 @@ impl ResponseTally {
     }
 
     /// Time ran out while the server at `place` was asked. What it said before stands; if that is nothing, this does.
-    pub(super) fn cut_off(&mut self, place: usize, said: UnsignedResponse) {
+    pub(super) fn cut_off(&mut self, place: usize, said: UnverifiableResponse) {
         self.said.entry(place).or_insert(said);
     }
 
@@ -78,15 +80,16 @@ impl ResponseTally {
 
     /// The places of the servers that were silent.
     pub(super) fn silent(&self) -> Vec<usize> {
-        let silent =
-            |said: &UnsignedResponse| matches!(said, UnsignedResponse::Failed(FailureKind::Silent, _));
+        let silent = |said: &UnverifiableResponse| {
+            matches!(said, UnverifiableResponse::Failed(FailureKind::Silent, _))
+        };
         self.said.iter().filter(|(_, said)| silent(said)).map(|(place, _)| *place).collect()
     }
 
     /// The error when time has run out. `names` are the servers' in the order of their places.
     pub(super) fn give_up(self, names: &[&str]) -> Error {
         let (needed, undecided) =
-            (self.denials, |said: &&UnsignedResponse| matches!(said, UnsignedResponse::Undecided));
+            (self.denials, |said: &&UnverifiableResponse| matches!(said, UnverifiableResponse::Undecided));
         let found = self.said.values().filter(undecided).count();
         let failures: Vec<Failure> = self
             .said
@@ -94,14 +97,14 @@ impl ResponseTally {
             .map(|(place, said)| {
                 let node = names.get(place).map_or_else(|| place.to_string(), |name| (*name).to_owned());
                 let (fault, message) = match said {
-                    UnsignedResponse::Undecided => {
+                    UnverifiableResponse::Undecided => {
                         (FailureKind::Undecided, "reports the mail as undecided".to_owned())
                     }
-                    UnsignedResponse::Rejected(rejection) => (
+                    UnverifiableResponse::Rejected(rejection) => (
                         FailureKind::Rejected,
                         format!("rejects the request, but too few other servers agree: {rejection}"),
                     ),
-                    UnsignedResponse::Failed(FailureKind::Unreachable, message)
+                    UnverifiableResponse::Failed(FailureKind::Unreachable, message)
                         if self.sent.contains(&place) =>
                     {
                         (
@@ -109,7 +112,7 @@ impl ResponseTally {
                             format!("{message}; an earlier request to this server got no answer"),
                         )
                     }
-                    UnsignedResponse::Failed(fault, message) => (fault, message),
+                    UnverifiableResponse::Failed(fault, message) => (fault, message),
                 };
                 Failure { node, fault, message }
             })
@@ -133,10 +136,10 @@ impl ResponseTally {
 }
 
 /// Whether both say the same, but for the words.
-fn agree(a: &UnsignedResponse, b: &UnsignedResponse) -> bool {
+fn agree(a: &UnverifiableResponse, b: &UnverifiableResponse) -> bool {
     match (a, b) {
-        (UnsignedResponse::Undecided, UnsignedResponse::Undecided) => true,
-        (UnsignedResponse::Rejected(a), UnsignedResponse::Rejected(b)) => {
+        (UnverifiableResponse::Undecided, UnverifiableResponse::Undecided) => true,
+        (UnverifiableResponse::Rejected(a), UnverifiableResponse::Rejected(b)) => {
             (a.code, &a.reason) == (b.code, &b.reason)
         }
         _ => false,
@@ -151,9 +154,9 @@ mod tests {
         ResponseTally::new(Quorum::new(4, 1).unwrap())
     }
 
-    fn rejected(reason: &str) -> UnsignedResponse {
+    fn rejected(reason: &str) -> UnverifiableResponse {
         let message = "no".to_owned();
-        UnsignedResponse::Rejected(Rejection {
+        UnverifiableResponse::Rejected(Rejection {
             code: Code::FailedPrecondition,
             reason: Reason::parse(reason.to_owned()),
             message,
@@ -185,29 +188,29 @@ mod tests {
     #[test]
     fn undecided_is_believed_when_no_holder_of_a_verdict_can_be_left_out() {
         let mut tally = tally();
-        assert!(tally.hear(3, UnsignedResponse::Undecided).is_none());
+        assert!(tally.hear(3, UnverifiableResponse::Undecided).is_none());
         assert!(
-            tally.hear(1, UnsignedResponse::Undecided).is_none(),
+            tally.hear(1, UnverifiableResponse::Undecided).is_none(),
             "a liar, and an honest one that is behind"
         );
-        assert!(matches!(tally.hear(0, UnsignedResponse::Undecided), Some(AgreedResponse::Undecided)));
+        assert!(matches!(tally.hear(0, UnverifiableResponse::Undecided), Some(AgreedResponse::Undecided)));
     }
 
     #[test]
     fn who_takes_its_word_back_counts_no_more() {
         let mut tally = tally();
-        assert!(tally.hear(0, UnsignedResponse::Undecided).is_none());
-        assert!(tally.hear(0, UnsignedResponse::Failed(FailureKind::Silent, "silent".into())).is_none());
-        assert!(tally.hear(1, UnsignedResponse::Undecided).is_none());
-        assert!(tally.hear(2, UnsignedResponse::Undecided).is_none());
+        assert!(tally.hear(0, UnverifiableResponse::Undecided).is_none());
+        assert!(tally.hear(0, UnverifiableResponse::Failed(FailureKind::Silent, "silent".into())).is_none());
+        assert!(tally.hear(1, UnverifiableResponse::Undecided).is_none());
+        assert!(tally.hear(2, UnverifiableResponse::Undecided).is_none());
     }
 
     #[test]
     fn who_is_asked_again_when_time_runs_out_has_said_what_it_said() {
         let mut tally = tally();
-        tally.hear(0, UnsignedResponse::Undecided);
+        tally.hear(0, UnverifiableResponse::Undecided);
         for place in [0, 1] {
-            tally.cut_off(place, UnsignedResponse::Failed(FailureKind::Silent, "silent".into()));
+            tally.cut_off(place, UnverifiableResponse::Failed(FailureKind::Silent, "silent".into()));
         }
         assert_eq!(tally.silent(), [1]);
     }
@@ -216,15 +219,15 @@ mod tests {
     fn the_error_tells_nobody_there_from_no_quorum_and_from_liars() {
         let failed = |fault| {
             let mut tally = tally();
-            tally.hear(0, UnsignedResponse::Failed(FailureKind::Unreachable, "refused".into()));
-            tally.hear(1, UnsignedResponse::Failed(fault, "why".into()));
+            tally.hear(0, UnverifiableResponse::Failed(FailureKind::Unreachable, "refused".into()));
+            tally.hear(1, UnverifiableResponse::Failed(fault, "why".into()));
             tally.give_up(&["n1", "n2"])
         };
         assert!(matches!(failed(FailureKind::Silent), Error::NotReached { .. }));
         assert!(matches!(failed(FailureKind::Unavailable), Error::NoQuorum { .. }));
         assert!(matches!(failed(FailureKind::Lied), Error::NotBelieved { .. }));
         let mut tally = tally();
-        tally.hear(2, UnsignedResponse::Undecided);
+        tally.hear(2, UnverifiableResponse::Undecided);
         assert!(matches!(tally.give_up(&["n1"]), Error::NotEnough { needed: 3, found: 1, .. }));
         assert_eq!(
             failed(FailureKind::Silent).to_string(),

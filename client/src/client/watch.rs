@@ -60,7 +60,7 @@ use super::error::{Error, FailureKind};
 use super::hedging_schedule::HedgingSchedule;
 use super::membership_refresh::{self, POLL};
 use super::response::{self, CheckedResponse};
-use super::response_quorum::{AgreedResponse, ResponseTally, UnsignedResponse};
+use super::response_quorum::{AgreedResponse, ResponseTally, UnverifiableResponse};
 use super::signature_shares::FromCombinedSignature as _;
 use super::{Client, FRESH, Outcome, Party, check_party};
 use crate::identity::Identity;
@@ -103,7 +103,7 @@ pub struct Watch<'w> {
     schedule: HedgingSchedule,
     /// Whether a server had no place for it, and none has been heard since.
     turned_away: bool,
-    checks: FuturesUnordered<BoxFuture<'static, (usize, Result<v1::Outcome, UnsignedResponse>)>>,
+    checks: FuturesUnordered<BoxFuture<'static, (usize, Result<v1::Outcome, UnverifiableResponse>)>>,
     next_check: Instant,
     checked: usize,
     shares: SignatureShareCollector<'w>,
@@ -221,7 +221,7 @@ impl Line {
 /// What [`Watch::next`] waits for.
 enum Happened {
     Word(usize, Word),
-    Checked(usize, Result<v1::Outcome, UnsignedResponse>),
+    Checked(usize, Result<v1::Outcome, UnverifiableResponse>),
     Share(usize, collect_signature_shares::SignatureShareResponse),
     Superseded,
     Time,
@@ -436,7 +436,7 @@ impl Watch<'_> {
             Word::Status(status) => {
                 told = call::retry_delay(&status);
                 let said = call::interpret(&status);
-                if let UnsignedResponse::Failed(FailureKind::Overloaded, message) = &said
+                if let UnverifiableResponse::Failed(FailureKind::Overloaded, message) = &said
                     && !mem::replace(&mut self.turned_away, true)
                 {
                     tracing::debug!(
@@ -499,10 +499,10 @@ impl Watch<'_> {
                         "the server floods the watch stream with reports that the mail is undecided"
                             .to_owned();
                     return self
-                        .take(place, UnsignedResponse::Failed(FailureKind::Broken, message))
+                        .take(place, UnverifiableResponse::Failed(FailureKind::Broken, message))
                         .map(|()| None);
                 }
-                self.tally.hear(place, UnsignedResponse::Undecided);
+                self.tally.hear(place, UnverifiableResponse::Undecided);
                 Ok(tells.then_some(Event::Undecided))
             }
             Err(lie) => {
@@ -511,7 +511,7 @@ impl Watch<'_> {
                     self.hang_up(place, Instant::now(), Duration::ZERO);
                 }
                 let message = format!("the server's answer does not verify: {lie}");
-                self.take(place, UnsignedResponse::Failed(FailureKind::Lied, message)).map(|()| None)
+                self.take(place, UnverifiableResponse::Failed(FailureKind::Lied, message)).map(|()| None)
             }
         }
     }
@@ -546,8 +546,8 @@ impl Watch<'_> {
     }
 
     /// Takes down what does not prove itself.
-    fn take(&mut self, place: usize, said: UnsignedResponse) -> Result<(), Error> {
-        if let UnsignedResponse::Failed(fault, _) = &said {
+    fn take(&mut self, place: usize, said: UnverifiableResponse) -> Result<(), Error> {
+        if let UnverifiableResponse::Failed(fault, _) = &said {
             if *fault != FailureKind::Lied {
                 self.client.roster.failed(place);
             }

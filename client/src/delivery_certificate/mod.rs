@@ -27,7 +27,6 @@
 //! - The same inputs make the same bytes (test `the_same_proof_makes_the_same_file`).
 
 mod brand;
-mod event;
 mod fonts;
 mod layout;
 mod page;
@@ -35,6 +34,7 @@ pub(crate) mod pdf_loader;
 mod read;
 mod summary;
 mod texts;
+mod timeline;
 mod verified_facts;
 mod write;
 
@@ -47,9 +47,9 @@ use fairpost_proto::trust::Trust;
 use fairpost_proto::verify;
 
 pub use brand::{Brand, Logo, SettingError, TimeZone};
-pub use event::{Event, EventKind};
 pub use read::{Contents, ReadError, read, read_with_pdf};
 pub use texts::{Language, Texts};
+pub use timeline::{Event, EventKind};
 
 use crate::authentication::Method;
 use crate::content_proof;

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use mail_parser::{MessageParser, MimeHeaders as _};
 
-use super::lines::Lines;
+use super::line_reader::Lines;
 use super::private_headers;
 
 /// So much is kept of the fields that name people, and of those that say what a part is.

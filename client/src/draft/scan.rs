@@ -7,7 +7,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 
 use super::header::{Addressees, BodyKind, Header, Multipart};
-use super::lines::{Encoding, Lines};
+use super::line_reader::{Encoding, Lines};
 use super::warning::FileKind;
 
 /// How many multiparts within each other are followed.
@@ -15,7 +15,7 @@ const MAX_NESTED: usize = 32;
 
 /// What was found in a mail.
 #[derive(Debug, Default)]
-pub(super) struct Findings {
+pub(super) struct ScanResult {
     /// The names of the fields that are left out.
     pub(super) left_out: Vec<String>,
     /// The names of private fields in signed parts.
@@ -29,7 +29,7 @@ pub(super) struct Findings {
 }
 
 /// Reads `mail` to its end, and tells what to leave out, counted from where it stood.
-pub(super) fn scan(mail: &mut (impl Read + Seek)) -> io::Result<(Vec<Range<u64>>, Findings)> {
+pub(super) fn scan(mail: &mut (impl Read + Seek)) -> io::Result<(Vec<Range<u64>>, ScanResult)> {
     let begin = mail.stream_position()?;
     let mut first = Vec::new();
     (&mut *mail).take(8).read_to_end(&mut first)?;
@@ -40,7 +40,7 @@ pub(super) fn scan(mail: &mut (impl Read + Seek)) -> io::Result<(Vec<Range<u64>>
         open: Vec::new(),
         mbox: Mbox::No,
         cuts: Vec::new(),
-        findings: Findings { is_utf16: encoding != Encoding::Bytes, ..Findings::default() },
+        findings: ScanResult { is_utf16: encoding != Encoding::Bytes, ..ScanResult::default() },
     };
     scanner.run()?;
     let Scanner { cuts, mut findings, .. } = scanner;
@@ -55,7 +55,7 @@ struct Scanner<'a> {
     open: Vec<Multipart>,
     mbox: Mbox,
     cuts: Vec<Range<u64>>,
-    findings: Findings,
+    findings: ScanResult,
 }
 
 /// Whether the file may have several mails, each under a line that begins with "From ".

@@ -4,7 +4,7 @@ use std::fmt;
 
 use fairpost_proto::exchange_terms::Address;
 
-use super::scan::Findings;
+use super::scan::ScanResult;
 
 /// From this length on, some mail systems refuse a mail: many take 25 MB, several 20 MB.
 const LONG: u64 = 20_000_000;
@@ -143,7 +143,7 @@ impl fmt::Display for FileKind {
     }
 }
 
-impl Findings {
+impl ScanResult {
     pub(super) fn warnings(&self, recipient: &Address) -> Vec<Warning> {
         let mut warnings = Vec::new();
         if let Some(kind) = self.no_mail {

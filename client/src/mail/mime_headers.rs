@@ -19,7 +19,7 @@ pub(super) struct Part {
     pub(super) name: Option<String>,
     /// A file name ends in [`EXTENSION`].
     pub(super) has_extension: bool,
-    pub(super) kind: Kind,
+    pub(super) kind: MimePartKind,
     pub(super) encoding: Encoding,
     /// There was a header field at all.
     pub(super) has_header: bool,
@@ -32,7 +32,7 @@ impl Part {
             media_type: "text/plain".to_owned(),
             name: None,
             has_extension: false,
-            kind: Kind::Leaf,
+            kind: MimePartKind::Leaf,
             encoding: Encoding::Identity,
             has_header,
         }
@@ -41,7 +41,7 @@ impl Part {
 
 /// What may be inside a part.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum MimePartKind {
     /// Parts, with this boundary between them.
     Multipart { boundary: Vec<u8> },
     /// A mail.
@@ -135,9 +135,9 @@ fn part(
     let is_message =
         matches!(media_type.as_slice(), b"message/rfc822" | b"message/global") || ends_in(".eml");
     let kind = match boundary {
-        Some(boundary) if media_type.starts_with(b"multipart/") => Kind::Multipart { boundary },
-        _ if is_message && media_type != MEDIA_TYPE.as_bytes() => Kind::Message,
-        _ => Kind::Leaf,
+        Some(boundary) if media_type.starts_with(b"multipart/") => MimePartKind::Multipart { boundary },
+        _ if is_message && media_type != MEDIA_TYPE.as_bytes() => MimePartKind::Message,
+        _ => MimePartKind::Leaf,
     };
     Part {
         has_extension: ends_in(EXTENSION),

@@ -6,7 +6,7 @@ use std::io::{self, BufReader, Read};
 
 use super::body::{Body, Encoding, begins_run};
 use super::lines::{Lines, MimePartTerminator};
-use super::mime_headers::{self, Kind, Part};
+use super::mime_headers::{self, MimePartKind, Part};
 use super::normalize::{peek, plain};
 use super::{Error, MAX_FORWARDED, MAX_NESTED, smime_opaque_signed, tnef};
 
@@ -103,19 +103,21 @@ impl Walk<'_> {
             return Ok(stop);
         }
         match &part.kind {
-            Kind::Multipart { boundary } => {
+            MimePartKind::Multipart { boundary } => {
                 let default =
                     if part.media_type == "multipart/digest" { "message/rfc822" } else { "text/plain" };
                 self.multipart(lines, depth.nested()?, boundary.clone(), default)
             }
-            Kind::Message if part.encoding == Encoding::Identity => self.message(lines, depth.forwarded()?),
-            Kind::Message => {
+            MimePartKind::Message if part.encoding == Encoding::Identity => {
+                self.message(lines, depth.forwarded()?)
+            }
+            MimePartKind::Message => {
                 // RFC 2046 §5.2.1 forbids it, and some relays do it all the same.
                 let mut body = Body::new(lines, part.encoding);
                 self.encoded_message(&mut body, depth.forwarded()?)?;
                 Ok(body.finish()?)
             }
-            Kind::Leaf => {
+            MimePartKind::Leaf => {
                 let Part { encoding, media_type, name, has_extension, .. } = part;
                 let mut body = Body::new(lines, encoding);
                 let leaf = MimeLeafPart {

@@ -29,8 +29,6 @@ mod body;
 mod cover_mail;
 mod find_sealed_part;
 mod lines;
-#[cfg(test)]
-mod mangler;
 mod mime_headers;
 pub(crate) mod mime_walk;
 mod normalize;
@@ -38,6 +36,8 @@ mod smime_opaque_signed;
 #[cfg(test)]
 mod tests;
 mod tnef;
+#[cfg(test)]
+mod transit_changes;
 
 use std::io;
 

@@ -7,8 +7,8 @@ use fairpost_proto::ids::{ExchangeId, Protocol, Timestamp};
 use mail_parser::{MessageParser, MimeHeaders as _};
 use proptest::prelude::*;
 
-use super::mangler::{
-    ChangeInTransit, FILE_NAMES, Reencoding, any_mangle, any_recoding, encoded, mangled, recoded,
+use super::transit_changes::{
+    ChangeInTransit, FILE_NAMES, TransferEncoding, any_mangle, any_recoding, encoded, mangled, recoded,
 };
 use super::*;
 
@@ -61,7 +61,7 @@ proptest! {
         let mut mail = recoded(&packed(&sealed), &sealed, recoding);
         for mangle in mangles {
             // A relay that turns CRLF into LF has no way to keep binary content.
-            if !matches!((mangle, recoding), (ChangeInTransit::LineFeedsOnly, Reencoding::Binary)) {
+            if !matches!((mangle, recoding), (ChangeInTransit::LineFeedsOnly, TransferEncoding::Binary)) {
                 mail = mangled(&mail, mangle);
             }
         }
@@ -172,7 +172,7 @@ fn a_mail_that_is_nothing_but_the_attachment_is_read() {
         "Content-Type: application/vnd.fairpost.sealed+cose; name=\"renamed.eml\"",
         "X-Nothing: at all",
     ] {
-        let (_, body) = encoded(&sealed(), Reencoding::Base64 { width: 60, blank_lines: true });
+        let (_, body) = encoded(&sealed(), TransferEncoding::Base64 { width: 60, blank_lines: true });
         let head = format!(
             "From: a@example.org\r\n{type_and_name}\r\ncontent-transfer-ENCODING : Base64 (rfc 2045)\r\n\r\n"
         );
@@ -332,7 +332,7 @@ fn a_footer_below_the_base64_is_left_out() {
         "\r\nConfidential\r\nDo not forward",
     ] {
         for bytes in padded() {
-            let (_, body) = encoded(&bytes, Reencoding::Base64 { width: 76, blank_lines: false });
+            let (_, body) = encoded(&bytes, TransferEncoding::Base64 { width: 76, blank_lines: false });
             let mail = in_base64(&format!("{}{footer}\n", String::from_utf8(body).unwrap()));
             assert!(found(&mail).unwrap().1 == bytes, "{footer}");
         }
@@ -375,7 +375,7 @@ fn base64_is_read_where_a_relay_encodes_so_many_bytes_at_a_time() {
     for size in 2990..3070 {
         let mut bytes = sealed();
         bytes.resize(size, 0);
-        let lines = |piece| encoded(piece, Reencoding::Base64 { width: 76, blank_lines: false }).1;
+        let lines = |piece| encoded(piece, TransferEncoding::Base64 { width: 76, blank_lines: false }).1;
         let body: Vec<u8> = bytes.chunks(3000).flat_map(lines).collect();
         assert!(found(&in_base64(&String::from_utf8(body).unwrap())).unwrap().1 == bytes, "{size}");
     }
@@ -387,7 +387,7 @@ fn base64_is_read_where_line_ends_have_become_blanks() {
     for size in 6000..6200 {
         let mut bytes = sealed();
         bytes.resize(size, 0);
-        let (_, body) = encoded(&bytes, Reencoding::Base64 { width: 76, blank_lines: false });
+        let (_, body) = encoded(&bytes, TransferEncoding::Base64 { width: 76, blank_lines: false });
         let body = String::from_utf8(body).unwrap().replace("\r\n", " ");
         assert!(found(&in_base64(&body)).unwrap().1 == bytes, "{size}");
     }

@@ -13,7 +13,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_BYTES: usize = 4 << 20;
 
 #[derive(Clone)]
-pub(super) struct Http(reqwest::Client);
+pub(super) struct HttpClient(reqwest::Client);
 
 pub(super) fn parse_url(text: &str) -> Option<Url> {
     Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"))
@@ -24,7 +24,7 @@ pub(super) fn describe(service: &str, url: &Url) -> String {
     format!("{service} at {}", url.origin().ascii_serialization())
 }
 
-impl Http {
+impl HttpClient {
     pub(super) fn new() -> Result<Self, Error> {
         let client = reqwest::Client::builder().timeout(TIMEOUT).build();
         client

@@ -38,7 +38,7 @@ pub use generate::{TestCertificate, generate};
 pub use key::Key;
 pub use verify::{Report, Status, TrustedCas, verify};
 
-use http::Http;
+use http::HttpClient;
 use key::Algorithm;
 use revocation::ValidationData;
 
@@ -80,7 +80,7 @@ pub struct PdfSigner {
     chain: Arc<[Vec<u8>]>,
     name: String,
     validity: (Timestamp, Timestamp),
-    timestamps: Option<(Http, reqwest::Url)>,
+    timestamps: Option<(HttpClient, reqwest::Url)>,
     embeds_revocation_data: bool,
     cache: Arc<Mutex<Option<Cached>>>,
 }
@@ -144,7 +144,7 @@ impl PdfSigner {
         let invalid =
             || Error::Configuration("the time-stamp service needs an http:// or https:// URL".to_owned());
         let url = http::parse_url(url).ok_or_else(invalid)?;
-        Ok(Self { timestamps: Some((Http::new()?, url)), cache: Arc::default(), ..self })
+        Ok(Self { timestamps: Some((HttpClient::new()?, url)), cache: Arc::default(), ..self })
     }
 
     /// Neither fetches nor embeds revocation data: level B-T at most.

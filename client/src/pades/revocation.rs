@@ -11,7 +11,7 @@ use x509_parser::oid_registry::OID_PKIX_ACCESS_DESCRIPTOR_OCSP;
 use x509_parser::prelude::{CertificateRevocationList, X509Certificate};
 
 use super::der::{self, Element, NULL, elements, oid, sequence};
-use super::http::{self, Http};
+use super::http::{self, HttpClient};
 use super::{Error, cms, x509};
 
 /// The content of a document security store, each entry in DER.
@@ -39,7 +39,7 @@ struct Answer {
 
 /// Gets the status of each certificate that names a source; OCSP first, since CRLs can be large.
 pub(super) async fn fetch(
-    http: &Http,
+    http: &HttpClient,
     certificates: impl Iterator<Item = Vec<u8>>,
 ) -> Result<ValidationData, Error> {
     let all: BTreeSet<_> = certificates.collect();
@@ -100,7 +100,7 @@ fn sources(certificate: &X509Certificate<'_>) -> Vec<(Source, Url)> {
 }
 
 async fn ask(
-    http: &Http,
+    http: &HttpClient,
     source: Source,
     url: &Url,
     certificate: &X509Certificate<'_>,

@@ -7,7 +7,7 @@ use ring::digest::{SHA256, digest};
 
 use super::cms::{self, VerifiedSignature, VerifyError};
 use super::der::{self, NULL, elements, oid, sequence};
-use super::http::{self, Http};
+use super::http::{self, HttpClient};
 use super::{Error, x509};
 
 const SERVICE: &str = "the time-stamp service";
@@ -22,7 +22,7 @@ pub(super) struct TimestampToken {
 }
 
 /// Has `message` time-stamped, and verifies the answer.
-pub(super) async fn fetch(http: &Http, url: &Url, message: &[u8]) -> Result<TimestampToken, Error> {
+pub(super) async fn fetch(http: &HttpClient, url: &Url, message: &[u8]) -> Result<TimestampToken, Error> {
     let nonce = der::integer(&rand::random::<[u8; 8]>());
     let imprint =
         sequence(&[&sequence(&[oid::SHA256, NULL]), &der::octets(digest(&SHA256, message).as_ref())]);

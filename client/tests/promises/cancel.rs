@@ -4,7 +4,7 @@
 use std::io::Read as _;
 use std::time::{Duration, Instant};
 
-use fairpost::client::{Client, Disclosure, Event, Opening, Options};
+use fairpost::client::{Client, ContentDisclosure, Event, OpenOutcome, Options};
 use fairpost_proto::ids::{Protocol, Verdict};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -85,12 +85,14 @@ fn whatever_is_dropped_at_any_moment_completes_when_it_is_asked_again_and_leaves
                 let _dropped = timeout(moment(), watch.next()).await;
                 drop(watch);
                 let _dropped =
-                    timeout(moment(), client.proof(&world.sender, &mail, Disclosure::Content)).await;
+                    timeout(moment(), client.proof(&world.sender, &mail, ContentDisclosure::Content)).await;
                 let _dropped = timeout(moment(), client.open(&world.recipient, &mut mail)).await;
                 let _dropped = timeout(moment(), client.status(&world.sender, &mail)).await;
             }
             let opening = client.open(&world.recipient, &mut mail).await.unwrap();
-            let Opening::Opened { mail: mut content, outcome, .. } = opening else { panic!("{opening:?}") };
+            let OpenOutcome::Opened { mail: mut content, outcome, .. } = opening else {
+                panic!("{opening:?}")
+            };
             let mut bytes = Vec::new();
             content.read_to_end(&mut bytes).unwrap();
             assert_eq!(bytes, MAIL, "round {round}");
@@ -99,7 +101,7 @@ fn whatever_is_dropped_at_any_moment_completes_when_it_is_asked_again_and_leaves
                 (again.verdict, again.token.to_bytes()),
                 (Verdict::Released, outcome.token.to_bytes())
             );
-            let (_, report) = client.proof(&world.sender, &mail, Disclosure::Content).await.unwrap();
+            let (_, report) = client.proof(&world.sender, &mail, ContentDisclosure::Content).await.unwrap();
             assert_eq!(report.verdict, Verdict::Released, "round {round}");
             let mut watch = client.watch(&world.sender, &mail).unwrap();
             let Some(Event::Decided(seen)) = watch.next().await.unwrap() else { panic!("round {round}") };

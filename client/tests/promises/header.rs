@@ -8,7 +8,7 @@
 use std::io::{self, Cursor};
 use std::process::{Command, Output, Stdio};
 
-use fairpost::client::{Client, Disclosure, Error, Event, Options};
+use fairpost::client::{Client, ContentDisclosure, Error, Event, Options};
 use fairpost::mail::{self, Cover};
 use fairpost::sealed_mail::{self, SealedMail};
 use fairpost_proto::ids::{Protocol, Verdict};
@@ -49,7 +49,7 @@ async fn a_saved_header_does_for_asking_and_proving() {
         let mut watch = client.watch(&world.sender, &pending).unwrap();
         let seen = watch.next().await.unwrap();
         assert!(matches!(seen, Some(Event::Decided(outcome)) if outcome.verdict == Verdict::Released));
-        let (proof, _) = client.proof(&world.sender, &pending, Disclosure::Content).await.unwrap();
+        let (proof, _) = client.proof(&world.sender, &pending, ContentDisclosure::Content).await.unwrap();
         let shown = verify::verify_with_mail(&proof, &world.trust, Cursor::new(&sealed), io::sink()).unwrap();
         assert!(matches!(shown.opening, ContentCheck::Shown { .. }), "{protocol}: {:?}", shown.opening);
 
@@ -92,9 +92,9 @@ async fn a_mail_cut_behind_its_nro_is_known() {
     let whole = SealedMail::read(sealed.as_slice()).unwrap();
     client.redeem(&world.recipient, &whole).await.unwrap();
     let cut = SealedMail::read_header(&sealed[..header - 1]).unwrap();
-    let refused = client.proof(&world.sender, &cut, Disclosure::Content).await.unwrap_err();
+    let refused = client.proof(&world.sender, &cut, ContentDisclosure::Content).await.unwrap_err();
     assert!(matches!(&refused, Error::Sealed(_)) && refused.to_string().contains("truncated"), "{refused}");
-    let (_, report) = client.proof(&world.sender, &cut, Disclosure::Acceptance).await.unwrap();
+    let (_, report) = client.proof(&world.sender, &cut, ContentDisclosure::Acceptance).await.unwrap();
     assert_eq!(report.verdict, Verdict::Released);
 }
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost::client::{Client, Disclosure, Error, FailureKind, Opening, Options, Reason};
+use fairpost::client::{Client, ContentDisclosure, Error, FailureKind, OpenOutcome, Options, Reason};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::proof::Claim;
@@ -76,14 +76,14 @@ async fn a_mail_opens_and_its_delivery_is_proved_although_the_first_nodes_are_of
         let client = client(&world, options());
         let mut mail = world.sealed_mail(Protocol::Cmp2);
         let opening = client.open(&world.recipient, &mut mail).await.unwrap();
-        let Opening::Opened { mail: mut content, length, .. } = opening else {
+        let OpenOutcome::Opened { mail: mut content, length, .. } = opening else {
             panic!("{first:?}: {opening:?}")
         };
         let mut bytes = Vec::new();
         content.read_to_end(&mut bytes).unwrap();
         assert_eq!((bytes.as_slice(), length), (MAIL, MAIL.len() as u64), "{first:?}");
 
-        let (proof, report) = client.proof(&world.sender, &mail, Disclosure::Content).await.unwrap();
+        let (proof, report) = client.proof(&world.sender, &mail, ContentDisclosure::Content).await.unwrap();
         assert_eq!(report.verdict, Verdict::Released, "{first:?}");
         let part = mail.part().unwrap();
         let shown = verify::verify_with_mail(&proof, &world.trust, part, std::io::sink()).unwrap();
@@ -115,7 +115,7 @@ async fn a_node_whose_proof_is_for_another_verdict_than_it_says_is_not_believed(
     client(&world, Options { first: Some(1), ..options() }).redeem(&world.recipient, &mail).await.unwrap();
     // A client that has not met the liar yet, and asks it first.
     let (_, report) =
-        client(&world, unhurried()).proof(&world.sender, &mail, Disclosure::Content).await.unwrap();
+        client(&world, unhurried()).proof(&world.sender, &mail, ContentDisclosure::Content).await.unwrap();
     assert_eq!(report.verdict, Verdict::Released);
     let asked: Vec<usize> = world
         .asked()
@@ -195,7 +195,7 @@ async fn what_more_nodes_say_than_can_be_compromised_is_believed() {
     let mail = world.sealed_mail(Protocol::Cmp1);
     let client = client(&world, options());
     assert!(client.status(&world.sender, &mail).await.unwrap().is_none());
-    let proof = client.proof(&world.sender, &mail, Disclosure::Content).await;
+    let proof = client.proof(&world.sender, &mail, ContentDisclosure::Content).await;
     assert!(matches!(proof, Err(Error::Undecided)), "{proof:?}");
 }
 
@@ -245,10 +245,11 @@ async fn whoever_comes_late_gets_the_verdict_that_stands() {
         };
         assert_eq!(outcome.unwrap().verdict, verdict);
         let opening = client.open(&world.recipient, &mut mail).await.unwrap();
-        assert!(matches!(opening, Opening::Shut(outcome) if outcome.verdict == verdict));
+        assert!(matches!(opening, OpenOutcome::Shut(outcome) if outcome.verdict == verdict));
         let outcome = client.redeem(&world.recipient, &mail).await.unwrap();
         assert_eq!(outcome.evidence, world.evidence(mail.nro(), verdict));
-        let (proof, report) = client.proof(&world.recipient, &mail, Disclosure::Content).await.unwrap();
+        let (proof, report) =
+            client.proof(&world.recipient, &mail, ContentDisclosure::Content).await.unwrap();
         assert_eq!((report.verdict, proof.disclosure), (verdict, None), "what stays shut is not disclosed");
     }
 }
@@ -269,7 +270,7 @@ async fn after_the_deadline_asking_brings_about_expired() {
     };
     let outcome = tokio::time::timeout(PATIENCE * 3, asking).await.unwrap();
     assert_eq!((outcome.verdict, outcome.evidence), (Verdict::Expired, None));
-    let (_, report) = client.proof(&world.sender, &mail, Disclosure::Content).await.unwrap();
+    let (_, report) = client.proof(&world.sender, &mail, ContentDisclosure::Content).await.unwrap();
     assert_eq!(report.verdict, Verdict::Expired);
 }
 
@@ -316,7 +317,7 @@ async fn in_cmp2_a_proof_can_show_acceptance_without_content() {
     let client = client(&world, options());
     let mut mail = world.sealed_mail(Protocol::Cmp2);
     client.redeem(&world.recipient, &mail).await.unwrap();
-    let (proof, _) = client.proof(&world.sender, &mail, Disclosure::Acceptance).await.unwrap();
+    let (proof, _) = client.proof(&world.sender, &mail, ContentDisclosure::Acceptance).await.unwrap();
     let report =
         verify::verify_with_mail(&proof, &world.trust, mail.part().unwrap(), std::io::sink()).unwrap();
     assert_eq!((report.verdict, report.opening), (Verdict::Released, Seen::NotShown));
@@ -336,14 +337,14 @@ async fn only_where_a_lock_is_to_be_disclosed_must_it_be_good() {
     let mail = locked_for(sender);
     assert!(matches!(client.redeem(recipient, &mail).await, Err(Error::Sealed(_))));
     client.refuse(recipient, &mail).await.unwrap();
-    let (_, report) = client.proof(recipient, &mail, Disclosure::Content).await.unwrap();
+    let (_, report) = client.proof(recipient, &mail, ContentDisclosure::Content).await.unwrap();
     assert_eq!(report.verdict, Verdict::Refused);
 
     let mail = locked_for(recipient);
     client.redeem(recipient, &mail).await.unwrap();
-    let shown = client.proof(sender, &mail, Disclosure::Content).await;
+    let shown = client.proof(sender, &mail, ContentDisclosure::Content).await;
     assert!(matches!(shown, Err(Error::Sealed(_))), "{shown:?}");
-    let (_, report) = client.proof(sender, &mail, Disclosure::Acceptance).await.unwrap();
+    let (_, report) = client.proof(sender, &mail, ContentDisclosure::Acceptance).await.unwrap();
     assert_eq!(report.verdict, Verdict::Released);
 }
 
@@ -365,7 +366,7 @@ fn calls_can_be_spawned() {
     fn is_send<T: Send>(_: &T) {}
     fn never(client: &Client, identity: &fairpost::identity::Identity, mail: &mut SealedMail) {
         is_send(&client.redeem(identity, mail));
-        is_send(&client.proof(identity, mail, Disclosure::Content));
+        is_send(&client.proof(identity, mail, ContentDisclosure::Content));
         is_send(&client.open(identity, mail));
     }
     let _ = never;

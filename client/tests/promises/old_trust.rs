@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost::client::{Client, Disclosure, Event, Options};
+use fairpost::client::{Client, ContentDisclosure, Event, Options};
 use fairpost::{Protocol, Trust, Verdict, trust, verify};
 use tokio::process::Command;
 use tokio::task::JoinSet;
@@ -41,7 +41,7 @@ async fn every_call_works_with_the_first_trust() {
         assert!(client(&first).status(sender, &mail).await.unwrap().is_none());
         assert_eq!(client(&first).redeem(recipient, &mail).await.unwrap().verdict, Verdict::Released);
         assert_eq!(client(&first).status(sender, &mail).await.unwrap().unwrap().verdict, Verdict::Released);
-        let (proof, _) = client(&first).proof(sender, &mail, Disclosure::Content).await.unwrap();
+        let (proof, _) = client(&first).proof(sender, &mail, ContentDisclosure::Content).await.unwrap();
         assert_eq!(verify::verify(&proof, &first).unwrap().epoch, 2);
         assert_eq!(client(&first).withdraw(sender, &seal()).await.unwrap().verdict, Verdict::Withdrawn);
         assert_eq!(client(&first).refuse(recipient, &seal()).await.unwrap().verdict, Verdict::Refused);
@@ -96,7 +96,8 @@ async fn shares_of_the_epoch_before_make_a_token() {
     client(&first.trust).redeem(&first.recipient, &mail).await.unwrap();
     let next = first.successor();
     let _new = next.serve([Unavailable; 4]);
-    let (_, report) = client(&next.trust).proof(&first.sender, &mail, Disclosure::Content).await.unwrap();
+    let (_, report) =
+        client(&next.trust).proof(&first.sender, &mail, ContentDisclosure::Content).await.unwrap();
     assert_eq!((report.verdict, report.epoch), (Verdict::Released, 0));
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use fairpost::client::{Client, Disclosure, Error, Event, FailureKind, Options};
+use fairpost::client::{Client, ContentDisclosure, Error, Event, FailureKind, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
@@ -221,7 +221,7 @@ async fn a_node_that_tells_to_come_back_after_all_time_stops_no_call() {
         client(&world, options()).redeem(&world.recipient, &mail).await.unwrap();
         let status = client(&world, options()).status(&world.sender, &mail).await.unwrap();
         assert_eq!(status.map(|outcome| outcome.verdict), Some(Verdict::Released), "{others:?}");
-        let proof = client(&world, options()).proof(&world.sender, &mail, Disclosure::Content).await;
+        let proof = client(&world, options()).proof(&world.sender, &mail, ContentDisclosure::Content).await;
         assert_eq!(proof.unwrap().1.verdict, Verdict::Released, "{others:?}");
     }
 }

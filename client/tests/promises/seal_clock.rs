@@ -12,7 +12,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use ed25519_dalek::SigningKey;
 use fairpost::identity::Identity;
-use fairpost::seal::clock::ClockSkew;
+use fairpost::seal::clock_skew::ClockSkew;
 use fairpost::sealed_mail::SealedMail;
 use fairpost::{Address, Timestamp, Trust};
 use fairpost_api::tls::{Credentials, Incoming, IncomingOptions, server_config};

@@ -4,7 +4,7 @@
 use std::io::Read as _;
 use std::time::{Duration, Instant};
 
-use fairpost::client::{Client, Disclosure, Error, Event, Failure, FailureKind, Opening, Options};
+use fairpost::client::{Client, ContentDisclosure, Error, Event, Failure, FailureKind, OpenOutcome, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::request::Method;
@@ -61,7 +61,7 @@ async fn a_mail_opens_and_its_delivery_is_proved_although_no_node_collects_share
         let client = client(&world, options());
         let mut mail = world.sealed_mail(Protocol::Cmp2);
         let opening = client.open(&world.recipient, &mut mail).await.unwrap();
-        let Opening::Opened { mail: mut content, outcome, .. } = opening else {
+        let OpenOutcome::Opened { mail: mut content, outcome, .. } = opening else {
             panic!("{nodes:?}: {opening:?}")
         };
         let mut bytes = Vec::new();
@@ -71,7 +71,7 @@ async fn a_mail_opens_and_its_delivery_is_proved_although_no_node_collects_share
         assert_eq!((outcome.verdict, outcome.token.to_bytes()), same, "{nodes:?}");
         assert!(outcome.evidence.is_some(), "{nodes:?}");
 
-        let (_, report) = client.proof(&world.sender, &mail, Disclosure::Content).await.unwrap();
+        let (_, report) = client.proof(&world.sender, &mail, ContentDisclosure::Content).await.unwrap();
         assert_eq!((report.verdict, report.exchange), (Verdict::Released, mail.exchange()), "{nodes:?}");
         let status = client.status(&world.sender, &mail).await.unwrap();
         assert_eq!(status.map(|outcome| outcome.verdict), Some(Verdict::Released), "{nodes:?}");
@@ -87,7 +87,7 @@ async fn what_stands_already_is_collected_whatever_it_is() {
     assert_eq!(client.withdraw(&world.sender, &mail).await.unwrap().verdict, Verdict::Withdrawn);
     let late = client.redeem(&world.recipient, &mail).await.unwrap();
     assert_eq!(late.evidence, world.evidence(mail.nro(), Verdict::Withdrawn));
-    let (_, report) = client.proof(&world.recipient, &mail, Disclosure::Content).await.unwrap();
+    let (_, report) = client.proof(&world.recipient, &mail, ContentDisclosure::Content).await.unwrap();
     assert_eq!(report.verdict, Verdict::Withdrawn);
 }
 
@@ -99,7 +99,7 @@ async fn a_call_that_goes_well_asks_for_no_share() {
     let mail = world.sealed_mail(Protocol::Cmp2);
     assert!(client.status(&world.sender, &mail).await.unwrap().is_none());
     client.redeem(&world.recipient, &mail).await.unwrap();
-    client.proof(&world.sender, &mail, Disclosure::Content).await.unwrap();
+    client.proof(&world.sender, &mail, ContentDisclosure::Content).await.unwrap();
     assert!(world.asked_shares_of(&mail).is_empty());
     assert_eq!(
         (places(&world, &mail, Method::Redeem).len(), places(&world, &mail, Method::Proof).len()),
@@ -151,7 +151,7 @@ async fn too_few_shares_are_an_error_that_says_how_many_and_why_the_others_are_m
     let errors = join_all(worlds.iter().map(|(liar, world, _, mail)| async move {
         let client = client(world, hasty());
         let first = client.redeem(&world.recipient, mail).await.err();
-        let second = client.proof(&world.sender, mail, Disclosure::Content).await.err();
+        let second = client.proof(&world.sender, mail, ContentDisclosure::Content).await.err();
         [(liar, first), (liar, second)]
     }));
     let mut wrong: Vec<_> = errors.await.into_iter().flatten().collect();
@@ -222,7 +222,7 @@ async fn one_honest_node_with_the_evidence_is_enough_for_the_sender_whatever_oth
         assert_eq!(status.map(|outcome| outcome.verdict), Some(Verdict::Released), "{nodes:?}");
         // One that has not met the holder yet.
         let sender = client(&world, options());
-        let proof = sender.proof(&world.sender, &mail, Disclosure::Content);
+        let proof = sender.proof(&world.sender, &mail, ContentDisclosure::Content);
         let (_, report) = asks_the_last(&world, &mail, Method::Proof, proof).await.unwrap();
         assert_eq!(report.verdict, Verdict::Released, "{nodes:?}");
     }
@@ -234,7 +234,7 @@ async fn undecided_is_not_believed_of_fewer_than_leave_no_holder_out() {
     let _nodes = world.serve([Undecided, Honest, Dead, Silent]);
     let mail = world.sealed_mail(Protocol::Cmp1);
     let sender = client(&world, hasty());
-    let proof = sender.proof(&world.sender, &mail, Disclosure::Content);
+    let proof = sender.proof(&world.sender, &mail, ContentDisclosure::Content);
     let (known, proof) = join(sender.status(&world.sender, &mail), proof).await;
     let Err(Error::NotEnough { needed: 3, found: 2, failures }) = known else { panic!("{known:?}") };
     assert_eq!(failures.len(), 4, "{failures:?}");
@@ -245,7 +245,7 @@ async fn undecided_is_not_believed_of_fewer_than_leave_no_holder_out() {
     let mail = world.sealed_mail(Protocol::Cmp1);
     let sender = client(&world, hasty());
     assert!(sender.status(&world.sender, &mail).await.unwrap().is_none());
-    let proof = sender.proof(&world.sender, &mail, Disclosure::Content).await;
+    let proof = sender.proof(&world.sender, &mail, ContentDisclosure::Content).await;
     assert!(matches!(proof, Err(Error::Undecided)), "{proof:?}");
 }
 

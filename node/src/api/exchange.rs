@@ -2,7 +2,7 @@
 
 pub mod early_load_shedding;
 pub mod epoch_router;
-mod forward;
+mod request_forwarding;
 mod unverifiable_responses;
 
 use std::pin::pin;
@@ -29,7 +29,7 @@ use tonic::{Request, Response, Status};
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
-use super::admission::concurrency_window::{AdmissionPermit, Rejection};
+use super::admission::concurrency_window::{AdmissionPermit, OverloadResponse};
 use super::admission::layer::InFlightRequestPermit;
 use super::admission::{Admission, Client, ClientId, WorkPermit};
 use super::coordinator::{RequestCoordinator, VerifiedRequest};
@@ -157,7 +157,7 @@ impl ExchangeService {
         source: ClientNetwork,
         method: Method,
         request: &PartyRequest,
-    ) -> Option<Rejection> {
+    ) -> Option<OverloadResponse> {
         let exchange = self.queued_unverified(method, request)?;
         if self.contact.stands(&exchange).ok()? {
             return None;

@@ -38,7 +38,7 @@ use crate::members::wire::{
 use crate::members::{LogResetStatus, VoteReceiver};
 use crate::messages::ReceivedVote;
 use crate::messages::quorum_certificate::OWN;
-use crate::recovery::log_fork::equivocation::EntryHeaders;
+use crate::recovery::log_fork::equivocation::LogHeaderLookup;
 use crate::recovery::log_reset;
 use crate::signing::{self, Handle};
 use crate::store::{self, VerifiedVerdictSignature};
@@ -59,7 +59,7 @@ pub struct PeerService {
     /// Whose turn it is to have shares signed, or what else takes a thread its time.
     pub admission: Arc<Admission>,
     pub contact: RequestCoordinator,
-    pub heads: EntryHeaders,
+    pub heads: LogHeaderLookup,
     pub healing: log_reset::Handle,
     pub calls: Arc<ConcurrencyLimit<u16>>,
     /// When it is true, streams that stay open end.

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
-use super::election_limits::{CandidateRateLimiter, HigherTermReports};
+use super::election_limits::{CandidateRateLimiter, HigherTermFilter};
 use super::handle::Handle;
 use super::leader_suspicion::{LeaderComplaintTracker, LeadershipBanReason};
 use super::message_filter::Violation;
@@ -30,7 +30,7 @@ struct Inner {
     electorate: VoterSet,
     known: Mutex<LeaderComplaintTracker>,
     candidates: Mutex<CandidateRateLimiter>,
-    claims: Mutex<HigherTermReports>,
+    claims: Mutex<HigherTermFilter>,
     news: watch::Sender<()>,
 }
 
@@ -47,7 +47,7 @@ impl FailureDetector {
             electorate,
             known: Mutex::new(LeaderComplaintTracker::new(faulty, longest)),
             candidates: Mutex::new(CandidateRateLimiter::new(shortest, longest)),
-            claims: Mutex::new(HigherTermReports::new(faulty, longest)),
+            claims: Mutex::new(HigherTermFilter::new(faulty, longest)),
             news: watch::Sender::new(()),
         }))
     }

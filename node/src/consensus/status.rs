@@ -9,7 +9,7 @@ use tracing::warn;
 
 use super::codec::Encode as _;
 use super::types::LogId;
-use super::{Handle, LogStore, log_reset_term_encoding};
+use super::{Handle, LogStore, log_ids_after_reset};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
@@ -88,14 +88,14 @@ impl Handle {
                 ServerState::Learner => "learner",
                 ServerState::Shutdown => "shutdown",
             },
-            term: log_reset_term_encoding::within(metrics.current_term),
-            era: u32::try_from(log_reset_term_encoding::of(metrics.current_term)).unwrap_or(u32::MAX),
+            term: log_ids_after_reset::within(metrics.current_term),
+            era: u32::try_from(log_ids_after_reset::of(metrics.current_term)).unwrap_or(u32::MAX),
             leader: metrics.current_leader.filter(|leader| silent != Some((*leader, metrics.current_term))),
-            last_log_index: log_reset_term_encoding::within(metrics.last_log_index.unwrap_or_default()),
+            last_log_index: log_ids_after_reset::within(metrics.last_log_index.unwrap_or_default()),
             applied_index: metrics
                 .last_applied
-                .map_or(0, |applied| log_reset_term_encoding::within(applied.index)),
-            purged_index: metrics.purged.map_or(0, |purged| log_reset_term_encoding::within(purged.index)),
+                .map_or(0, |applied| log_ids_after_reset::within(applied.index)),
+            purged_index: metrics.purged.map_or(0, |purged| log_ids_after_reset::within(purged.index)),
         }
     }
 

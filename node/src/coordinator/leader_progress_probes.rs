@@ -46,7 +46,7 @@ use crate::members::MemberClients;
 /// How many trials may be under way for each member.
 const EACH: usize = 4;
 
-pub type LeaderProbes = leader_timeout::LeaderProbeLimits<u16, Key, EACH>;
+pub type LeaderProbes = leader_timeout::ProbeLimiter<u16, Key, EACH>;
 
 /// What a trial is about, and whether the command is this node's own. A trial that another asked for does not stand in for that of an own
 /// command, which asks the others: else a leader could forestall it.

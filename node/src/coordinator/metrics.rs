@@ -38,9 +38,9 @@ pub(super) fn stage(stage: &'static str, took: Duration) {
 }
 
 /// Counts a request as one that lacks shares, as long as this lives.
-pub(super) struct AwaitingSignaturesGuard(metrics::Gauge);
+pub(super) struct GaugeGuard(metrics::Gauge);
 
-impl AwaitingSignaturesGuard {
+impl GaugeGuard {
     pub(super) fn begin() -> Self {
         // The same gauge goes down again, also if another epoch's is shown by then.
         let missing = gauge!("fairpost_shares_missing");
@@ -49,7 +49,7 @@ impl AwaitingSignaturesGuard {
     }
 }
 
-impl Drop for AwaitingSignaturesGuard {
+impl Drop for GaugeGuard {
     fn drop(&mut self) {
         self.0.decrement(1.0);
     }

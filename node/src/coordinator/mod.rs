@@ -111,7 +111,7 @@ pub struct RequestCoordinator {
     pub rounds: voting_rounds::Handle,
     /// Has the leader suspected that brings nothing about.
     pub trials: LeaderProbes,
-    pub timers: progress_timers::PendingCommandTimers,
+    pub timers: progress_timers::ProgressTimers,
     /// Whether parties' requests are taken.
     pub drain: DrainState,
     pub space: disk_space::Handle,
@@ -347,7 +347,7 @@ impl RequestCoordinator {
                     debug!(%exchange, needed, found, "too few members sent their share of the threshold signature; \
                         retrying");
                     self.rounds.stuck(*exchange);
-                    missing.get_or_insert_with(metrics::AwaitingSignaturesGuard::begin);
+                    missing.get_or_insert_with(metrics::GaugeGuard::begin);
                     tokio::time::sleep(RETRY).await;
                 }
                 Err(other) => return Err(error::internal(&other)),

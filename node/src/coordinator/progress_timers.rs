@@ -12,20 +12,20 @@ use tokio::sync::Notify;
 
 /// The timers of this node's pending commands. Clones are the same.
 #[derive(Clone, Default)]
-pub struct PendingCommandTimers(Arc<Mutex<BTreeMap<u64, Arc<Notify>>>>);
+pub struct ProgressTimers(Arc<Mutex<BTreeMap<u64, Arc<Notify>>>>);
 
 /// One command's timer. Clones are the same.
 #[derive(Clone)]
 pub(super) struct Timer(Arc<Registered>);
 
 struct Registered {
-    timers: PendingCommandTimers,
+    timers: ProgressTimers,
     /// Higher than that of all older timers that still exist.
     number: u64,
     restart: Arc<Notify>,
 }
 
-impl PendingCommandTimers {
+impl ProgressTimers {
     pub(super) fn start(&self) -> Timer {
         let (mut timers, restart) = (self.0.lock(), Arc::<Notify>::default());
         let number = timers.last_key_value().map_or(0, |(newest, _)| newest + 1);
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn only_older_commands_restart_a_timer() {
-        let (timers, starts) = (PendingCommandTimers::default(), Cell::new(0));
+        let (timers, starts) = (ProgressTimers::default(), Cell::new(0));
         let [oldest, older, censored] = [(); 3].map(|()| timers.start());
         let mut running = Box::pin(censored.run(|_| {
             starts.set(starts.get() + 1);

@@ -20,13 +20,13 @@ use std::hash::Hash;
 /// How many may work, and how many may be there, whether they work or wait.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct QueueLimits {
-    pub(crate) lane: ActiveAndTotalLimits,
-    pub(crate) group: ActiveAndTotalLimits,
-    pub(crate) all: ActiveAndTotalLimits,
+    pub(crate) lane: RequestLimits,
+    pub(crate) group: RequestLimits,
+    pub(crate) all: RequestLimits,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ActiveAndTotalLimits {
+pub(crate) struct RequestLimits {
     pub(crate) working: usize,
     /// How many may work or wait.
     pub(crate) held: usize,
@@ -230,15 +230,11 @@ impl<G: Copy + Eq + Hash, W: Copy + Eq + Hash> FairQueue<G, W> {
 mod tests {
     use super::*;
 
-    const fn bound(working: usize, held: usize) -> ActiveAndTotalLimits {
-        ActiveAndTotalLimits { working, held }
+    const fn bound(working: usize, held: usize) -> RequestLimits {
+        RequestLimits { working, held }
     }
 
-    fn fair(
-        lane: ActiveAndTotalLimits,
-        group: ActiveAndTotalLimits,
-        all: ActiveAndTotalLimits,
-    ) -> FairQueue<u8, u8> {
+    fn fair(lane: RequestLimits, group: RequestLimits, all: RequestLimits) -> FairQueue<u8, u8> {
         FairQueue::new(QueueLimits { lane, group, all })
     }
 

@@ -113,11 +113,11 @@ mod tests {
     use futures::FutureExt as _;
 
     use super::*;
-    use crate::host::fair_queue::ActiveAndTotalLimits;
+    use crate::host::fair_queue::RequestLimits;
 
     #[test]
     fn turns_pass_on_and_who_gives_up_leaves_no_trace() {
-        let bound = |working, held| ActiveAndTotalLimits { working, held };
+        let bound = |working, held| RequestLimits { working, held };
         let turns: FairSemaphore<u8, u8> =
             FairSemaphore::new(QueueLimits { lane: bound(1, 3), group: bound(1, 4), all: bound(1, 4) });
         let first = turns.take(1, 1).now_or_never().unwrap().unwrap();

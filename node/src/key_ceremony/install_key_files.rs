@@ -16,7 +16,7 @@ use fairpost_proto::trust::Trust;
 use tracing::{info, warn};
 
 use super::state_machine::State;
-use super::{Error, Paths, state_file};
+use super::{CeremonyFilePaths, Error, state_file};
 use crate::config::Config;
 use crate::keys::{KeyShareFile, non_secret_file, read_passphrase};
 use crate::store::DatabaseKind;
@@ -25,7 +25,7 @@ use crate::store::DatabaseKind;
 /// the way.
 pub fn finish(
     config: &Config,
-    paths: &Paths,
+    paths: &CeremonyFilePaths,
     state: &State,
     kept: Option<&MemberSecrets>,
 ) -> Result<Trust, Error> {
@@ -68,7 +68,7 @@ pub fn finish(
 
 /// What follows from a transcript, as far as a crash has left it undone: the trust file is there, and what was kept is
 /// not. Where there is no transcript, it does nothing.
-pub fn complete(config: &Config, paths: &Paths) -> Result<(), Error> {
+pub fn complete(config: &Config, paths: &CeremonyFilePaths) -> Result<(), Error> {
     if !paths.transcript.exists() {
         return Ok(());
     }
@@ -82,7 +82,7 @@ pub fn complete(config: &Config, paths: &Paths) -> Result<(), Error> {
 }
 
 /// Removes the log of a ceremony that is over; it must not be in use any more.
-pub fn remove_log(paths: &Paths) -> Result<(), Error> {
+pub fn remove_log(paths: &CeremonyFilePaths) -> Result<(), Error> {
     // The database first: without the file that says whose it is, a node would not touch it after a crash.
     for path in [paths.log.join(DatabaseKind::Log.name()), paths.log.clone()] {
         match fs::remove_dir_all(&path) {
@@ -108,11 +108,11 @@ mod tests {
     use crate::testing::World;
 
     /// Where the first member has its files.
-    fn here(folder: &Path) -> (Config, Paths) {
+    fn here(folder: &Path) -> (Config, CeremonyFilePaths) {
         let config: Config = toml::from_str("name = 'n1'\nlisten = '127.0.0.1:1'").unwrap();
         let file = |name| folder.join(name);
         let config = Config { data: file("data"), trust: file("trust"), share: file("share"), ..config };
-        let paths = Paths::new(&config);
+        let paths = CeremonyFilePaths::new(&config);
         fs::create_dir_all(&paths.log).unwrap();
         (config, paths)
     }
@@ -136,13 +136,13 @@ mod tests {
             let files = [&config.share, &paths.transcript, &config.trust, &paths.kept];
             files.map(|path| path.exists())
         };
-        let fails = |config: &Config, paths: &Paths| {
+        let fails = |config: &Config, paths: &CeremonyFilePaths| {
             assert!(finish(config, paths, &state, Some(&kept[0])).is_err());
         };
         // As if it had been stopped right before each of them.
         fails(&Config { share: nowhere(), ..config.clone() }, &paths);
         assert_eq!(there(), [false, false, false, true]);
-        fails(&config, &Paths { transcript: nowhere(), ..paths.clone() });
+        fails(&config, &CeremonyFilePaths { transcript: nowhere(), ..paths.clone() });
         assert_eq!(there(), [true, false, false, true]);
         fails(&Config { trust: nowhere(), ..config.clone() }, &paths);
         assert_eq!(there(), [true, true, false, true]);

@@ -50,7 +50,7 @@ impl ProbeOrigin {
     }
 }
 
-pub type LeaderProbes = leader_timeout::LeaderProbeLimits<ProbeOrigin, Key, EACH>;
+pub type LeaderProbes = leader_timeout::ProbeLimiter<ProbeOrigin, Key, EACH>;
 
 /// What a trial is about, and whether a member asked for it: that does not stand in for one which asks the others.
 type Key = (Digest, bool);

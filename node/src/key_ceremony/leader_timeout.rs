@@ -19,13 +19,13 @@ pub(crate) const RETRY: Duration = Duration::from_millis(200);
 
 /// The trials of this node: so many for each that asks, and one about each thing. Clones are the same.
 #[derive(Clone)]
-pub struct LeaderProbeLimits<Who, What, const EACH: usize> {
+pub struct ProbeLimiter<Who, What, const EACH: usize> {
     pub(crate) places: Arc<ConcurrencyLimit<Who>>,
     pub(crate) running: Arc<ConcurrencyLimit<What>>,
 }
 
 impl<Who: Copy + Eq + Hash, What: Copy + Eq + Hash, const EACH: usize> Default
-    for LeaderProbeLimits<Who, What, EACH>
+    for ProbeLimiter<Who, What, EACH>
 {
     fn default() -> Self {
         Self {

@@ -68,7 +68,7 @@ pub enum Error {
 
 /// Where a node's ceremony lies in its data folder.
 #[derive(Clone, Debug)]
-pub struct Paths {
+pub struct CeremonyFilePaths {
     pub log: PathBuf,
     /// What the member must not forget during an attempt.
     pub kept: PathBuf,
@@ -77,7 +77,7 @@ pub struct Paths {
     folder: PathBuf,
 }
 
-impl Paths {
+impl CeremonyFilePaths {
     /// In the data folder of this configuration.
     pub fn new(config: &Config) -> Self {
         let folder = config.data.join("ceremony");
@@ -133,7 +133,7 @@ mod tests {
         let config: Config = toml::from_str("name = 'n1'\nlisten = '127.0.0.1:1'").unwrap();
         let file = |name| folder.path().join(name);
         let config = Config { data: file("data"), share: file("share"), ..config };
-        let paths = Paths::new(&config);
+        let paths = CeremonyFilePaths::new(&config);
         std::fs::create_dir_all(&paths.folder).unwrap();
         std::fs::write(&paths.transcript, "").unwrap();
         assert!(paths.is_without_share(&config));

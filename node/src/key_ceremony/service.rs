@@ -11,7 +11,7 @@ use fairpost_api::v1::{
     SubmitResponse, TranscriptPart,
 };
 use fairpost_proto::cluster_proposal::Proposal;
-use fairpost_proto::key_ceremony::{Message, Misbehavior, Refusal, Step};
+use fairpost_proto::key_ceremony::{Message, MessageRejection, Misbehavior, Step};
 use fairpost_proto::leader_suspicion;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
@@ -21,9 +21,9 @@ use tonic::{Request, Response, Status};
 use super::leader_progress_probe::{LeaderProbes, ProbeOrigin};
 use super::leader_timeout;
 use super::state_machine::KeyCeremonyStateMachine;
-use super::transcript::{TranscriptSource, TranscriptStreams};
+use super::transcript::{TranscriptServer, TranscriptSource};
 use crate::consensus::{self, MAX_SUSPICIONS};
-use crate::host::fair_queue::{ActiveAndTotalLimits, QueueLimits};
+use crate::host::fair_queue::{QueueLimits, RequestLimits};
 use crate::host::fair_semaphore::{FairSemaphore, off_thread};
 use crate::members::auth::Authenticator;
 use crate::members::error::GrpcResult;
@@ -61,9 +61,9 @@ impl MessageProposer {
         peers: Arc<dyn PeerTransport>,
     ) -> Self {
         let quorum = log.ceremony().proposal().quorum();
-        let one = ActiveAndTotalLimits { working: 1, held: WAITING };
+        let one = RequestLimits { working: 1, held: WAITING };
         let cores = available_parallelism().map_or(1, usize::from);
-        let all = ActiveAndTotalLimits { working: cores, held: usize::MAX };
+        let all = RequestLimits { working: cores, held: usize::MAX };
         Self {
             consensus,
             log,
@@ -144,7 +144,7 @@ impl MessageProposer {
                 let outcome = outcome.map_err(|error| error.to_string())?;
                 Ok(String::from_utf8_lossy(&outcome).into_owned())
             }
-            (Err(Some(Refusal::Repeated { .. })), _) => Ok(String::new()),
+            (Err(Some(MessageRejection::Repeated { .. })), _) => Ok(String::new()),
             (Err(Some(refusal)), _) => Ok(refusal.to_string()),
             (Err(None), problem) => Ok(String::from_utf8_lossy(&problem).into_owned()),
         }
@@ -168,13 +168,13 @@ pub struct CeremonyService {
     gate: Authenticator,
     name: String,
     stage: Stage,
-    transcripts: TranscriptStreams,
+    transcripts: TranscriptServer,
 }
 
 impl CeremonyService {
     /// The service of the node with this name, for those whom the gate lets in.
     pub fn new(gate: Authenticator, name: String, stage: Stage) -> Self {
-        let transcripts = TranscriptStreams::new(match &stage {
+        let transcripts = TranscriptServer::new(match &stage {
             Stage::Running { orderer, .. } => TranscriptSource::Log(orderer.log.clone()),
             Stage::Finished { transcript, .. } => TranscriptSource::File(transcript.clone()),
         });

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fairpost_proto::cluster_proposal::Proposal;
-use fairpost_proto::key_ceremony::{Ceremony, Message, Refusal, Transcript};
+use fairpost_proto::key_ceremony::{Ceremony, Message, MessageRejection, Transcript};
 use fairpost_proto::proposal_approval::ApprovedProposal;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -64,7 +64,7 @@ impl KeyCeremonyStateMachine {
     }
 
     /// What would come of this message if it were the next.
-    pub fn judge(&self, message: &Message) -> Result<(), Refusal> {
+    pub fn judge(&self, message: &Message) -> Result<(), MessageRejection> {
         self.ceremony().apply(message)
     }
 

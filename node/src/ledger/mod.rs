@@ -35,7 +35,7 @@ mod revocation_check;
 mod snapshot_rebuild;
 #[cfg(test)]
 pub(crate) mod tests;
-pub mod votes_at_epoch_end;
+pub mod voted_mail_index;
 pub mod voting_round;
 #[cfg(test)]
 mod voting_round_tests;
@@ -43,14 +43,13 @@ mod voting_round_tests;
 pub use apply::{AppliedEntry, CommandOutcome, InvalidEntry, MailOutcomeLookup, RecordedMailOutcome, apply};
 pub use decide::{CommandEffect, decide};
 pub use mail_to_epoch_assignment::{
-    EpochEndTime, EpochHandoverStage, EpochResponsibleForMail, EpochTimeRange, OwningEpochOfOlderMail,
+    EpochEndTime, EpochHandoverStage, EpochResponsibleForMail, EpochTimeRange, OlderMailOwner,
     PreviousEpochState, created,
 };
 pub use record::{AppliedEntryRecord, DecidedMailRecord, Error, LedgerState};
 pub(crate) use record::{read_place, read_time};
 pub use revocation_check::revoked;
 pub use snapshot_rebuild::{
-    LedgerPosition, LedgerRebuilder, MerkleRootAtEntry, Progress, UnverifiedSnapshotPosition,
-    VerifiedEntryRecord,
+    ClaimedLedgerPosition, LedgerPosition, LedgerRebuilder, MerkleRootAtEntry, Progress, VerifiedEntryRecord,
 };
-pub use votes_at_epoch_end::VoteIndexFile;
+pub use voted_mail_index::VoteIndexFile;

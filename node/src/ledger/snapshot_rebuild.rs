@@ -89,7 +89,7 @@ impl LedgerPosition {
 
 /// Where a snapshot says that everybody's ledger stood.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UnverifiedSnapshotPosition {
+pub struct ClaimedLedgerPosition {
     /// When Raft's log was committed, and applied, up to this position
     /// ([`AppliedEntry::position`](crate::consensus::state_machine_trait::AppliedPosition::position)),
     pub position: Bytes,

@@ -161,7 +161,7 @@ pub fn open(
             .map_err(|source| Error::Evidence { verdict: leaf.verdict, time: leaf.time, source })
     };
     let time = match choose(&known, expires, view.quorum().f()) {
-        OutcomeForNewRound::Certified(certified) => {
+        SafeProposal::Certified(certified) => {
             let handed_in = leaf(certified.verdict, certified.time);
             let (expected, found) =
                 ((certified.nro, certified.evidence), (handed_in.nro, handed_in.evidence));
@@ -171,12 +171,12 @@ pub fn open(
             check(&handed_in)?;
             return Ok(handed_in);
         }
-        OutcomeForNewRound::Released(time) => {
+        SafeProposal::Released(time) => {
             let released = leaf(Verdict::Released, time);
             check(&released)?;
             return Ok(released);
         }
-        OutcomeForNewRound::Unreleased(time) => time,
+        SafeProposal::Unreleased(time) => time,
     };
     for verdict in [Verdict::Withdrawn, Verdict::Refused] {
         let leaf = leaf(verdict, time);
@@ -221,7 +221,7 @@ impl PriorVoteReport {
 
 /// What the statements of a quorum decide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OutcomeForNewRound {
+pub enum SafeProposal {
     /// The leaf of the highest certificate, with another round.
     Certified(Leaf),
     Released(Timestamp),
@@ -230,17 +230,17 @@ pub enum OutcomeForNewRound {
 }
 
 /// The choice that is in the statements of a quorum, for terms that expire at `expires`.
-pub fn choose(stated: &[PriorVoteReport], expires: Timestamp, f: usize) -> OutcomeForNewRound {
+pub fn choose(stated: &[PriorVoteReport], expires: Timestamp, f: usize) -> SafeProposal {
     // Two certificates of one round have one leaf: any two quorums share an honest member.
     let highest = stated.iter().filter_map(|stated| stated.certified).max_by_key(|leaf| leaf.round);
     if let Some(certified) = highest {
-        return OutcomeForNewRound::Certified(certified);
+        return SafeProposal::Certified(certified);
     }
     // If an earlier epoch can have made a token, every honest member has inherited its leaf.
     let inherited =
         || stated.iter().filter_map(|it| it.inherited).map(|leaf| Leaf { round: VotingRound::FIRST, ..leaf });
     if let Some(leaf) = inherited().find(|leaf| inherited().filter(|other| other == leaf).count() > f) {
-        return OutcomeForNewRound::Certified(leaf);
+        return SafeProposal::Certified(leaf);
     }
     let earliest = |times: Vec<Timestamp>| {
         let mut times = times;
@@ -249,10 +249,10 @@ pub fn choose(stated: &[PriorVoteReport], expires: Timestamp, f: usize) -> Outco
     };
     let in_time = stated.iter().filter_map(|stated| stated.receipt).filter(|seen| *seen < expires);
     if let Some(time) = earliest(in_time.collect()) {
-        return OutcomeForNewRound::Released(time);
+        return SafeProposal::Released(time);
     }
     // A quorum has more than f members.
-    OutcomeForNewRound::Unreleased(
+    SafeProposal::Unreleased(
         earliest(stated.iter().map(|stated| stated.clock).collect()).unwrap_or(Timestamp::EPOCH),
     )
 }

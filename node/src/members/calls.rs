@@ -35,7 +35,7 @@ use tracing::debug;
 use super::queues::{self, ForwardedCommand, OutgoingVote, SignatureShareRequest};
 use super::{CallFuture, LogResetStatus, Members, VoteReceiver, wire};
 use crate::host::trace_spans::RemoteSpanContext;
-use crate::ledger::UnverifiedSnapshotPosition;
+use crate::ledger::ClaimedLedgerPosition;
 use crate::messages::{
     EVIDENCE, NewVotingRoundReply, QuorumCertificateBundle, ReceivedVote, ReplicatedVerdictSignature,
     SignatureShareReply, SignatureShareRequestError, TOKENS,
@@ -171,13 +171,13 @@ impl MemberClients {
 }
 
 /// A connection all of whose calls are for one epoch.
-pub type EpochChannel = InterceptedService<Channel, EpochInterceptor>;
+pub type EpochChannel = InterceptedService<Channel, EpochHeaderInterceptor>;
 
 /// Names the epoch in each call.
 #[derive(Clone, Copy)]
-pub struct EpochInterceptor(u32);
+pub struct EpochHeaderInterceptor(u32);
 
-impl Interceptor for EpochInterceptor {
+impl Interceptor for EpochHeaderInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         request.metadata_mut().insert(FOR_EPOCH, self.0.into());
         Ok(request)
@@ -185,7 +185,7 @@ impl Interceptor for EpochInterceptor {
 }
 
 pub fn for_epoch(channel: Channel, epoch: u32) -> EpochChannel {
-    InterceptedService::new(channel, EpochInterceptor(epoch))
+    InterceptedService::new(channel, EpochHeaderInterceptor(epoch))
 }
 
 /// A connection to a member, and to nobody else.
@@ -368,7 +368,7 @@ impl Members for MemberClients {
         })
     }
 
-    fn committed(&self, claim: UnverifiedSnapshotPosition) -> BoxFuture<'static, usize> {
+    fn committed(&self, claim: ClaimedLedgerPosition) -> BoxFuture<'static, usize> {
         let (position, history) = (claim.position.to_vec(), claim.history.as_bytes().to_vec());
         let request = GetVotesRequest { sequences: vec![], position, last: claim.sequence, history };
         let answers = self.ask_all(&request);

@@ -20,7 +20,7 @@ use fairpost_proto::voting_round::QuorumCertificateAck;
 use futures::future::BoxFuture;
 
 pub use self::calls::{EpochChannel, Error, MemberClients, for_epoch};
-use crate::ledger::UnverifiedSnapshotPosition;
+use crate::ledger::ClaimedLedgerPosition;
 use crate::messages::{
     NewVotingRoundReply, QuorumCertificateBundle, ReceivedVote, ReplicatedVerdictSignature,
     SignatureShareReply, SignatureShareRequestError,
@@ -122,7 +122,7 @@ pub trait Members: Send + Sync + 'static {
     }
 
     /// How many of the others say that this is so by their own log and ledger.
-    fn committed(&self, claim: UnverifiedSnapshotPosition) -> BoxFuture<'static, usize> {
+    fn committed(&self, claim: ClaimedLedgerPosition) -> BoxFuture<'static, usize> {
         drop(claim);
         Box::pin(ready(0))
     }
@@ -145,7 +145,7 @@ fn unreached<T: Send + 'static>() -> CallFuture<T> {
 }
 
 #[cfg(test)]
-pub(crate) struct NoOpMembers;
+pub(crate) struct StubMembers;
 
 #[cfg(test)]
-impl Members for NoOpMembers {}
+impl Members for StubMembers {}

@@ -16,7 +16,7 @@ use prost::Message as _;
 
 use crate::keys::non_secret_file;
 use crate::ledger::VoteIndexFile;
-use crate::ledger::votes_at_epoch_end::SortedIds;
+use crate::ledger::voted_mail_index::SortedIds;
 
 /// Why one of its files is not used.
 #[derive(Debug, thiserror::Error)]

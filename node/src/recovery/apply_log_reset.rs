@@ -7,7 +7,7 @@
 //!
 //! 1. It finds the last landmark that both ledgers share, and undoes everything after it. As when
 //!    [truncating a fork](super::log_fork), blocks and evidence move to the witness store and are resubmitted.
-//! 2. Its Raft log restarts empty, with [terms and indexes](crate::consensus::log_reset_term_encoding) above all
+//! 2. Its Raft log restarts empty, with [terms and indexes](crate::consensus::log_ids_after_reset) above all
 //!    earlier ones. A server that has the era's starting entry can be elected. One that lacks it gets a snapshot, which
 //!    it can verify because the era's start names its history.
 //!
@@ -25,9 +25,9 @@ use fairpost_proto::log_reset::{self, LedgerEntryId, ResetStartingPoint};
 use tracing::warn;
 
 use super::log_fork;
-use crate::consensus::log_reset_term_encoding::PositionAfterLogReset;
+use crate::consensus::log_ids_after_reset::PositionAfterLogReset;
 use crate::consensus::{CodecError, LogStore, Member};
-use crate::ledger::{LedgerState, UnverifiedSnapshotPosition};
+use crate::ledger::{ClaimedLedgerPosition, LedgerState};
 use crate::signing::store::Store;
 use crate::store::Ledger;
 
@@ -148,10 +148,10 @@ pub fn first(beginning: &ResetStartingPoint) -> LedgerEntryId {
 /// # Errors
 ///
 /// If a member's name is longer than any is.
-pub fn agreed(beginning: &ResetStartingPoint) -> Result<UnverifiedSnapshotPosition, CodecError> {
+pub fn agreed(beginning: &ResetStartingPoint) -> Result<ClaimedLedgerPosition, CodecError> {
     let LedgerEntryId { sequence, history } = first(beginning);
     let position = PositionAfterLogReset::new(beginning.era, true, BTreeMap::new())?.position;
-    Ok(UnverifiedSnapshotPosition { position, sequence, history })
+    Ok(ClaimedLedgerPosition { position, sequence, history })
 }
 
 /// The last landmark that this ledger has, too.

@@ -19,7 +19,7 @@ use super::{Error, RAFT_STOPPED, StopReason, describe_metrics};
 use crate::api::epoch_routing::RunningEpochServices;
 use crate::config::Config;
 use crate::consensus;
-use crate::key_ceremony::Paths;
+use crate::key_ceremony::CeremonyFilePaths;
 use crate::keys::{self, KeyShareAvailability, Passphrase};
 use crate::reconfiguration::epoch_files::at_own_epoch;
 use crate::recovery::log_fork;
@@ -107,7 +107,7 @@ impl EpochRuntime {
         let found = view.parameters().feature_level;
         FeatureLevel::new(found).ok_or(Error::Level { found })?;
         let (index, _) = load_identity(&config, view.members(), &config.trust)?;
-        let share = load_share(&config, view, &Paths::new(&config))?;
+        let share = load_share(&config, view, &CeremonyFilePaths::new(&config))?;
         if let Some(passphrase) = passphrase.filter(|_| share.held() == KeyShareAvailability::Locked) {
             share.unlock(Some(&passphrase))?;
         }

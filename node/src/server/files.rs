@@ -66,7 +66,7 @@ pub(super) fn load_identity(
 pub(super) fn load_share(
     config: &Config,
     view: &View,
-    made: &key_ceremony::Paths,
+    made: &key_ceremony::CeremonyFilePaths,
 ) -> Result<Box<dyn KeyShareProvider + Sync>, Error> {
     let none =
         |damage| Box::new(MissingKeyShare { commitment: view.constitution().commitment.clone(), damage });
@@ -118,7 +118,7 @@ mod tests {
         let config = Config { data: file("data"), share: file("share.toml"), ..config };
         KeyShareFile::create(&config.share, &world.view, "n1", &world.shares[0]).unwrap();
         fs::copy(&config.share, file(".share.toml.new-0123456789abcdef")).unwrap();
-        let share = load_share(&config, &world.view, &key_ceremony::Paths::new(&config)).unwrap();
+        let share = load_share(&config, &world.view, &key_ceremony::CeremonyFilePaths::new(&config)).unwrap();
         assert_eq!(share.held(), KeyShareAvailability::Open);
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
     }
@@ -133,7 +133,7 @@ mod tests {
         KeyShareFile::create(&config.share, &world.view, "n1", &world.shares[0]).unwrap();
         fs::copy(&config.share, &left).unwrap();
         fs::write(&config.share, [0; 100]).unwrap();
-        let share = load_share(&config, &world.view, &key_ceremony::Paths::new(&config)).unwrap();
+        let share = load_share(&config, &world.view, &key_ceremony::CeremonyFilePaths::new(&config)).unwrap();
         assert_eq!(share.held(), KeyShareAvailability::Nothing);
         KeyShareFile::open(&left, &world.view, "n1").unwrap();
     }

@@ -26,7 +26,7 @@ use crate::key_ceremony::participant::{self, CeremonyResult};
 use crate::key_ceremony::peers::Peers;
 use crate::key_ceremony::service::{CeremonyService, MessageProposer, PeerTransport, Stage};
 use crate::key_ceremony::state_machine::KeyCeremonyStateMachine;
-use crate::key_ceremony::{Paths, read_proposal, state_file};
+use crate::key_ceremony::{CeremonyFilePaths, read_proposal, state_file};
 use crate::keys;
 use crate::keys::load_credentials;
 use crate::members::calls::{connect, consensus_client};
@@ -35,7 +35,7 @@ use crate::store::{self, DataDir, DatabaseKind, MemoryBudget, Writer};
 /// Takes part until the ceremony is done; gives `false` if `stop` came first.
 pub(super) async fn run(
     config: &Config,
-    paths: &Paths,
+    paths: &CeremonyFilePaths,
     listener: TcpListener,
     manager: &SystemdNotifier,
     stop: impl Future<Output = ()> + Send,

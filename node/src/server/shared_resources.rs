@@ -39,7 +39,7 @@ use crate::api::call_metrics::CallMetricsLayer;
 use crate::api::cluster::ClusterService;
 use crate::api::epoch_routing::EpochRoutingTable;
 use crate::api::exchange::early_load_shedding::EarlyLoadShedder;
-use crate::api::exchange::epoch_router::RequestToEpochRouter;
+use crate::api::exchange::epoch_router::RequestRouter;
 use crate::api::history::HistoryService;
 use crate::api::reconfiguration::ReconfigurationService;
 use crate::api::revocation_status::RevocationsService;
@@ -183,7 +183,7 @@ impl SharedServerResources {
 
     fn add_services(&self, routes: Routes, halted: &watch::Receiver<bool>) -> Routes {
         let (config, gate, engines, history) = (self.config(), &self.gate, &self.engines, &self.history);
-        let exchange = RequestToEpochRouter {
+        let exchange = RequestRouter {
             engines: engines.clone(),
             history: history.clone(),
             admission: Arc::clone(&self.admission),

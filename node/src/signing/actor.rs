@@ -25,18 +25,18 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{self, sleep_until, timeout};
 use tracing::{debug, error, info, warn};
 
+use super::disk_storage::{DiskStorage, Error, RaftLogAccess};
 use super::engine::{
-    AddVoteResult, ClockReading, DurableWrite, Engine, OutgoingMessage, OwnSignedMessages, PARTED_TIME,
-    ROUND_TIME, SigningIdentity, ThrottledLogEvent, VOTED_TOGETHER,
+    AddVoteResult, ClockReading, DurableWrite, Engine, MemberIdentity, OutgoingMessage, OwnSignedMessages,
+    PARTED_TIME, ROUND_TIME, ThrottledLogEvent, VOTED_TOGETHER,
 };
-use super::engine_inputs::{DiskBackedEngineInputs, Error, RaftLogAccess};
 use super::handle::Handle;
-use super::inbox::{Inbox, PerMemberQueueSenders, inbox};
-use super::log_fork_signals::LogDivergenceSignals;
+use super::inbox::{Inbox, InboxSender, inbox};
+use super::log_divergence::LogDivergenceSignals;
 use super::quorum_certificate::QuorumCertificateBundle;
 use super::quorum_waiters::QuorumCertificateWaiters;
 use super::records::SigningState;
-use super::refusals::{Refusals, SignatureKind};
+use super::refusals::{RecentRefusalsToSign, RefusedSignatureKind};
 use super::store::Store;
 use super::vote_tally::ReceivedVote;
 use super::{metrics, misbehavior};
@@ -96,18 +96,18 @@ type Parted = (u16, u64, bool);
 
 /// What the task and the handles share: the engine behind its one lock, and whom its messages are for.
 pub(super) struct SharedState {
-    engine: Mutex<Engine<DiskBackedEngineInputs>>,
+    engine: Mutex<Engine<DiskStorage>>,
     /// The same that the engine reads: for who needs no more than that.
-    pub(super) past: OwnSignedMessages<DiskBackedEngineInputs>,
+    pub(super) past: OwnSignedMessages<DiskStorage>,
     pub(super) share: Box<dyn KeyShareProvider + Sync>,
     /// The latest shares: a client that hedges has several contacts ask for the same one.
     pub(super) signed: Mutex<LruCache<(ExchangeId, Verdict), SignatureShare>>,
     pub(super) blame: misbehavior::Handle,
-    pub(super) refusals: Refusals,
+    pub(super) refusals: RecentRefusalsToSign,
     /// The last entry all of whose leaves are certified.
     pub(super) certified: watch::Sender<u64>,
-    pub(super) received: PerMemberQueueSenders<ReceivedVote>,
-    pub(super) acknowledged: PerMemberQueueSenders<Cose<QuorumCertificateAck>>,
+    pub(super) received: InboxSender<ReceivedVote>,
+    pub(super) acknowledged: InboxSender<Cose<QuorumCertificateAck>>,
     pub(super) asked: mpsc::Sender<NewVotingRoundRequest>,
     pub(super) handed: mpsc::Sender<StoreQuorumCertRequest>,
     pub(super) clock: fn() -> Timestamp,
@@ -125,7 +125,7 @@ pub(super) struct SharedState {
 
 impl SharedState {
     /// Hands an event to the engine, and sends what that says right away. What it wants written waits for the task.
-    pub(super) fn engine<T>(&self, event: impl FnOnce(&mut Engine<DiskBackedEngineInputs>) -> T) -> T {
+    pub(super) fn engine<T>(&self, event: impl FnOnce(&mut Engine<DiskStorage>) -> T) -> T {
         let (outcome, messages, has_writes) = {
             let mut engine = self.engine.lock();
             engine.at(ClockReading { instant: Instant::now(), clock: (self.clock)() });
@@ -242,14 +242,9 @@ impl Actor {
             }
             _ => {}
         }
-        let disk = DiskBackedEngineInputs {
-            store,
-            ledger,
-            log,
-            signs,
-            waiting: Arc::<QuorumCertificateWaiters>::default(),
-        };
-        let past = OwnSignedMessages { member: SigningIdentity { view, index, identity }, facts: disk };
+        let disk =
+            DiskStorage { store, ledger, log, signs, waiting: Arc::<QuorumCertificateWaiters>::default() };
+        let past = OwnSignedMessages { member: MemberIdentity { view, index, identity }, facts: disk };
         let now = ClockReading { instant: Instant::now(), clock: clock() };
         let shared = Arc::new(SharedState {
             engine: Mutex::new(Engine::new(past.clone(), state, incomplete, now)),
@@ -257,7 +252,7 @@ impl Actor {
             share: options.share,
             signed: Mutex::new(LruCache::new(SIGNED)),
             blame: options.blame,
-            refusals: Refusals::default(),
+            refusals: RecentRefusalsToSign::default(),
             certified: watch::Sender::new(0),
             received: sender,
             acknowledged: acknowledger,
@@ -472,7 +467,7 @@ impl Actor {
             debug!(%exchange, %round, %refusal, "refusing to sign a request for a new voting round on a mail's \
                 outcome: a safety rule forbids it");
             self.shared.refusals.add(
-                SignatureKind::Statement,
+                RefusedSignatureKind::Statement,
                 &exchange,
                 round,
                 refusal,

@@ -20,8 +20,8 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use super::actor::{NewVotingRoundRequest, SharedState};
-use super::engine::{DisputedMailSortKey, EngineInputs as _, SigningIdentity};
-use super::engine_inputs::Error;
+use super::disk_storage::Error;
+use super::engine::{DisputedMailSortKey, MemberIdentity, Storage as _};
 use super::misbehavior;
 use super::quorum_certificate::{OWN, QuorumCertificateBundle};
 use super::records::{SeenRecipientReceipt, SigningState, UndecidedMailState};
@@ -43,7 +43,7 @@ pub enum UnlockError {
 
 /// What this server has of an exchange apart from the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MailSigningDetails {
+pub struct LocalMailState {
     /// When it first saw a receipt, if it keeps that.
     pub receipt: Option<Timestamp>,
     /// The highest round for which it has made a statement.
@@ -114,7 +114,7 @@ impl Handle {
         self.signing_state().problem()
     }
 
-    pub(super) fn member(&self) -> &SigningIdentity {
+    pub(super) fn member(&self) -> &MemberIdentity {
         &self.0.past.member
     }
 
@@ -587,10 +587,10 @@ impl Handle {
     }
 
     /// What this server has of an exchange apart from the ledger.
-    pub fn inspect(&self, exchange: &ExchangeId) -> Result<MailSigningDetails, Error> {
+    pub fn inspect(&self, exchange: &ExchangeId) -> Result<LocalMailState, Error> {
         let receipt = self.0.store().receipt(exchange)?.map(|receipt| receipt.seen);
         let promised = self.0.store().signed(exchange, VotingRound::FIRST)?.promised;
-        Ok(MailSigningDetails { receipt, promised })
+        Ok(LocalMailState { receipt, promised })
     }
 
     /// The places of the leaves of `block` of which no certificate is stored here.

@@ -4,7 +4,7 @@
 //!
 //! - A member that floods fills only its own queue, and delays the others by at most [`TURN`] messages at a time
 //!   (`whoever_fills_its_queue_takes_no_place_and_no_turn_of_others`). Senders that can wait get backpressure
-//!   ([`PerMemberQueueSenders::send`]).
+//!   ([`InboxSender::send`]).
 //! - A member that sends invalid messages gets one turn per [`HOLD`]
 //!   (`whoever_sends_what_does_not_hold_is_looked_at_seldom`).
 
@@ -21,7 +21,7 @@ const TURN: usize = 64;
 const HOLD: Duration = Duration::from_millis(100);
 
 /// Where what members send is handed in, by their indices.
-pub(super) struct PerMemberQueueSenders<T>(Vec<mpsc::Sender<T>>);
+pub(super) struct InboxSender<T>(Vec<mpsc::Sender<T>>);
 
 /// Where it is taken out.
 pub(super) struct Inbox<T> {
@@ -31,12 +31,12 @@ pub(super) struct Inbox<T> {
 }
 
 /// An inbox for so many members, of each of which so much may wait.
-pub(super) fn inbox<T>(members: usize, most: usize) -> (PerMemberQueueSenders<T>, Inbox<T>) {
+pub(super) fn inbox<T>(members: usize, most: usize) -> (InboxSender<T>, Inbox<T>) {
     let (senders, queues) = (0..members).map(|_| mpsc::channel(most)).unzip();
-    (PerMemberQueueSenders(senders), Inbox { queues, held: vec![None; members] })
+    (InboxSender(senders), Inbox { queues, held: vec![None; members] })
 }
 
-impl<T> PerMemberQueueSenders<T> {
+impl<T> InboxSender<T> {
     /// Hands something in; `false` if too much of this member waits, or it is none: then it is dropped.
     pub(super) fn push(&self, member: u16, item: T) -> bool {
         self.0.get(usize::from(member)).is_some_and(|queue| queue.try_send(item).is_ok())

@@ -54,20 +54,20 @@
 //!   and grace period.
 
 pub mod actor;
-pub mod checkpoint;
 pub mod collect_signature_shares;
 pub mod combine_signature_shares;
+mod disk_storage;
 mod engine;
-mod engine_inputs;
 pub mod handle;
 mod inbox;
-pub mod latest_signatures;
-mod log_fork_signals;
+pub mod log_checkpoint;
+mod log_divergence;
 pub mod metrics;
 pub mod misbehavior;
 mod quorum_waiters;
 pub mod records;
 pub mod refusals;
+pub mod rollback_detection;
 pub mod safety_rules;
 #[cfg(test)]
 mod simulation;
@@ -79,9 +79,9 @@ pub mod vote_tally;
 mod voting_round_validation;
 pub mod voting_rounds;
 
+pub use disk_storage::{Error, RaftLogAccess};
 pub use engine::DisputedMailSortKey;
-pub use engine_inputs::{Error, RaftLogAccess};
 pub use handle::Handle;
-pub use log_fork_signals::LogDivergenceSignals;
+pub use log_divergence::LogDivergenceSignals;
 
 pub use crate::messages::{ReceivedVote, quorum_certificate};

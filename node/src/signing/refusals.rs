@@ -19,14 +19,14 @@ pub const KEPT: usize = 256;
 
 /// What this server was asked to sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SignatureKind {
+pub enum RefusedSignatureKind {
     Vote,
     Statement,
     Acknowledgement,
     Share,
 }
 
-impl SignatureKind {
+impl RefusedSignatureKind {
     pub const fn word(self) -> &'static str {
         match self {
             Self::Vote => "vote",
@@ -40,7 +40,7 @@ impl SignatureKind {
 /// What was refused, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefusalRecord {
-    pub asked: SignatureKind,
+    pub asked: RefusedSignatureKind,
     pub exchange: ExchangeId,
     pub round: VotingRound,
     pub refusal: RefusalToSign,
@@ -51,12 +51,12 @@ pub struct RefusalRecord {
 }
 
 #[derive(Debug, Default)]
-pub struct Refusals(Mutex<VecDeque<RefusalRecord>>);
+pub struct RecentRefusalsToSign(Mutex<VecDeque<RefusalRecord>>);
 
-impl Refusals {
+impl RecentRefusalsToSign {
     pub(super) fn add(
         &self,
-        asked: SignatureKind,
+        asked: RefusedSignatureKind,
         exchange: &ExchangeId,
         round: VotingRound,
         refusal: &RefusalToSign,
@@ -97,12 +97,12 @@ mod tests {
 
     #[test]
     fn the_same_refusal_takes_one_place_and_the_oldest_goes() {
-        let refusals = Refusals::default();
+        let refusals = RecentRefusalsToSign::default();
         let id = |number: usize| {
             ExchangeId::new([number as u8, (number >> 8) as u8].repeat(16).try_into().unwrap())
         };
         let add = |number, refusal: &RefusalToSign, time| {
-            refusals.add(SignatureKind::Share, &id(number), VotingRound::FIRST, refusal, after(time));
+            refusals.add(RefusedSignatureKind::Share, &id(number), VotingRound::FIRST, refusal, after(time));
         };
         for number in 0..KEPT {
             add(number, &RefusalToSign::NotCertified, 1);

@@ -33,7 +33,7 @@
 pub(super) mod misbehavior;
 mod previous_epoch;
 mod quorum_certificates;
-mod truncated_log_forks;
+mod truncated_entries;
 
 use std::sync::Arc;
 
@@ -49,11 +49,11 @@ use fairpost_proto::voting_round::QuorumCertificateAck;
 use parking_lot::Mutex;
 use rand::RngCore as _;
 
-use super::latest_signatures::{LatestSignatures, SequencedSignedMessage};
 pub use super::records::{
     PersistedVoteBatch, QuorumCertificateLocation, SeenRecipientReceipt, SigningState, StoredPriorVoteReport,
     name,
 };
+use super::rollback_detection::{LatestSignatures, SequencedSignedMessage};
 use super::safety_rules::{MerkleTreeHead, PriorSignatures};
 use super::vote_tally::{self, CountedVote, Tally, VoteBitmap};
 use crate::host::background_work::BackgroundThrottle;
@@ -65,7 +65,7 @@ use crate::store::stored_votes::{
 };
 use crate::store::{self, ColumnFamilySpec, Database, Durability, Handle, Order, StoredVotes, WriteOps};
 pub use previous_epoch::MailIndex;
-pub use truncated_log_forks::TruncatedEntry;
+pub use truncated_entries::TruncatedEntry;
 
 const VOTED: ColumnFamilySpec = ColumnFamilySpec::new("voted");
 const BALLOTS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("ballots");
@@ -183,7 +183,7 @@ pub struct Store {
     database: Database,
     writer: Handle,
     newest: Arc<Mutex<LatestSignatures>>,
-    vouched: Arc<truncated_log_forks::Checkpoint>,
+    vouched: Arc<truncated_entries::LastCheckpoint>,
     arrivals: Arc<previous_epoch::MailsAwaitingResubmission>,
 }
 
@@ -409,9 +409,9 @@ impl Store {
             let nro = if column == RECEIPTS {
                 SeenRecipientReceipt::parse(&value)?.signed.map(|(nro, _)| nro)
             } else if column == LEFT_OPENINGS {
-                Some(truncated_log_forks::read_opening(&value)?.nro)
+                Some(truncated_entries::read_opening(&value)?.nro)
             } else {
-                Some(truncated_log_forks::read_demand(&value)?.nro)
+                Some(truncated_entries::read_demand(&value)?.nro)
             };
             if let Some(nro) = nro {
                 let nro = Cose::<Nro>::parse(&nro).map_err(|error| Error::Damaged(error.to_string()))?;
@@ -590,7 +590,7 @@ impl Store {
         let mut ops = WriteOps::new();
         ops.put(PROMISED, exchange.as_bytes(), round.get().to_be_bytes().to_vec());
         ops.put(STATEMENTS, round_key(exchange, round), stated.to_bytes());
-        truncated_log_forks::put_openings(&mut ops, openings);
+        truncated_entries::put_openings(&mut ops, openings);
         ops.put(META, NUMBER, number.to_be_bytes().to_vec());
         self.writer.write(ops, Durability::Synced).await?;
         Ok(stated)

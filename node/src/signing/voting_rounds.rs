@@ -50,7 +50,7 @@ use super::{metrics, voting_round_validation};
 use crate::host::shutdown::halted;
 use crate::host::ticker;
 use crate::ledger::MailOutcomeLookup as _;
-use crate::ledger::voting_round::{self, OutcomeForNewRound, PriorVoteReport};
+use crate::ledger::voting_round::{self, PriorVoteReport, SafeProposal};
 use crate::members::Members;
 use crate::messages::{EVIDENCE, NewVotingRoundReply};
 use crate::signing;
@@ -397,8 +397,8 @@ fn openings(
     let statements: Vec<Vec<u8>> = set.iter().map(|statement| statement.bytes().to_vec()).collect();
     let opening = |(nro, expires): (&[u8], Timestamp)| {
         let (certified, time) = match voting_round::choose(&known, expires, view.quorum().f()) {
-            OutcomeForNewRound::Certified(leaf) => (Some(leaf), leaf.time),
-            OutcomeForNewRound::Released(time) | OutcomeForNewRound::Unreleased(time) => (None, time),
+            SafeProposal::Certified(leaf) => (Some(leaf), leaf.time),
+            SafeProposal::Released(time) | SafeProposal::Unreleased(time) => (None, time),
         };
         let of = |verdict: Verdict| {
             let mut found = evidence.iter().filter(|demand| demand.nro == nro && demand.verdict == verdict);

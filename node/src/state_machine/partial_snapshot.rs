@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::runtime;
 
 use crate::ledger::{AppliedEntryRecord, LedgerPosition, Progress};
-use crate::store::PartialReplacementLedger;
+use crate::store::PartlyRestoredLedger;
 
 /// How long it is kept, on a disk that may have little room.
 const KEPT: Duration = Duration::from_secs(600);
@@ -19,7 +19,7 @@ const KEPT: Duration = Duration::from_secs(600);
 pub(super) struct PartialLedger {
     /// Where it ends; none if it is empty.
     pub(super) progress: Option<Progress>,
-    pub(super) staging: PartialReplacementLedger,
+    pub(super) staging: PartlyRestoredLedger,
     pub(super) last: Option<AppliedEntryRecord>,
 }
 

@@ -8,10 +8,10 @@
 //!    interrupted snapshot ([`PartialSnapshot`]).
 //! 3. All further records are verified by [`LedgerRebuilder`], compared with the local ledger where they overlap, and
 //!    staged. So no more is written than a quorum has signed. Entries applied locally in the meantime are compared
-//!    before the switch ([`CompleteReplacementLedger::check`]).
+//!    before the switch ([`RestoredLedger::check`]).
 //! 4. A quorum signs only the log's size and root, not the Raft position, the grouping of leaves into entries, or the
 //!    last header. So more than `f` members, including an honest one, must have committed that position with the same
-//!    history ([`UnverifiedSnapshotPosition`]). Otherwise this server might overestimate its log and block all
+//!    history ([`ClaimedLedgerPosition`]). Otherwise this server might overestimate its log and block all
 //!    elections, or be unable to prove its certificates or continue from the last entry.
 //! 5. The quorum's votes are stored with the ledger, for members that fetch a snapshot from this server before the next
 //!    checkpoint.
@@ -46,12 +46,12 @@ use super::partial_snapshot::{PartialLedger, PartialSnapshot};
 use crate::consensus::state_machine_trait::{self, AppliedPosition, SnapshotRecords};
 use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::ledger::{
-    self, AppliedEntryRecord, DecidedMailRecord, LedgerPosition, LedgerRebuilder, LedgerState,
-    MerkleRootAtEntry, Progress, UnverifiedSnapshotPosition, VerifiedEntryRecord,
+    self, AppliedEntryRecord, ClaimedLedgerPosition, DecidedMailRecord, LedgerPosition, LedgerRebuilder,
+    LedgerState, MerkleRootAtEntry, Progress, VerifiedEntryRecord,
 };
 use crate::members::Members;
-use crate::signing::{ReceivedVote, checkpoint};
-use crate::store::{self, CompleteReplacementLedger, Ledger, PartialReplacementLedger};
+use crate::signing::{ReceivedVote, log_checkpoint};
+use crate::store::{self, Ledger, PartlyRestoredLedger, RestoredLedger};
 
 pub(super) const BLOCK: u8 = 1;
 pub(super) const EXCHANGE: u8 = 2;
@@ -113,7 +113,7 @@ pub(super) struct Options<'a> {
     pub(super) vouchers: &'a dyn Members,
     pub(super) reported: &'a LogThrottle<&'static str>,
     pub(super) unfinished: &'a PartialSnapshot,
-    pub(super) agreed: Option<&'a UnverifiedSnapshotPosition>,
+    pub(super) agreed: Option<&'a ClaimedLedgerPosition>,
     pub(super) now: Timestamp,
 }
 
@@ -122,7 +122,7 @@ pub(super) async fn take(
     options: &Options<'_>,
     applied: AppliedPosition,
     records: SnapshotRecords,
-) -> Result<CompleteReplacementLedger, Error> {
+) -> Result<RestoredLedger, Error> {
     let taken = verify(options, applied, records).await;
     if let Err(Error::Fork { expected, found }) = &taken {
         throttled!(
@@ -138,7 +138,7 @@ async fn verify(
     options: &Options<'_>,
     applied: AppliedPosition,
     mut records: SnapshotRecords,
-) -> Result<CompleteReplacementLedger, Error> {
+) -> Result<RestoredLedger, Error> {
     let (view, ledger) = (options.view, options.ledger);
     let first = records.next().await?;
     let expected = options.now;
@@ -203,7 +203,7 @@ async fn verify(
     }
     committed(options, &applied, &state).await?;
     if let Some(last) = last {
-        staging.put_checkpoint_votes(checkpoint::keep(view, last, &votes));
+        staging.put_checkpoint_votes(log_checkpoint::keep(view, last, &votes));
     }
     Ok(staging.finish(applied.position, applied.membership, state).await?)
 }
@@ -233,7 +233,7 @@ async fn checkpoint(options: &Options<'_>, root: MerkleRootAtEntry) -> Result<Ve
     let (until, expected) = (Instant::now() + SIGNATURES_TIME, options.view.quorum().q());
     loop {
         let votes = options.vouchers.votes(root.sequence).await;
-        let found = checkpoint::signers(options.view, &root, &votes).len();
+        let found = log_checkpoint::signers(options.view, &root, &votes).len();
         if found >= expected {
             return Ok(votes);
         }
@@ -251,7 +251,7 @@ async fn committed(
     state: &LedgerState,
 ) -> Result<(), Error> {
     let Some(position) = applied.position.clone() else { return Ok(()) };
-    let claim = UnverifiedSnapshotPosition { position, sequence: state.sequence, history: state.history };
+    let claim = ClaimedLedgerPosition { position, sequence: state.sequence, history: state.history };
     if options.agreed == Some(&claim) {
         return Ok(());
     }
@@ -328,7 +328,7 @@ impl Error {
 /// A snapshot half taken in.
 struct Intake {
     reading: SnapshotReader,
-    staging: PartialReplacementLedger,
+    staging: PartlyRestoredLedger,
     /// The last entry in the own ledger when this began.
     own: u64,
     ledger: Ledger,

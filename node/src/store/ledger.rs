@@ -30,7 +30,7 @@ use fairpost_proto::verdict_leaf::VotingRound;
 use parking_lot::RwLock;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
-pub use self::read_view::{LedgerReadView, Record};
+pub use self::read_view::{LedgerReadView, SnapshotRecord};
 use self::records::{
     BLOCKS, CERTIFICATES, EARLIER, EXCHANGES, MEMBERSHIP, META, MerkleNodeStore, NODES, POSITION, PROBE,
     TAKEN, TOKENS, VOUCHERS, block, check_end, exchange, of_round, parse_block, progress, put_applied, read,
@@ -40,8 +40,8 @@ pub use self::retention::RetentionProgress;
 use super::ledger_replacement::LedgerDatabaseInstance;
 use super::revocations::{self, RevokedCertificates};
 use super::{
-    ColumnFamilySpec, Durability, Error, LedgerOpenOptions, LowDiskWritePolicy, Order,
-    PartialReplacementLedger, WriteOps,
+    ColumnFamilySpec, Durability, Error, LedgerOpenOptions, LowDiskWritePolicy, Order, PartlyRestoredLedger,
+    WriteOps,
 };
 use crate::host::background_work::BackgroundThrottle;
 use crate::ledger::{
@@ -169,17 +169,16 @@ impl Ledger {
     }
 
     /// Begins with another database, beside this one. There is one at a time: it waits until the last one is gone.
-    pub async fn stage(&self) -> Result<PartialReplacementLedger, Error> {
+    pub async fn stage(&self) -> Result<PartlyRestoredLedger, Error> {
         let turn = Arc::clone(&self.0.staging).lock_owned().await;
-        PartialReplacementLedger::new(self.clone(), turn)
+        PartlyRestoredLedger::new(self.clone(), turn)
     }
 
     /// The same, with all that is here already; gives where that ends. It costs next to nothing: they share their files.
-    pub async fn stage_copy(&self) -> Result<(PartialReplacementLedger, Option<Progress>), Error> {
+    pub async fn stage_copy(&self) -> Result<(PartlyRestoredLedger, Option<Progress>), Error> {
         let turn = Arc::clone(&self.0.staging).lock_owned().await;
         let ledger = self.clone();
-        let copied =
-            tokio::task::spawn_blocking(move || PartialReplacementLedger::copy_of(ledger, turn)).await;
+        let copied = tokio::task::spawn_blocking(move || PartlyRestoredLedger::copy_of(ledger, turn)).await;
         copied.unwrap_or(Err(Error::Panicked { store: super::DatabaseKind::Ledger.name() }))
     }
 
@@ -268,7 +267,7 @@ impl Ledger {
         self.0.edition.load(Ordering::SeqCst)
     }
 
-    /// The votes of a quorum on that entry, as [`PartialReplacementLedger::put_checkpoint_votes`] was given them; none
+    /// The votes of a quorum on that entry, as [`PartlyRestoredLedger::put_checkpoint_votes`] was given them; none
     /// if it was given none.
     pub fn checkpoint_votes(&self) -> Result<Option<Vec<u8>>, Error> {
         self.generation().database.get(META, VOUCHERS)

@@ -9,10 +9,10 @@
 //! # Guarantees
 //!
 //! - After a crash at any moment, the ledger is entirely the old one or entirely the new one
-//!   ([`PartialReplacementLedger::install`]; test
+//!   ([`PartlyRestoredLedger::install`]; test
 //!   `a_node_killed_while_it_takes_a_snapshot_starts_with_the_old_ledger_or_the_new_one`).
 //! - A snapshot is installed only if it agrees with the entries applied during its transfer
-//!   ([`CompleteReplacementLedger::check`];
+//!   ([`RestoredLedger::check`];
 //!   `a_snapshot_that_has_something_else_than_came_meanwhile_does_not_take_the_ledgers_place`).
 //! - Other generations are removed at start-up, and when their last reader is gone ([`LedgerDatabaseInstance`]).
 
@@ -127,8 +127,8 @@ impl Drop for Leftover {
     }
 }
 
-/// A generation on its way. Dropped before `PartialReplacementLedger::install`, it is removed.
-pub struct PartialReplacementLedger {
+/// A generation on its way. Dropped before `PartlyRestoredLedger::install`, it is removed.
+pub struct PartlyRestoredLedger {
     ledger: Ledger,
     generation: LedgerDatabaseInstance,
     ops: WriteOps,
@@ -142,7 +142,7 @@ pub struct PartialReplacementLedger {
     turn: OwnedMutexGuard<()>,
 }
 
-impl PartialReplacementLedger {
+impl PartlyRestoredLedger {
     pub(super) fn new(ledger: Ledger, turn: OwnedMutexGuard<()>) -> Result<Self, Error> {
         Self::make(ledger, turn, false)
     }
@@ -213,7 +213,7 @@ impl PartialReplacementLedger {
         position: Option<Bytes>,
         membership: Option<Bytes>,
         state: LedgerState,
-    ) -> Result<CompleteReplacementLedger, Error> {
+    ) -> Result<RestoredLedger, Error> {
         let from = Arc::clone(&self.ledger.generation());
         let mut next: Option<Vec<u8>> = (!self.copied).then(Vec::new);
         while let Some(start) = next {
@@ -232,13 +232,7 @@ impl PartialReplacementLedger {
         self.ops.put(META, TAKEN, state.sequence.to_be_bytes().to_vec());
         self.generation.writer.write(std::mem::take(&mut self.ops), Durability::Synced).await?;
         let Self { ledger, generation, began, turn, .. } = self;
-        Ok(CompleteReplacementLedger {
-            ledger,
-            generation,
-            state,
-            checked: AtomicU64::new(began),
-            _turn: turn,
-        })
+        Ok(RestoredLedger { ledger, generation, state, checked: AtomicU64::new(began), _turn: turn })
     }
 
     /// Takes entries of another database along, up to a batch; gives the key that comes next.
@@ -268,8 +262,8 @@ impl PartialReplacementLedger {
     }
 }
 
-/// A generation that is whole and synced. Dropped before [`CompleteReplacementLedger::install`], it is removed.
-pub struct CompleteReplacementLedger {
+/// A generation that is whole and synced. Dropped before [`RestoredLedger::install`], it is removed.
+pub struct RestoredLedger {
     ledger: Ledger,
     generation: LedgerDatabaseInstance,
     state: LedgerState,
@@ -278,7 +272,7 @@ pub struct CompleteReplacementLedger {
     _turn: OwnedMutexGuard<()>,
 }
 
-impl CompleteReplacementLedger {
+impl RestoredLedger {
     /// Checks that it has the same leaves in the same places as all entries that the ledger got since this began. What was there before is
     /// compared by whoever puts the blocks, and what was found the same is not compared again.
     ///

@@ -37,7 +37,6 @@ mod block_cache_bypass;
 mod compact_mail_record;
 #[cfg(test)]
 mod compatibility;
-mod complete_proofs_watermark;
 mod data_dir;
 mod database;
 mod disk_reserve;
@@ -50,6 +49,7 @@ mod legacy_archive;
 pub mod metrics;
 mod options;
 mod proof_summary;
+mod proof_watermark;
 mod revocations;
 mod search;
 mod secure_deletion;
@@ -71,8 +71,8 @@ pub use history::{
     MAX_LINKED_LEDGERS, PastEpochStore, StoredVerdictRecord,
 };
 pub use id_pagination::IdPage;
-pub use ledger::{Ledger, LedgerReadView, Record, RetentionProgress, VerifiedVerdictSignature};
-pub use ledger_replacement::{CompleteReplacementLedger, LedgerOpenOptions, PartialReplacementLedger};
+pub use ledger::{Ledger, LedgerReadView, RetentionProgress, SnapshotRecord, VerifiedVerdictSignature};
+pub use ledger_replacement::{LedgerOpenOptions, PartlyRestoredLedger, RestoredLedger};
 pub use legacy_archive::LegacyArchive;
 pub use options::MemoryBudget;
 pub use secure_deletion::LastSecureDeletion;

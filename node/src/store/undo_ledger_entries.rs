@@ -9,8 +9,8 @@ use fairpost_proto::verdict_leaf::VotingRound;
 use super::ledger::records::{
     BLOCKS, DROPPED, EARLIER, EXCHANGES, MEMBERSHIP, META, POSITION, STATE, TAKEN, VOUCHERS, state_at,
 };
-use super::{Durability, Error, Ledger, Order, WriteOps, complete_proofs_watermark, revocations};
-use crate::consensus::log_reset_term_encoding::PositionAfterLogReset;
+use super::{Durability, Error, Ledger, Order, WriteOps, proof_watermark, revocations};
+use crate::consensus::log_ids_after_reset::PositionAfterLogReset;
 use crate::ledger::AppliedEntryRecord;
 
 impl Ledger {
@@ -78,8 +78,8 @@ impl Ledger {
         }
         ops.put(META, STATE, state.to_bytes()).put(META, POSITION, position);
         let next = to.saturating_add(1);
-        if complete_proofs_watermark::from(database)? > next {
-            complete_proofs_watermark::put(&mut ops, next, &state.history);
+        if proof_watermark::from(database)? > next {
+            proof_watermark::put(&mut ops, next, &state.history);
         }
         for (key, most) in [(DROPPED, next), (TAKEN, to)] {
             let held = database.get(META, key)?.and_then(|bytes| bytes.try_into().ok());

@@ -14,7 +14,7 @@ use fairpost_proto::verdict_leaf::Leaf;
 use fairpost_proto::verify::check_token;
 
 use super::AuditInput;
-use crate::backup::verdict_records;
+use crate::backup::verdict_file;
 
 #[derive(Default)]
 pub(super) struct ConflictingVerdictDetector {
@@ -64,8 +64,8 @@ impl ConflictingVerdictDetector {
 
 /// As far as the file can be read: what is wrong with it has been reported.
 fn each_token(path: &Path, take: &mut impl FnMut(Leaf, EncodedToken)) {
-    if verdict_records::is_named_so(path) {
-        let Ok(mut reader) = verdict_records::Reader::open(path) else { return };
+    if verdict_file::is_named_so(path) {
+        let Ok(mut reader) = verdict_file::Reader::open(path) else { return };
         while let Ok(Some(record)) = reader.next() {
             take(record.leaf, record.token);
         }

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::report::MissingLog;
 use super::{AuditInput, origin};
-use crate::backup::verdict_records;
+use crate::backup::verdict_file;
 use crate::cluster::Cluster;
 use crate::evidence::{EpochReplicas, Error, Options, Progress, export_from, is_archived, keep_trust};
 use crate::operator;
@@ -305,7 +305,7 @@ async fn fetch_replicas(
     }
     // Files of records are small beside a log, and must not make every log look too long.
     let (record_files, logs) =
-        all.sources.into_iter().partition(|source| verdict_records::is_named_so(&source.path));
+        all.sources.into_iter().partition(|source| verdict_file::is_named_so(&source.path));
     let (logs, made_up) = to_read(logs, quorum.f());
     all.sources = [logs, record_files].concat();
     all.missing.extend(made_up);
@@ -337,9 +337,9 @@ async fn fetch_replica(
         files.push(path.to_owned());
     }
     if holding.is_some_and(|holding| holding.records > 0 || !holding.has_log) {
-        let path = path.with_extension(verdict_records::EXTENSION);
-        let header = verdict_records::Header { cluster: cluster.trust.cluster(), epoch, replaces_log };
-        verdict_records::fetch(cluster, member, header, &path, options.room).await?;
+        let path = path.with_extension(verdict_file::EXTENSION);
+        let header = verdict_file::FileHeader { cluster: cluster.trust.cluster(), epoch, replaces_log };
+        verdict_file::fetch(cluster, member, header, &path, options.room).await?;
         files.push(path);
     }
     Ok(files)

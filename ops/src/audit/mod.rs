@@ -57,7 +57,7 @@ pub use fetch::{FetchedLogs, LogDirectory, fetch};
 pub use render::table;
 pub use report::{AuditResult, AuditedEpoch, AuditedLog, AuditedOutcomeRecords, MissingLog, Report};
 
-use crate::backup::verdict_records;
+use crate::backup::verdict_file;
 use crate::evidence::IncompleteEpoch;
 use compare::{LogComparator, LogComparison};
 use conflicting_verdicts::ConflictingVerdictDetector;
@@ -126,8 +126,8 @@ pub fn audit_fetched(trust: &Trust, epochs: &[FetchedLogs], progress: &dyn Fn(u6
 
 /// The cluster and the epoch that a file says it is of.
 fn origin(path: &Path) -> Option<(ClusterId, u32)> {
-    if verdict_records::is_named_so(path) {
-        return verdict_records::Reader::open(path)
+    if verdict_file::is_named_so(path) {
+        return verdict_file::Reader::open(path)
             .ok()
             .map(|reader| (reader.header.cluster, reader.header.epoch));
     }
@@ -144,7 +144,7 @@ fn audit_epochs(
         (ConflictingVerdictDetector::default(), Vec::new(), Vec::new());
     for fetched in epochs {
         let (record_files, log_files): (Vec<_>, Vec<_>) =
-            fetched.sources.iter().partition(|source| verdict_records::is_named_so(&source.path));
+            fetched.sources.iter().partition(|source| verdict_file::is_named_so(&source.path));
         let (logs, mut compared) = compare_logs(trust, fetched.epoch, &log_files, &mut decided, progress)?;
         let records = record_files.into_iter().map(|source| verify_records(trust, source, &mut decided));
         let records = records.collect::<Result<_, _>>()?;
@@ -199,8 +199,8 @@ fn verify_records(
     source: &AuditInput,
     decided: &mut ConflictingVerdictDetector,
 ) -> Result<AuditedOutcomeRecords, Error> {
-    let verified = verdict_records::verify(&source.path, trust, |record| decided.add(&record.leaf));
-    let verdict_records::VerifiedRecords { records, replaces_log, problem } = verified.map_err(|error| {
+    let verified = verdict_file::verify(&source.path, trust, |record| decided.add(&record.leaf));
+    let verdict_file::VerifiedRecords { records, replaces_log, problem } = verified.map_err(|error| {
         let cause = match error {
             crate::backup::Error::Io { source, .. } => source,
             other => io::Error::other(other),

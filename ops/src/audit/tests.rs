@@ -249,8 +249,8 @@ fn two_tokens_are_found_across_kinds_of_files() {
     let leaf = Leaf { verdict: Verdict::Refused, evidence: Some(Digest::of(b"refusal")), ..leaf(0, 7) };
     let (dropped, token) =
         (Some(leaf.time.plus(trust.view().parameters().retention)), made(&leaf).to_bytes());
-    let header = verdict_records::Header { cluster: trust.cluster(), epoch: 0, replaces_log: false };
-    let mut writer = verdict_records::Writer::new(Vec::new(), header).unwrap();
+    let header = verdict_file::FileHeader { cluster: trust.cluster(), epoch: 0, replaces_log: false };
+    let mut writer = verdict_file::Writer::new(Vec::new(), header).unwrap();
     writer
         .put(&VerdictRecord { epoch: 0, leaf, nro: None, evidence: None, dropped, certificate: None, token })
         .unwrap();

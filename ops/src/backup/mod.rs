@@ -24,14 +24,14 @@
 //! - A new backup has all epochs, or reports the missing ones (`a_new_backup_has_all_epochs`, `lost_epochs_are_named`).
 //! - Saving only adds files. An interrupted save resumes on the next run ([`BackupWriter`]).
 
+mod completeness;
 mod download;
-mod proof_coverage;
 mod render;
 mod restore;
 mod save;
 mod segments;
 mod summary;
-pub(crate) mod verdict_records;
+pub(crate) mod verdict_file;
 mod verify;
 
 use std::io;

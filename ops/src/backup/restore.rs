@@ -18,7 +18,7 @@ use fairpost_proto::ids::Timestamp;
 use fairpost_proto::trust::Trust;
 
 use super::segments::{LogSegment, TRUST, parts};
-use super::{Error, verdict_records, verify};
+use super::{Error, verdict_file, verify};
 use crate::evidence::Progress;
 use crate::{local_servers, settings};
 
@@ -57,10 +57,8 @@ pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<R
     let past = |of: u32| trust.view_of(of).filter(|_| of < epoch);
     let parts: Vec<_> =
         parts(folder)?.into_iter().filter_map(|part| Some((past(part.header.epoch)?, part))).collect();
-    let files: Vec<_> = verdict_records::files(folder)?
-        .into_iter()
-        .filter_map(|(of, path)| Some((past(of)?, path)))
-        .collect();
+    let files: Vec<_> =
+        verdict_file::files(folder)?.into_iter().filter_map(|(of, path)| Some((past(of)?, path))).collect();
     if parts.is_empty() && files.is_empty() {
         return Err(Error::Nothing { epoch });
     }
@@ -76,7 +74,7 @@ pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<R
     }
     for (view, path) in &files {
         put_records(&history, view, path)?;
-        if verdict_records::Reader::open(path)?.header.replaces_log {
+        if verdict_file::Reader::open(path)?.header.replaces_log {
             epochs.insert(view.epoch(), EpochImportStatus::Complete);
         }
     }
@@ -167,7 +165,7 @@ fn put_skipped(history: &PastEpochStore, view: &View, part: &LogSegment) -> Resu
 
 fn put_records(history: &PastEpochStore, view: &View, path: &Path) -> Result<(), Error> {
     let mut batch = Vec::new();
-    verdict_records::read(path, |record| {
+    verdict_file::read(path, |record| {
         batch.push(record);
         if batch.len() >= BATCH {
             history.put_records(view, std::mem::take(&mut batch))?;

@@ -10,7 +10,7 @@ use fairpost_proto::cluster_view::Member;
 use super::Error;
 use super::download::{DownloadedFile, EpochFiles};
 use super::segments::{TRUST, check_cluster};
-use super::summary::{EpochSize, Summary};
+use super::summary::{RecordCounts, Summary};
 use crate::cluster::Cluster;
 use crate::evidence::{self, EpochReplicas, IncompleteEpoch, Progress, is_archived, keep_trust};
 use crate::member::find;
@@ -143,7 +143,7 @@ impl<'a> BackupWriter<'a> {
         member: &Member,
         holding: &Holding,
     ) -> Result<(), Error> {
-        let offer = EpochSize::of(holding);
+        let offer = RecordCounts::of(holding);
         // A member may count in another way, or lie: it is asked once for each number that it gives.
         let is_new = summary.fetched.get(&member.name) != Some(&offer);
         let mut has_asked = false;

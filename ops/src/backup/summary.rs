@@ -13,7 +13,7 @@ use super::Error;
 
 /// The size of a copy of an epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct EpochSize {
+pub(super) struct RecordCounts {
     /// None without a log.
     pub(super) log_size: Option<u64>,
     /// Exchanges with a token in the log.
@@ -26,7 +26,7 @@ pub(super) struct EpochSize {
     pub(super) record_proofs: u64,
 }
 
-impl EpochSize {
+impl RecordCounts {
     /// What a member has at least: it does not say how its proofs are divided between log and records.
     pub(super) fn of(holding: &Holding) -> Self {
         let verdicts = holding.verdicts.saturating_sub(holding.records);
@@ -58,9 +58,9 @@ pub(super) struct Summary {
     /// The files that were counted, with their sizes in bytes.
     pub(super) files: BTreeMap<String, u64>,
     /// What they have.
-    pub(super) saved: EpochSize,
+    pub(super) saved: RecordCounts,
     /// What members said that they had when they were last downloaded from.
-    pub(super) fetched: BTreeMap<String, EpochSize>,
+    pub(super) fetched: BTreeMap<String, RecordCounts>,
 }
 
 fn path(folder: &Path, epoch: u32) -> PathBuf {

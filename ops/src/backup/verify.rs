@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::segments::{LogSegment, file_name, parts};
 use super::summary::Summary;
-use super::{Error, verdict_records};
+use super::{Error, verdict_file};
 use crate::evidence::{self, IncompleteEpoch, MemoryLimits, Progress, StoredEpochSize};
 
 /// The version of the JSON form.
@@ -73,7 +73,7 @@ pub struct VerifiedFile {
 ///
 /// If a file can't be read, or there is none. What is wrong with what was read is in the report.
 pub fn verify(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<Report, Error> {
-    let (parts, record_files) = (parts(folder)?, verdict_records::files(folder)?);
+    let (parts, record_files) = (parts(folder)?, verdict_file::files(folder)?);
     if parts.is_empty() && record_files.is_empty() {
         return Err(Error::Empty { path: folder.to_owned() });
     }
@@ -166,8 +166,8 @@ fn verify_records(
 ) -> Result<bool, Error> {
     let bytes = fs::metadata(path).map_err(|source| Error::Io { path: path.to_owned(), source })?.len();
     let (file, mut done) = (file_name(path), 0);
-    let verdict_records::VerifiedRecords { records, replaces_log, problem } =
-        verdict_records::verify(path, trust, |_| {
+    let verdict_file::VerifiedRecords { records, replaces_log, problem } =
+        verdict_file::verify(path, trust, |_| {
             done += 1;
             progress(&file, done, 0);
         })?;

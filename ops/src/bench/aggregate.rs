@@ -67,7 +67,7 @@ pub(super) fn report(
     let bound_per_second = cores as f64 / seconds_per_exchange;
     let latency_seconds = percentiles::latency(counted.iter().map(|done| done.redeem));
     let proofs: Vec<Duration> = counted.iter().filter_map(|done| done.proof).collect();
-    let nodes: Vec<report::Node> =
+    let nodes: Vec<report::NodeResourceUsage> =
         clock.before.iter().zip(&clock.after).map(|(before, after)| node(before, after, rate)).collect();
     let own = clock.cpu.as_secs_f64() / seconds + nodes.iter().map(|node| node.cpu).sum::<f64>();
     Report {
@@ -95,7 +95,7 @@ pub(super) fn report(
             report::CriticalPath { seconds, latency_ratio: latency_seconds.p50 / seconds, parts }
         }),
         nodes,
-        client: report::Client {
+        client: report::ClientResourceUsage {
             cpu_seconds_per_exchange: clock.cpu.as_secs_f64() / counted.len() as f64,
             resident_bytes: clock.resident,
         },
@@ -113,10 +113,10 @@ fn batch(clock: &MeasurementWindowSamples) -> f64 {
     grown.max().map_or(1.0, |(entries, leaves)| leaves as f64 / entries.max(1) as f64).max(1.0)
 }
 
-fn node(before: &ServerSample, after: &ServerSample, rate: f64) -> report::Node {
+fn node(before: &ServerSample, after: &ServerSample, rate: f64) -> report::NodeResourceUsage {
     let time = (after.at - before.at).as_secs_f64();
     let cpu = (after.status.cpu_seconds - before.status.cpu_seconds) / time;
-    report::Node {
+    report::NodeResourceUsage {
         name: after.status.name.clone(),
         role: after.status.role.clone(),
         cpu_seconds_per_exchange: cpu / rate,

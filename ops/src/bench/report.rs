@@ -48,9 +48,9 @@ pub struct Report {
     /// What a single exchange has to wait for.
     pub unavoidable: Option<CriticalPath>,
     /// Each node.
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<NodeResourceUsage>,
     /// This process.
-    pub client: Client,
+    pub client: ClientResourceUsage,
     /// How many of this machine's processors anything else used meanwhile, if the nodes are on it; null where that is
     /// not known.
     pub others_cpu: Option<f64>,
@@ -147,7 +147,7 @@ pub struct CriticalPathStep {
 
 /// A node.
 #[derive(Clone, Debug, Serialize)]
-pub struct Node {
+pub struct NodeResourceUsage {
     pub name: String,
     /// Its role at the end.
     pub role: String,
@@ -161,7 +161,7 @@ pub struct Node {
 
 /// This process.
 #[derive(Clone, Debug, Serialize)]
-pub struct Client {
+pub struct ClientResourceUsage {
     /// Processor time that it used for one exchange.
     pub cpu_seconds_per_exchange: f64,
     /// Its memory at the end; null where that is not known.

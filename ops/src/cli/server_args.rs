@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use fairpost_ops::cluster::Cluster;
-use fairpost_ops::key_share::{AdminConnection, Error, LocalServerKeyShare};
+use fairpost_ops::key_share::{AdminTarget, Error, LocalServerKeyShare};
 use fairpost_ops::{local_servers, member};
 
 use super::{ClusterFileArgs, ERROR, ExitError, TEMPORARY_FAILURE};
@@ -32,7 +32,7 @@ impl ServerArgs {
     }
 
     /// The node, wherever it is: on its own machine its identity key is enough.
-    pub(crate) fn door(&self) -> anyhow::Result<AdminConnection> {
+    pub(crate) fn door(&self) -> anyhow::Result<AdminTarget> {
         match &self.config {
             Some(config) => {
                 Ok(LocalServerKeyShare::open(&local_servers::newest(config)?, self.patience())?.door)
@@ -42,11 +42,11 @@ impl ServerArgs {
     }
 
     /// A node elsewhere.
-    pub(crate) fn far(&self) -> anyhow::Result<AdminConnection> {
+    pub(crate) fn far(&self) -> anyhow::Result<AdminTarget> {
         let Cluster { trust, operator, patience } = self.files.open(self.patience())?;
         let name = self.member.as_deref().unwrap_or_default();
         let member = member::find(trust.view(), name).map_err(ExitError::usage)?;
-        Ok(AdminConnection::new(member, operator, patience))
+        Ok(AdminTarget::new(member, operator, patience))
     }
 }
 

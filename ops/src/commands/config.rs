@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use fairpost_node::key_ceremony::Paths;
+use fairpost_node::key_ceremony::CeremonyFilePaths;
 use fairpost_ops::settings::{Settings, exported};
 use fairpost_ops::{local_servers, preflight};
 
@@ -44,7 +44,7 @@ impl RunCommand for Config {
             Self::Validate { config } => {
                 for config in local_servers::running(&config)? {
                     let valid = preflight::validate(&config)?;
-                    let without = Paths::new(&valid).is_without_share(&valid);
+                    let without = CeremonyFilePaths::new(&valid).is_without_share(&valid);
                     let without = if without { "; it has no key share, so it will not sign" } else { "" };
                     print(&format!(
                         "{}: node {} is ready to start{without}\n",

@@ -58,7 +58,7 @@ pub(crate) enum InspectMailsCommand {
         limit: u32,
         /// Continue an earlier listing, from the cursor that it printed.
         #[arg(long, value_name = "CURSOR", value_parser = parse_cursor)]
-        cursor: Option<Cursor>,
+        cursor: Option<PageCursor>,
         #[command(flatten)]
         output: OutputArgs,
     },
@@ -79,7 +79,7 @@ pub(crate) enum MailOutcomeArg {
 
 /// Where a list goes on.
 #[derive(Clone, Debug)]
-pub(crate) struct Cursor(Vec<u8>);
+pub(crate) struct PageCursor(Vec<u8>);
 
 impl RunCommand for InspectMailsCommand {
     fn run(self) -> anyhow::Result<ExitCode> {
@@ -134,9 +134,9 @@ impl From<MailOutcomeArg> for Verdict {
     }
 }
 
-fn parse_cursor(text: &str) -> Result<Cursor, String> {
+fn parse_cursor(text: &str) -> Result<PageCursor, String> {
     let bytes = hex::decode(text).ok().filter(|bytes| !bytes.is_empty() && bytes.len() <= 64);
-    bytes.map(Cursor).ok_or_else(|| "expected a cursor printed by an earlier `exchange list`".into())
+    bytes.map(PageCursor).ok_or_else(|| "expected a cursor printed by an earlier `exchange list`".into())
 }
 
 fn parse_exchange(text: &str) -> Result<ExchangeId, String> {

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::Parser;
-use fairpost_ops::node::{self, JoinMode, Options};
+use fairpost_ops::node::{self, InitOptions, JoinMode};
 use fairpost_ops::operator;
 use fairpost_ops::retire_epoch::{self, RetirementOptions};
 
@@ -114,7 +114,7 @@ impl RunCommand for Node {
                     }),
                     (joins, _) => joins.map(JoinMode::New).or(after.map(JoinMode::Stays)),
                 };
-                init(&Options { folder, name, address, listen, state }, joins.as_ref())?;
+                init(&InitOptions { folder, name, address, listen, state }, joins.as_ref())?;
             }
             Self::Retire { config, epoch, force, even_so, dry_run, backup } => {
                 let force = force || even_so;
@@ -131,7 +131,7 @@ impl RunCommand for Node {
     }
 }
 
-fn init(options: &Options, joins: Option<&JoinMode>) -> anyhow::Result<()> {
+fn init(options: &InitOptions, joins: Option<&JoinMode>) -> anyhow::Result<()> {
     let made = whole(|| match joins {
         Some(joins) => node::init_joining(options, joins, operator::now()),
         None => node::init(options, operator::now()),

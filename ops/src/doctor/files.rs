@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use fairpost_node::config::{Config, credential};
-use fairpost_node::key_ceremony::Paths;
+use fairpost_node::key_ceremony::CeremonyFilePaths;
 use fairpost_node::keys::KeyShareFile;
 use fairpost_node::reconfiguration::joining;
 use fairpost_node::store::DatabaseKind;
@@ -66,7 +66,7 @@ pub(super) fn advertised(path: &Path, config: &Config) -> Option<String> {
 /// The share, and the stores of a node that has used it.
 fn share(config: &Config) -> Finding {
     let (what, name) = ("share", config.name.as_str());
-    let ceremony = Paths::new(config);
+    let ceremony = CeremonyFilePaths::new(config);
     if ceremony.is_due(config) {
         let advice = "start the servers, and run `fairpostctl key ceremony`. If this server was ever part of the \
             cluster, do not start it: treat it as lost";

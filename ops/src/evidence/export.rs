@@ -10,7 +10,7 @@ use fairpost_proto::evidence_log::split;
 use tonic::Streaming;
 
 use super::export_file::ExportFile;
-use super::past_epoch_replicas::{EpochReplicas, is_archived};
+use super::history_replicas::{EpochReplicas, is_archived};
 use crate::cluster::{Cluster, OperatorKeyRejected, in_epoch};
 use crate::member::{UnknownMember, find};
 use crate::status::explain;

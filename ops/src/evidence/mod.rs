@@ -9,8 +9,8 @@
 
 mod export;
 mod export_file;
+mod history_replicas;
 pub(crate) mod parallel_jobs;
-mod past_epoch_replicas;
 mod render;
 mod report;
 mod spill_to_disk;
@@ -20,8 +20,8 @@ mod verify;
 
 pub(crate) use export::export_from;
 pub use export::{Error, ExportSummary, Options, Progress, export};
-pub use past_epoch_replicas::IncompleteEpoch;
-pub(crate) use past_epoch_replicas::{EpochReplicas, StoredEpochSize, is_archived};
+pub use history_replicas::IncompleteEpoch;
+pub(crate) use history_replicas::{EpochReplicas, StoredEpochSize, is_archived};
 pub use render::table;
 pub(crate) use render::{findings_text, numbered};
 pub use report::{Checkpoint, PerCheckStatistics, Report, ReportedProblem, VerifiedLogSummary};

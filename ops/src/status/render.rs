@@ -1,7 +1,7 @@
 //! Formats the status report as text.
 
 use fairpost_node::telemetry::cluster_health::{
-    Alarm, EpochHandoverStatus, FetchProgress, MemberStatus, PastEpochReplicaStatus, PendingReconfiguration,
+    Alarm, EpochHandoverStatus, FetchProgress, MemberStatus, PendingReconfiguration, ReplicationStatus,
     Report,
 };
 
@@ -84,7 +84,7 @@ fn hand_over(
 }
 
 fn history(
-    PastEpochReplicaStatus { epoch, holders, verdicts, fetching, .. }: &PastEpochReplicaStatus,
+    ReplicationStatus { epoch, holders, verdicts, fetching, .. }: &ReplicationStatus,
     members: usize,
 ) -> String {
     let mut text = format!(

@@ -4,10 +4,10 @@
 //!   parsed by `fairpost-proto`.
 //! - [`tls`]: authenticates the peer. Server, SDK and operators' tools share it.
 //! - [`limits`]: the largest messages, to be set on clients and servers.
-//! - [`platform`]: secret files, and what all programs must tolerate in a container.
+//! - [`files_and_env`]: secret files, and what all programs must tolerate in a container.
 
+pub mod files_and_env;
 pub mod limits;
-pub mod platform;
 pub mod tls;
 
 /// Package `fairpost.v1`.

@@ -8,19 +8,19 @@ use x509_cert::spki::ObjectIdentifier;
 
 use super::der::{Error, OBJECT_IDENTIFIER, Reader, SET, Value, sequence};
 use super::legacy_validation::{der_lengths, der_sets};
-use crate::error_snippets;
+use crate::quote_input;
 
 /// A name as text (RFC 4514), or its beginning.
 pub(super) fn text(name: &[u8]) -> String {
     if der_lengths::check(name, 0, 0).is_ok()
         && let Ok(name) = Name::from_der(&der_sets::sort(name))
     {
-        return error_snippets::start(&name);
+        return quote_input::start(&name);
     }
     let Ok(mut sets) = sets_of(name) else { return format!("#{}", hex::encode(shown_bytes(name))) };
     sets.reverse();
     let sets = sets.iter().map(|set| set.iter().map(Attribute::text).collect::<Vec<_>>().join("+"));
-    error_snippets::plain(&sets.collect::<Vec<_>>().join(","))
+    quote_input::plain(&sets.collect::<Vec<_>>().join(","))
 }
 
 /// Whether a name begins with another one, or is it: a directory's subtree (RFC 5280 §4.2.1.10).

@@ -92,7 +92,7 @@ impl Findings {
 
 /// How much was looked at.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct RecordCounts {
     /// Entries.
     pub entries: u64,
     /// Leaves.
@@ -124,7 +124,7 @@ pub struct Counts {
     pub open: u64,
 }
 
-impl Counts {
+impl RecordCounts {
     /// Adds those of another section of the log. Exchanges are counted only at the end, over all sections.
     pub(super) const fn add(&mut self, section: &Self) {
         self.entries += section.entries;
@@ -165,7 +165,7 @@ pub struct VerificationResult {
     /// Time of the last entry.
     pub time: Timestamp,
     /// How much was checked.
-    pub counts: Counts,
+    pub counts: RecordCounts,
     /// The newest log that a quorum has signed.
     pub vouched: Option<SignedRoot>,
     /// What is wrong.

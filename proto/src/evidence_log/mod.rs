@@ -35,7 +35,7 @@ pub use batch_verification::{InvalidVerdictSignature, PendingSignatures};
 pub use duplicate_verdicts::VerdictSummary;
 pub use error::{Error, Problem};
 pub use file::{Position, Reader, Writer, frame, split};
-pub use findings::{CheckKind, Counts, Finding, Findings, Location, SignedRoot, VerificationResult};
+pub use findings::{CheckKind, Finding, Findings, Location, RecordCounts, SignedRoot, VerificationResult};
 pub use record::{
     EncodedToken, Entry, FileTrailer, Header, RawVerdictEvidence, Record, VerdictEvidence, VoteRecord,
 };
@@ -46,8 +46,8 @@ pub use verifier::Verifier;
 #[doc(hidden)]
 pub use self::{
     CheckKind as Check, FileTrailer as End, InvalidVerdictSignature as InvalidToken,
-    PendingSignatures as Tokens, PendingSignatures as PendingTokens, VerificationResult as Verified,
-    VoteRecord as Ballot,
+    PendingSignatures as Tokens, PendingSignatures as PendingTokens, RecordCounts as Counts,
+    VerificationResult as Verified, VoteRecord as Ballot,
 };
 
 /// Key 0 of the header.

@@ -27,8 +27,8 @@ use std::collections::HashMap;
 
 use super::duplicate_verdicts::VerdictSummary;
 use super::{
-    CheckKind, Counts, Entry, FileTrailer, Findings, Header, InvalidVerdictSignature, Location,
-    PendingSignatures, Record, SignedRoot, VerdictEvidence, VerificationResult,
+    CheckKind, Entry, FileTrailer, Findings, Header, InvalidVerdictSignature, Location, PendingSignatures,
+    Record, RecordCounts, SignedRoot, VerdictEvidence, VerificationResult,
 };
 use crate::cluster_view::View;
 use crate::cose::{Payload, Signed};
@@ -96,7 +96,7 @@ impl<'t> Verifier<'t> {
             log: header.log.clone(),
             sequence: header.sequence,
             time: Timestamp::EPOCH,
-            counts: Counts::default(),
+            counts: RecordCounts::default(),
             vouched: None,
             findings: Findings::default(),
             notes: Findings::default(),
@@ -127,7 +127,7 @@ impl<'t> Verifier<'t> {
     }
 
     /// How much has been checked so far.
-    pub const fn counts(&self) -> &Counts {
+    pub const fn counts(&self) -> &RecordCounts {
         &self.verified.counts
     }
 

@@ -6,8 +6,8 @@ use super::message::{AttemptContext, digest_of_dealings, digest_of_set};
 use super::plan::{ContributionValidity, KeyGenerationPlan, NewKeyOrNewShares};
 use super::{
     AcceptedDealersVote, AttemptFailure, AwaitedMessage, BadShareComplaint, BeginAttempt,
-    DisputedShareReveal, JoinAttempt, KeyShareDealing, KeyShareProof, Kind, MisbehaviorKind, Refusal,
-    ShareCheckReport, Step,
+    DisputedShareReveal, JoinAttempt, KeyShareDealing, KeyShareProof, Kind, MessageRejection,
+    MisbehaviorKind, ShareCheckReport, Step,
 };
 use crate::cose::{Payload, Signed};
 use crate::ids::{Digest, KeyId};
@@ -35,7 +35,7 @@ pub(super) struct AcceptedKeyContributions {
 }
 
 /// What an accepted message says of its author.
-pub(super) type MessageCheckResult = Result<Option<MisbehaviorKind>, Refusal>;
+pub(super) type MessageCheckResult = Result<Option<MisbehaviorKind>, MessageRejection>;
 
 /// One attempt.
 #[derive(Clone)]
@@ -106,10 +106,10 @@ impl Attempt {
         author: u16,
         before: Option<(&Signed<P>, String)>,
         now: &Signed<P>,
-    ) -> Result<Option<MisbehaviorKind>, Refusal> {
+    ) -> Result<Option<MisbehaviorKind>, MessageRejection> {
         let Some((before, member)) = before else { return Ok(None) };
         if before.says_the_same(now) || !self.contradicted.insert((kind, author)) {
-            return Err(Refusal::Repeated { kind, member });
+            return Err(MessageRejection::Repeated { kind, member });
         }
         let (first, second) = (before.bytes().to_vec(), now.bytes().to_vec());
         Ok(Some(MisbehaviorKind::Equivocation { kind, first, second }))
@@ -138,19 +138,19 @@ impl Attempt {
     ) -> MessageCheckResult {
         let member = name(plan, author);
         if !self.all_joined() {
-            return Err(Refusal::Early { kind: Kind::Dealing, member, step: self.step() });
+            return Err(MessageRejection::Early { kind: Kind::Dealing, member, step: self.step() });
         }
         if !plan.may_deal(author) {
-            return Err(Refusal::NothingToDeal { member });
+            return Err(MessageRejection::NothingToDeal { member });
         }
         let KeyShareDealing { commitment, rows, .. } = signed.payload();
         let (expected, found) = (plan.proposal.quorum().q(), commitment.threshold());
         if expected != found {
-            return Err(Refusal::Threshold { member, expected, found });
+            return Err(MessageRejection::Threshold { member, expected, found });
         }
         let (expected, found) = (self.participants.len(), rows.len());
         if expected != found {
-            return Err(Refusal::Rows { member, expected, found });
+            return Err(MessageRejection::Rows { member, expected, found });
         }
         let place = self.dealings.iter().position(|dealt| dealt.dealer == author);
         if let Some(dealt) = place.and_then(|place| self.dealings.get(place)).cloned() {
@@ -160,7 +160,7 @@ impl Attempt {
             return Ok(offence);
         }
         if self.dealings_digest.is_some() {
-            return Err(Refusal::Late { member, dealings: self.dealings.len() });
+            return Err(MessageRejection::Late { member, dealings: self.dealings.len() });
         }
         let constant = plan.constant(author, commitment);
         self.dealings.push(LoggedKeyContribution {
@@ -187,12 +187,12 @@ impl Attempt {
     ) -> MessageCheckResult {
         let member = name(plan, author);
         let Some(expected) = self.dealings_digest else {
-            return Err(Refusal::Early { kind: Kind::Report, member, step: self.step() });
+            return Err(MessageRejection::Early { kind: Kind::Report, member, step: self.step() });
         };
         let ShareCheckReport { dealings: found, complaints, .. } = signed.payload();
         let dealings = self.dealings.len();
         if let Some(found) = complaints.iter().find(|place| usize::from(**place) >= dealings) {
-            return Err(Refusal::NoSuchPlace { member, dealings, found: *found });
+            return Err(MessageRejection::NoSuchPlace { member, dealings, found: *found });
         }
         let before = self.reports.get(&author).cloned();
         let before = before.as_ref().map(|before| (before, member));
@@ -244,13 +244,17 @@ impl Attempt {
         let DisputedShareReveal { dealing, reader, row, .. } = signed.payload();
         let place = self.dealings.iter().position(|dealt| dealt.dealer == author && dealt.digest == *dealing);
         let Some(dealt) = place.and_then(|place| self.dealings.get_mut(place)) else {
-            return Err(Refusal::NotItsDealing { member, found: *dealing });
+            return Err(MessageRejection::NotItsDealing { member, found: *dealing });
         };
         if !Self::is_to_open(plan, dealt, *reader) {
-            return Err(Refusal::NotAsked { member, answered: plan.proposal.quorum().f(), reader: *reader });
+            return Err(MessageRejection::NotAsked {
+                member,
+                answered: plan.proposal.quorum().f(),
+                reader: *reader,
+            });
         }
         if dealt.opened.contains_key(reader) {
-            return Err(Refusal::Repeated { kind, member });
+            return Err(MessageRejection::Repeated { kind, member });
         }
         if dealt.signed.payload().commitment.holds(*reader, row) {
             dealt.opened.insert(*reader, signed.clone());
@@ -258,7 +262,7 @@ impl Attempt {
             return Ok(None);
         }
         if !self.contradicted.insert((kind, author)) {
-            return Err(Refusal::Repeated { kind, member });
+            return Err(MessageRejection::Repeated { kind, member });
         }
         let (dealing, opening) = (dealt.signed.bytes().to_vec(), signed.bytes().to_vec());
         self.put_out(place);
@@ -326,7 +330,7 @@ impl Attempt {
     ) -> MessageCheckResult {
         let (member, kind) = (name(plan, author), Kind::Qualified);
         let Some(expected) = self.set.as_ref().map(|set| set.digest) else {
-            return Err(Refusal::Early { kind, member, step: self.step() });
+            return Err(MessageRejection::Early { kind, member, step: self.step() });
         };
         let before = self.signatures.get(&author).cloned();
         let before = before.as_ref().map(|before| (before, member.clone()));
@@ -339,7 +343,7 @@ impl Attempt {
             return Ok(Some(other_log(kind, expected, found, signed)));
         }
         if let Some(dealt) = self.lacking(author) {
-            return Err(Refusal::Unresolved { member, dealer: name(plan, dealt.dealer) });
+            return Err(MessageRejection::Unresolved { member, dealer: name(plan, dealt.dealer) });
         }
         self.signatures.insert(author, signed.clone());
         if self.made.is_none() && self.signers().count() >= plan.needed_members() {
@@ -364,7 +368,7 @@ impl Attempt {
     ) -> MessageCheckResult {
         let (member, kind) = (name(plan, author), plan.proof());
         let Some(Ok(made)) = self.made.clone() else {
-            return Err(Refusal::Early { kind, member, step: self.step() });
+            return Err(MessageRejection::Early { kind, member, step: self.step() });
         };
         let before = self.proofs.get(&author).cloned();
         let before = before.as_ref().map(|before| (before, member));

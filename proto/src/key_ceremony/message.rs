@@ -7,7 +7,7 @@ use crate::cose::{self, Payload, Signed};
 use crate::ids::{Digest, KeyId};
 use crate::mail_sealing::SealingPublicKey;
 use crate::quorum::Quorum;
-use crate::threshold_signing::{self, DealingCommitment, PolynomialRow, SignatureShare};
+use crate::threshold_signing::{self, BivariateCommitment, PolynomialRow, SignatureShare};
 
 const MOST: u64 = Quorum::MAX_SERVERS as u64;
 /// What HPKE adds to a row: the encapsulated key and the tag.
@@ -152,7 +152,7 @@ pub struct KeyShareDealing {
     /// What it belongs to.
     pub context: AttemptContext,
     /// The commitment to the dealer's polynomial.
-    pub commitment: DealingCommitment,
+    pub commitment: BivariateCommitment,
     /// Its row for each participant, in their order, sealed to the one-time key.
     pub rows: Vec<Vec<u8>>,
 }
@@ -270,7 +270,7 @@ impl Payload for KeyShareDealing {
     fn read(map: &mut Map, reader: &mut Reader<'_>) -> Result<Self, cose::Error> {
         let context = AttemptContext::read(map, reader)?;
         map.key(reader, 4)?;
-        let commitment = DealingCommitment::parse(reader.bytes()?).map_err(point)?;
+        let commitment = BivariateCommitment::parse(reader.bytes()?).map_err(point)?;
         map.key(reader, 5)?;
         let count = reader.array_from_one("the rows", MOST)?;
         let expected = PolynomialRow::size(commitment.threshold()) + OVERHEAD;
@@ -413,7 +413,7 @@ impl Message {
     /// The maximum size of a message, for `n` members and the threshold `q`: that of a dealing's commitment and rows,
     /// plus 1 kB for its other fields. Parsing a larger one could take a hundred times as long.
     pub const fn most_bytes(n: usize, q: usize) -> usize {
-        DealingCommitment::size(q) + n * (PolynomialRow::size(q) + OVERHEAD + 3) + 1024
+        BivariateCommitment::size(q) + n * (PolynomialRow::size(q) + OVERHEAD + 3) + 1024
     }
 
     /// Parses the canonical encoding of a message.

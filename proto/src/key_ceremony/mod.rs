@@ -68,7 +68,7 @@ mod member;
 mod message;
 mod plan;
 mod progress;
-mod refusal;
+mod rejection;
 mod resharing;
 mod secrets;
 #[cfg(test)]
@@ -86,7 +86,7 @@ pub use progress::{
     AttemptFailure, AwaitedMessage, BadShareComplaint, KeyGenerationProgress, Misbehavior, MisbehaviorKind,
     Step,
 };
-pub use refusal::Refusal;
+pub use rejection::MessageRejection;
 pub use resharing::{NewShares, NewSharesError, Resharing, ResharingTranscript};
 pub use secrets::{Error, MemberSecrets};
 pub use transcript::{Error as TranscriptError, Transcript};
@@ -103,7 +103,7 @@ pub use self::{
     AcceptedDealersVote as Qualified, AttemptContext as Context, BadShareComplaint as Complaint,
     BeginAttempt as Begin, CeremonyOutput as Outcome, DisputedShareReveal as Opening, JoinAttempt as Join,
     KeyGenerationProgress as Progress, KeyShareDealing as Dealing, KeyShareProof as Proof,
-    MisbehaviorKind as Offence, ShareCheckReport as Report,
+    MessageRejection as Refusal, MisbehaviorKind as Offence, ShareCheckReport as Report,
 };
 
 /// By how much an attempt's number may be above the last: a member may have missed begins, and none may use up the
@@ -163,8 +163,8 @@ impl Ceremony {
     ///
     /// # Errors
     ///
-    /// [`Refusal`]: the message changes nothing.
-    pub fn apply(&mut self, message: &Message) -> Result<(), Refusal> {
+    /// [`MessageRejection`]: the message changes nothing.
+    pub fn apply(&mut self, message: &Message) -> Result<(), MessageRejection> {
         let (author, offence) = match message {
             Message::Begin(signed) => return self.apply_begin(signed),
             Message::Join(signed) => self.member(signed, &signed.payload().context, Attempt::join)?,
@@ -179,7 +179,7 @@ impl Ceremony {
         Ok(())
     }
 
-    fn apply_begin(&mut self, signed: &Signed<BeginAttempt>) -> Result<(), Refusal> {
+    fn apply_begin(&mut self, signed: &Signed<BeginAttempt>) -> Result<(), MessageRejection> {
         let BeginAttempt { proposal, attempt: found, participants } = signed.payload();
         self.plan.check(*proposal)?;
         let last = self.number();
@@ -187,20 +187,20 @@ impl Ceremony {
             return Err(self.plan.refuse_begin(last, attempt.token.is_some()));
         }
         if !(1..=LEAP).contains(&found.saturating_sub(last)) {
-            return Err(Refusal::Number { expected: last.saturating_add(1), found: *found });
+            return Err(MessageRejection::Number { expected: last.saturating_add(1), found: *found });
         }
         let members = self.proposal().members().len();
         if let Some(found) = participants.iter().find(|index| usize::from(**index) >= members) {
-            return Err(Refusal::NoMember { members, found: *found });
+            return Err(MessageRejection::NoMember { members, found: *found });
         }
         let (needed, found) = (self.plan.needed_members(), participants.len());
         if found < needed {
-            return Err(Refusal::TooFew { needed, found });
+            return Err(MessageRejection::TooFew { needed, found });
         }
         let dealers = participants.iter().filter(|member| self.plan.may_deal(**member)).count();
         let (needed, found) = (self.plan.least_dealings(), dealers);
         if found < needed {
-            return Err(Refusal::TooFewDealers { needed, found });
+            return Err(MessageRejection::TooFewDealers { needed, found });
         }
         signed.verify(&self.plan.beginner(*signed.signer())?)?;
         self.attempt = Some(Attempt::new(signed));
@@ -213,22 +213,22 @@ impl Ceremony {
         signed: &Signed<P>,
         context: &AttemptContext,
         judge: impl FnOnce(&mut Attempt, &KeyGenerationPlan, u16, &Signed<P>) -> attempt::MessageCheckResult,
-    ) -> Result<(u16, Option<MisbehaviorKind>), Refusal> {
+    ) -> Result<(u16, Option<MisbehaviorKind>), MessageRejection> {
         self.plan.check(context.proposal)?;
         let (expected, found) = (self.number(), context.attempt);
         let Some(attempt) = self.attempt.as_mut().filter(|_| expected == found) else {
-            return Err(Refusal::Attempt { expected, found });
+            return Err(MessageRejection::Attempt { expected, found });
         };
         let (expected, found) = (attempt.context.begin, context.begin);
         if expected != found {
-            return Err(Refusal::Begun { expected, found });
+            return Err(MessageRejection::Begun { expected, found });
         }
         let found = *signed.signer();
         let author = self.plan.proposal.index_of(found).filter(|index| attempt.place(*index).is_some());
         let Some((author, (member, _))) =
             author.and_then(|author| Some((author, self.plan.proposal.member(author)?)))
         else {
-            return Err(Refusal::Stranger { attempt: context.attempt, found });
+            return Err(MessageRejection::Stranger { attempt: context.attempt, found });
         };
         signed.verify(&member.identity)?;
         Ok((author, judge(attempt, &self.plan, author, signed)?))

@@ -3,13 +3,13 @@
 use ed25519_dalek::VerifyingKey;
 
 use super::attempt::LoggedKeyContribution;
-use super::{Kind, MisbehaviorKind, Refusal};
+use super::{Kind, MessageRejection, MisbehaviorKind};
 use crate::cluster_proposal::Proposal;
 use crate::cluster_view::View;
 use crate::config_change::{self, Change};
 use crate::ids::{Digest, KeyId};
 use crate::threshold_signing::{
-    self, DealingCommitment, KeyShare, Message, PolynomialCommitment, PolynomialRow, PublicKey,
+    self, BivariateCommitment, KeyShare, Message, PolynomialCommitment, PolynomialRow, PublicKey,
     SharePublicKey, reshared_commitment, reshared_share, sum_of_commitments, sum_of_rows,
 };
 use crate::trust::Trust;
@@ -82,28 +82,28 @@ impl KeyGenerationPlan {
     }
 
     /// That a message is about this.
-    pub(super) fn check(&self, found: Digest) -> Result<(), Refusal> {
+    pub(super) fn check(&self, found: Digest) -> Result<(), MessageRejection> {
         let expected = self.digest();
         match self.old {
             _ if found == expected => Ok(()),
-            None => Err(Refusal::Proposal { expected, found }),
-            Some(_) => Err(Refusal::Change { expected, found }),
+            None => Err(MessageRejection::Proposal { expected, found }),
+            Some(_) => Err(MessageRejection::Change { expected, found }),
         }
     }
 
     /// Who may let an attempt begin: an operator, or where none is, a member. In a resharing, of the old view.
-    pub(super) fn beginner(&self, found: KeyId) -> Result<VerifyingKey, Refusal> {
+    pub(super) fn beginner(&self, found: KeyId) -> Result<VerifyingKey, MessageRejection> {
         if let Some(old) = &self.old {
             let (signers, _) = upgrade::signers(&old.view);
             let signer = signers.into_iter().find(|key| crate::cert_chain::key_id(key) == found);
-            return signer.ok_or(Refusal::Beginner { found });
+            return signer.ok_or(MessageRejection::Beginner { found });
         }
         let operators = self.proposal.draft().operators.len();
         let key = match operators {
             0 => self.member_key(found),
             _ => self.proposal.operator(found).copied(),
         };
-        key.ok_or(Refusal::NoOperator { operators, found })
+        key.ok_or(MessageRejection::NoOperator { operators, found })
     }
 
     /// The identity key with this digest, if it is a member's.
@@ -113,12 +113,12 @@ impl KeyGenerationPlan {
     }
 
     /// Why no other attempt begins once the dealings that count are signed, and once all is done.
-    pub(super) const fn refuse_begin(&self, attempt: u32, done: bool) -> Refusal {
+    pub(super) const fn refuse_begin(&self, attempt: u32, done: bool) -> MessageRejection {
         match (&self.old, done) {
-            (None, false) => Refusal::Fixed { attempt },
-            (None, true) => Refusal::Finished { attempt },
-            (Some(_), false) => Refusal::SharesFixed { attempt },
-            (Some(_), true) => Refusal::SharesMade { attempt },
+            (None, false) => MessageRejection::Fixed { attempt },
+            (None, true) => MessageRejection::Finished { attempt },
+            (Some(_), false) => MessageRejection::SharesFixed { attempt },
+            (Some(_), true) => MessageRejection::SharesMade { attempt },
         }
     }
 
@@ -176,7 +176,7 @@ impl KeyGenerationPlan {
     }
 
     /// Whether this member deals what it has to.
-    pub(super) fn constant(&self, member: u16, commitment: &DealingCommitment) -> ContributionValidity {
+    pub(super) fn constant(&self, member: u16, commitment: &BivariateCommitment) -> ContributionValidity {
         match (self.share_key(member), commitment.constant()) {
             (None, _) => ContributionValidity::Right,
             (Some(expected), found) if expected == found => ContributionValidity::Right,
@@ -194,7 +194,7 @@ impl KeyGenerationPlan {
     ) -> Result<NewKeyOrNewShares, String> {
         let dealings = dealings.map(|dealt| (dealt.dealer, &dealt.signed.payload().commitment));
         let Some(old) = &self.old else {
-            let commitments: Vec<&DealingCommitment> = dealings.map(|(_, commitment)| commitment).collect();
+            let commitments: Vec<&BivariateCommitment> = dealings.map(|(_, commitment)| commitment).collect();
             let commitment = sum_of_commitments(&commitments).map_err(|error| error.to_string())?;
             let genesis = self.proposal.genesis(commitment).map_err(|error| error.to_string())?;
             return Ok(NewKeyOrNewShares::Genesis(Box::new(genesis)));

@@ -40,7 +40,8 @@ use super::attempt::LoggedKeyContribution;
 use super::plan::{ContributionValidity, KeyGenerationPlan, NewKeyOrNewShares, ready};
 use super::transcript::{self, Error};
 use super::{
-    Action, BeginAttempt, Ceremony, KeyGenerationProgress, MemberError, MemberSecrets, Message, Refusal,
+    Action, BeginAttempt, Ceremony, KeyGenerationProgress, MemberError, MemberSecrets, Message,
+    MessageRejection,
 };
 use crate::cbor::{self, Reader, Writer};
 use crate::config_change::{self, ApprovedChange, Change};
@@ -77,8 +78,8 @@ impl Resharing {
     ///
     /// # Errors
     ///
-    /// [`Refusal`]: the message changes nothing.
-    pub fn apply(&mut self, message: &Message) -> Result<(), Refusal> {
+    /// [`MessageRejection`]: the message changes nothing.
+    pub fn apply(&mut self, message: &Message) -> Result<(), MessageRejection> {
         self.0.apply(message)
     }
 

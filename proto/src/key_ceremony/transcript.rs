@@ -12,7 +12,7 @@
 //! (vectors `transcript.json`; tests in `tests/transcript.rs`). It holds no secret: rows are sealed to keys that were
 //! destroyed.
 
-use super::{Ceremony, Message, Refusal};
+use super::{Ceremony, Message, MessageRejection};
 use crate::cbor::{self, Reader, Writer};
 use crate::proposal_approval::{self, ApprovedProposal};
 use crate::trust::{self, Trust};
@@ -128,7 +128,7 @@ pub enum Error {
         /// Its place, from 0.
         place: usize,
         /// Why not.
-        source: Refusal,
+        source: MessageRejection,
     },
     /// It ends before the ceremony did.
     #[error(

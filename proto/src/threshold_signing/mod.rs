@@ -51,11 +51,14 @@ pub use key::{KeyShare, PolynomialCommitment, deal};
 pub use message::Message;
 pub(crate) use resharing::interpolate;
 pub use resharing::{reshared_commitment, reshared_share};
-pub use secret_sharing::{DealingCommitment, Polynomial, PolynomialRow, sum_of_commitments, sum_of_rows};
+pub use secret_sharing::{BivariateCommitment, Polynomial, PolynomialRow, sum_of_commitments, sum_of_rows};
 
 // The released names, which programs may use.
 #[doc(hidden)]
-pub use self::{PolynomialCommitment as Commitment, PolynomialRow as Row, SignatureShare as Share};
+pub use self::{
+    BivariateCommitment as DealingCommitment, PolynomialCommitment as Commitment, PolynomialRow as Row,
+    SignatureShare as Share,
+};
 
 /// The ciphersuite's domain separation tag.
 pub(crate) const SUITE: &[u8] = b"BLS_SIG_BLS12381G2_XMD:SHA-256_SSWU_RO_NUL_";

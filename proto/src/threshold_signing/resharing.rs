@@ -3,7 +3,7 @@
 //! # Specification
 //!
 //! The key is F(0) of a polynomial F of degree `q - 1`, and the old member with index `i` has the share F(i + 1). `q`
-//! of the old members each make a [dealing](super::DealingCommitment) Pᵢ for the new threshold `q'`, whose constant
+//! of the old members each make a [dealing](super::BivariateCommitment) Pᵢ for the new threshold `q'`, whose constant
 //! Pᵢ(0, 0) is their share. With λᵢ, the Lagrange weight of `i + 1` among these `q` at 0, the new polynomial is the sum
 //! of λᵢ Pᵢ(x, 0): its value at 0 is F(0), and the new member with index `j` has its value at `j + 1`. The new
 //! commitment is the same sum over the commitments' rows at 0.
@@ -25,7 +25,7 @@ use zeroize::Zeroizing;
 
 use super::combine::{check_distinct, lagrange_at_zero};
 use super::secret_sharing::encode;
-use super::{DealingCommitment, Error, KeyShare, PolynomialCommitment, PolynomialRow};
+use super::{BivariateCommitment, Error, KeyShare, PolynomialCommitment, PolynomialRow};
 
 /// The commitment to the new shares that these dealings make, each with its dealer's old index. `old` is the commitment
 /// to the old ones.
@@ -39,7 +39,7 @@ use super::{DealingCommitment, Error, KeyShare, PolynomialCommitment, Polynomial
 /// - [`Error::Identity`] if they cancel out, which no dealer can bring about while one other is honest.
 pub fn reshared_commitment(
     old: &PolynomialCommitment,
-    dealings: &[(u16, &DealingCommitment)],
+    dealings: &[(u16, &BivariateCommitment)],
 ) -> Result<PolynomialCommitment, Error> {
     let (needed, got) = (old.threshold(), dealings.len());
     if needed != got {
@@ -222,7 +222,7 @@ mod tests {
             polynomial.commitment().unwrap()
         };
         let dealt = [of(0, 5), of(1, 5), of(3, 5)];
-        let made = |dealings: &[(u16, &DealingCommitment)]| reshared_commitment(&old.commitment, dealings);
+        let made = |dealings: &[(u16, &BivariateCommitment)]| reshared_commitment(&old.commitment, dealings);
         let [zero, one, three] = &dealt;
         assert!(made(&[(0, zero), (1, one), (3, three)]).is_ok());
         assert_eq!(zero.constant(), old.commitment.share_key(0));

@@ -15,7 +15,7 @@
 //!
 //! # Guarantees
 //!
-//! - A [`PolynomialRow`] that [`DealingCommitment::holds`] is the dealing's row for this member and no other (test
+//! - A [`PolynomialRow`] that [`BivariateCommitment::holds`] is the dealing's row for this member and no other (test
 //!   `a_row_holds_for_its_own_member_only`).
 //! - The shares from right rows match the summed commitment (test `rows_add_up_to_shares_of_one_key`).
 //! - Polynomials and rows are wiped from memory when dropped, and have no `Debug`.
@@ -73,13 +73,13 @@ impl Polynomial {
     /// # Errors
     ///
     /// [`Error::Identity`] if a coefficient is zero, which happens with probability 2⁻²⁵⁵.
-    pub fn commitment(&self) -> Result<DealingCommitment, Error> {
-        let DealingCommitment { q, mut points } =
-            DealingCommitment::parse(&self.random.commitment().to_bytes())?;
+    pub fn commitment(&self) -> Result<BivariateCommitment, Error> {
+        let BivariateCommitment { q, mut points } =
+            BivariateCommitment::parse(&self.random.commitment().to_bytes())?;
         if let Some(constant) = points.first_mut() {
             *constant = (G1Projective::from(*constant) + G1Projective::generator() * self.shift).to_affine();
         }
-        Ok(DealingCommitment { q, points })
+        Ok(BivariateCommitment { q, points })
     }
 
     /// The row of the member with this index, counted from 0.
@@ -127,12 +127,12 @@ impl PolynomialRow {
 
 /// The public commitment to one dealing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DealingCommitment {
+pub struct BivariateCommitment {
     q: usize,
     points: Vec<G1Affine>,
 }
 
-impl DealingCommitment {
+impl BivariateCommitment {
     /// The length of a commitment for threshold `q`.
     pub const fn size(q: usize) -> usize {
         q * (q + 1) / 2 * PublicKey::SIZE
@@ -193,7 +193,7 @@ impl DealingCommitment {
 ///
 /// [`Error::Threshold`] if there are none or their thresholds differ; [`Error::Identity`] if they cancel out, which no
 /// dealer can cause as long as one other dealer is honest.
-pub fn sum_of_commitments(dealings: &[&DealingCommitment]) -> Result<PolynomialCommitment, Error> {
+pub fn sum_of_commitments(dealings: &[&BivariateCommitment]) -> Result<PolynomialCommitment, Error> {
     let q = dealings.first().map_or(0, |first| first.q);
     if let Some(other) = dealings.iter().find(|dealing| dealing.q != q) {
         return Err(Error::Threshold { q: other.q, n: q });
@@ -331,13 +331,13 @@ mod tests {
         assert_eq!(sum_of_commitments(&[&two, &three]), Err(Error::Threshold { q: 3, n: 2 }));
         let bytes = three.to_bytes();
         for length in [0, 1, 47, 96, 4 * 48, 5 * 48, 6 * 48 - 1] {
-            let outcome = DealingCommitment::parse(&bytes[..length]);
+            let outcome = BivariateCommitment::parse(&bytes[..length]);
             assert!(matches!(outcome, Err(Error::Length { found, .. }) if found == length), "{length}");
         }
-        assert!(matches!(DealingCommitment::parse(&vec![0; 1 << 20]), Err(Error::Length { .. })));
+        assert!(matches!(BivariateCommitment::parse(&vec![0; 1 << 20]), Err(Error::Length { .. })));
         let mut identity = [0; 48];
         identity[0] = 0xc0;
-        assert!(matches!(DealingCommitment::parse(&identity), Err(Error::Identity { .. })));
+        assert!(matches!(BivariateCommitment::parse(&identity), Err(Error::Identity { .. })));
         for bytes in [&[][..], &[0; 31], &[0; 33], &[0; 65 * 32]] {
             assert!(matches!(PolynomialRow::parse(bytes).err(), Some(Error::Length { what: "row", .. })));
         }

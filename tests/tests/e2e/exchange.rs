@@ -33,7 +33,7 @@ async fn posted(cluster: &Cluster, people: &People, client: &Client) {
 async fn released(cluster: &Cluster, people: &People, client: &Client, protocol: Protocol) {
     let mut sealed = people.seal(cluster, protocol, HOUR).unwrap();
     assert!(client.status(&people.sender, &sealed).await.unwrap().is_none(), "undecided before the receipt");
-    let before = client.proof(&people.sender, &sealed, fairpost::client::Disclosure::Content).await;
+    let before = client.proof(&people.sender, &sealed, fairpost::client::ContentDisclosure::Content).await;
     assert!(matches!(before, Err(fairpost::client::Error::Undecided)), "nothing to prove before the receipt");
 
     assert_eq!(open(client, people, &mut sealed).await.unwrap(), mail(), "byte for byte");

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use fairpost::client::{Client, Disclosure, Options};
+use fairpost::client::{Client, ContentDisclosure, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_proto::ids::Verdict;
@@ -119,7 +119,8 @@ scenario!(full_disks_end_no_proofs, async {
         while began.elapsed() < 2 * LOAD {
             for sealed in &old {
                 let asked = Instant::now();
-                let (_, report) = client.proof(&world.people.sender, sealed, Disclosure::Acceptance).await?;
+                let (_, report) =
+                    client.proof(&world.people.sender, sealed, ContentDisclosure::Acceptance).await?;
                 ensure!(report.verdict == Verdict::Released, "{}", report.verdict);
                 longest = longest.max(asked.elapsed());
             }

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use fairpost::client::{Client, Opening};
+use fairpost::client::{Client, OpenOutcome};
 use fairpost::{Identity, SealedMail};
 use fairpost_tests::postfix::MailServer;
 use fairpost_tests::{certified, eventually};
@@ -114,7 +114,7 @@ async fn answer(server: &MailServer, client: &Client, people: &[Identity], all: 
                 client.refuse(person, &mail).await.unwrap();
             } else {
                 let opened = client.open(person, &mut mail).await.unwrap();
-                assert!(matches!(opened, Opening::Opened { .. }), "{}", mail.exchange());
+                assert!(matches!(opened, OpenOutcome::Opened { .. }), "{}", mail.exchange());
             }
         }))
         .await;

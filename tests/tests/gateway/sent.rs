@@ -36,7 +36,7 @@ async fn three_recipients_get_what_each_can() {
     let ben = certified(&site.cluster.ca(), "ben@example.net", 30, fairpost::now()).unwrap();
     let client = site.cluster.client(0).unwrap();
     let opened = client.open(&ben, &mut sealed).await.unwrap();
-    let fairpost::client::Opening::Opened { mail: mut content, .. } = opened else {
+    let fairpost::client::OpenOutcome::Opened { mail: mut content, .. } = opened else {
         panic!("the mail stays shut")
     };
     let mut text = String::new();

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use fairpost::client::{Client, Disclosure, Options};
+use fairpost::client::{Client, ContentDisclosure, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::{Cluster, DEADLINE, People, Settings, has_proofs, mail, open};
@@ -22,7 +22,7 @@ async fn all_is_proved(cluster: &Cluster, people: &People, mails: &mut [SealedMa
     let options = Options { deadline: DEADLINE, attempt: Duration::from_secs(20), ..Options::default() };
     let client = Client::new(cluster.trust.clone(), options).unwrap();
     for sealed in &*mails {
-        let (_, report) = client.proof(&people.sender, sealed, Disclosure::Content).await.unwrap();
+        let (_, report) = client.proof(&people.sender, sealed, ContentDisclosure::Content).await.unwrap();
         assert_eq!(report.verdict, Verdict::Released);
     }
     assert_eq!(open(&client, people, &mut mails[0]).await.unwrap(), mail());

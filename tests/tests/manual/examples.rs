@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use fairpost_node::config::Config;
-use fairpost_ops::settings::{Settings, Source};
+use fairpost_ops::settings::{Settings, ValueSource};
 
 use crate::root;
 
@@ -27,7 +27,7 @@ fn each_of_the_four_sites_has_every_key_and_the_same_patience() {
         let left_out: BTreeSet<_> = settings
             .values
             .iter()
-            .filter(|value| value.source == Source::Default && value.value != "none")
+            .filter(|value| value.source == ValueSource::Default && value.value != "none")
             .map(|value| &value.key)
             .collect();
         assert!(left_out.is_empty(), "{site} leaves out {left_out:?}");

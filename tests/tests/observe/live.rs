@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use fairpost::client::{self, Client, Disclosure, Options};
+use fairpost::client::{self, Client, ContentDisclosure, Options};
 use fairpost_api::v1::{GetTrustRequest, GetTrustResponse};
 use fairpost_node::config::Config;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
@@ -72,7 +72,7 @@ async fn every_way_an_exchange_can_go(cluster: &Cluster, people: &People) {
     for first in 0..cluster.nodes.len() {
         let client = client(cluster, first);
         let mut sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
-        let early = client.proof(&people.sender, &sealed, Disclosure::Content).await;
+        let early = client.proof(&people.sender, &sealed, ContentDisclosure::Content).await;
         assert!(matches!(early, Err(client::Error::Undecided)));
         assert_eq!(open(&client, people, &mut sealed).await.unwrap(), mail());
         let refused = people.seal(cluster, Protocol::Cmp1, HOUR).unwrap();

@@ -4,7 +4,7 @@
 //!
 //! - Users' text stays text: a line break in a subject, a name or a media type is refused, so that it adds no line to
 //!   the header (`line_breaks_add_no_header_lines`).
-//! - The same fields and the same [`DeterministicInputs`] make the same bytes
+//! - The same fields and the same [`SeedAndTimestamp`] make the same bytes
 //!   (`the_same_request_makes_the_same_mail`).
 
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ use mail_builder::mime::MimePart;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use super::idempotency::DeterministicInputs;
+use super::idempotency::SeedAndTimestamp;
 use super::options::NewFactor;
 use super::problem::Problem;
 use crate::certify::{RequestedOptions, WaivedAuthFactor};
@@ -144,7 +144,7 @@ impl NewMail {
     }
 
     /// Writes the mail.
-    pub(super) fn compose(self, attempt: &DeterministicInputs) -> Result<ComposedMail, Problem> {
+    pub(super) fn compose(self, attempt: &SeedAndTimestamp) -> Result<ComposedMail, Problem> {
         let (from, to) = (Mailbox::read("from", &self.from)?, Mailbox::read("to", &self.to)?);
         expect_line("subject", &self.subject)?;
         let seed = hex::encode(attempt.seed);

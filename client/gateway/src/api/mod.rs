@@ -59,7 +59,7 @@ use crate::Gateway;
 use crate::config::Api as Settings;
 use problem::{Code, Problem};
 use rate_limit::Limits;
-use unexpected_input::AcceptedRequestParts;
+use unexpected_input::InputFilter;
 
 /// So many mails are put together in memory at a time.
 const COMPOSING: usize = 4;
@@ -115,7 +115,7 @@ struct Route {
     problems: &'static [Code],
     /// Whether it is for those who have no key.
     is_open: bool,
-    input: AcceptedRequestParts,
+    input: InputFilter,
 }
 
 /// What can go wrong with each request that needs a key.
@@ -129,15 +129,15 @@ impl Route {
         handler: MethodRouter<Shared>,
         problems: &'static [Code],
     ) -> Self {
-        Self { method, path, handler, problems, is_open: false, input: AcceptedRequestParts::default() }
+        Self { method, path, handler, problems, is_open: false, input: InputFilter::default() }
     }
 
     fn with_query(self) -> Self {
-        Self { input: AcceptedRequestParts { has_query: true, ..self.input }, ..self }
+        Self { input: InputFilter { has_query: true, ..self.input }, ..self }
     }
 
     fn with_body(self) -> Self {
-        Self { input: AcceptedRequestParts { has_body: true, ..self.input }, ..self }
+        Self { input: InputFilter { has_body: true, ..self.input }, ..self }
     }
 
     fn open(path: &'static str, handler: MethodRouter<Shared>, problems: &'static [Code]) -> Self {

@@ -10,10 +10,10 @@ use fairpost::spool::Spool;
 use serde::Deserialize;
 
 use super::compose::{ComposedMail, NewMail};
-use super::idempotency::{ApiResponse, DeterministicInputs, HEADER, once};
+use super::idempotency::{ApiResponse, HEADER, SeedAndTimestamp, once};
 use super::problem::{Code, Problem};
 use super::{Shared, body, parameters, raw_message};
-use crate::certify::{Refusal, SubmittedMail, certify};
+use crate::certify::{SubmissionRejection, SubmittedMail, certify};
 use crate::i18n::Catalog;
 use crate::model::{AddressOrDomain, ApiKey, MailObject, is_same};
 
@@ -91,7 +91,7 @@ fn read(
     wishes: Wishes,
     owner: &AddressOrDomain,
     texts: &Catalog,
-    attempt: &DeterministicInputs,
+    attempt: &SeedAndTimestamp,
 ) -> Result<SubmittedMail, Problem> {
     let to = wishes.to.as_deref().map(recipient).transpose()?;
     if is_json {
@@ -120,7 +120,7 @@ pub(super) fn from_fields(
     mut new: NewMail,
     owner: &AddressOrDomain,
     texts: &Catalog,
-    attempt: &DeterministicInputs,
+    attempt: &SeedAndTimestamp,
 ) -> Result<SubmittedMail, Problem> {
     let (requested, language) = (new.requested()?, language(texts, new.language.take())?);
     let ComposedMail { sender, recipient, mail } = new.compose(attempt)?;
@@ -170,11 +170,11 @@ fn own_sender(owner: &AddressOrDomain, sender: Address) -> Result<Address, Probl
 }
 
 /// Why a mail was not certified, in the words that Postfix gets.
-pub(super) fn refused(refusal: Refusal) -> Problem {
-    if let Refusal::Option { name, problem } = &refusal {
+pub(super) fn refused(refusal: SubmissionRejection) -> Problem {
+    if let SubmissionRejection::Option { name, problem } = &refusal {
         return Problem::field(name.field, format!("{}: {problem}.", name.field));
     }
-    if let Refusal::Later(error) = &refusal {
+    if let SubmissionRejection::Later(error) = &refusal {
         tracing::error!("cannot certify a mail now: {error:#}");
     }
     if refusal.is_temporary() {

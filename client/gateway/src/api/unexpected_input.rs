@@ -14,12 +14,12 @@ const MAX_EMPTY_BYTES: usize = 64;
 
 /// Which parts of a request a route reads.
 #[derive(Clone, Copy, Default)]
-pub(super) struct AcceptedRequestParts {
+pub(super) struct InputFilter {
     pub(super) has_query: bool,
     pub(super) has_body: bool,
 }
 
-impl AcceptedRequestParts {
+impl InputFilter {
     pub(super) async fn check(self, mut request: Request, next: Next) -> Result<Response, Problem> {
         let refuse = |part: &str| {
             let detail = format!("This endpoint accepts no {part}. /v1/openapi.json lists what it accepts.");

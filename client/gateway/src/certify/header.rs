@@ -25,14 +25,14 @@ const TRACE: &[&str] = &[
     "x-sasl-id",
 ];
 
-pub(crate) struct Header {
+pub(crate) struct MailHeader {
     /// Each field with its name, as it stands there, with its line ends.
     fields: Vec<(String, Vec<u8>)>,
     /// Where the content begins: with the empty line.
     body: u64,
 }
 
-impl Header {
+impl MailHeader {
     /// Reads the header of a mail from its start on; none if it is longer than any.
     pub(crate) fn read(mail: &mut SpooledBuffer) -> io::Result<Option<Self>> {
         mail.rewind()?;
@@ -136,7 +136,7 @@ impl Header {
     }
 }
 
-/// The header that [`Header::bytes`] gave, parsed.
+/// The header that [`MailHeader::bytes`] gave, parsed.
 pub(crate) fn parse(bytes: &[u8]) -> Option<Message<'_>> {
     MessageParser::new().parse_headers(bytes)
 }
@@ -184,7 +184,7 @@ mod tests {
             "Return-Path: <anna@example.org>\r\nReceived: from laptop\r\n (192.0.2.7) by mx\r\nFrom: anna@example.org\r\n\
              X-Original-To: lawyer@example.com\r\nSubject: a\r\n  b\r\n\r\nReceived: in the text\r\n",
         );
-        let header = Header::read(&mut mail).unwrap().unwrap();
+        let header = MailHeader::read(&mut mail).unwrap().unwrap();
         let mut copy = String::new();
         header.without_trace(&mut mail).unwrap().read_to_string(&mut copy).unwrap();
         assert_eq!(copy, "From: anna@example.org\r\nSubject: a\r\n  b\r\n\r\nReceived: in the text\r\n");
@@ -196,7 +196,7 @@ mod tests {
     fn mails_without_anything_are_blank() {
         let is_blank = |text: &str| {
             let mut mail = content(text);
-            Header::read(&mut mail).unwrap().unwrap().is_blank(&mut mail).unwrap()
+            MailHeader::read(&mut mail).unwrap().unwrap().is_blank(&mut mail).unwrap()
         };
         let html =
             "From: a@example.org\r\nContent-Type: text/html\r\n\r\n<html><body><br>&nbsp;</body></html>\r\n";
@@ -208,6 +208,6 @@ mod tests {
     #[test]
     fn an_endless_header_is_none() {
         let mail = format!("X-Long: {}\r\n\r\n", "a".repeat(2 << 20));
-        assert!(Header::read(&mut content(&mail)).unwrap().is_none());
+        assert!(MailHeader::read(&mut content(&mail)).unwrap().is_none());
     }
 }

@@ -14,7 +14,7 @@
 
 pub(crate) mod header;
 mod options;
-mod refusal;
+mod rejection;
 #[cfg(test)]
 mod tests;
 mod validation;
@@ -23,7 +23,7 @@ use std::io::{BufWriter, Seek as _, Write as _};
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use fairpost::seal::{self, Options, Sealed, To};
+use fairpost::seal::{self, Addressee, Options, Sealed};
 use fairpost::spool::Spool;
 use fairpost::{Address, Card, Identity, Protocol, Span, Trust};
 use fairpost_proto::ids::KeyId;
@@ -32,8 +32,8 @@ use tokio::task::spawn_blocking;
 use crate::Gateway;
 use crate::files::SpooledBuffer;
 use crate::model::{Mail, MailForPickup, MailOptions, Stage, Task, opening_file, random_id, sealed_file};
-pub use options::{HeaderAndApiFieldName, RequestedOptions, WaivedAuthFactor};
-pub use refusal::{Refusal, SmtpStatus};
+pub use options::{MailOptionName, RequestedOptions, WaivedAuthFactor};
+pub use rejection::{SmtpStatus, SubmissionRejection};
 use validation::ValidatedMail;
 
 /// A mail that a customer wants certified, for one recipient.
@@ -74,12 +74,12 @@ impl<M> SubmittedMail<M> {
 ///
 /// # Errors
 ///
-/// A [`Refusal`], with words for its sender. After one that [is temporary](Refusal::is_temporary) the same may be
-/// submitted again.
+/// A [`SubmissionRejection`], with words for its sender. After one that [is
+/// temporary](SubmissionRejection::is_temporary) the same may be submitted again.
 pub async fn certify(
     gateway: &Gateway,
     original: SubmittedMail<impl Into<SpooledBuffer>>,
-) -> Result<Mail, Refusal> {
+) -> Result<Mail, SubmissionRejection> {
     let mut examined = examine(gateway, original).await?;
     let (store, fingerprint) = (&gateway.store, examined.fingerprint.clone());
     if let Some(known) =
@@ -106,7 +106,7 @@ pub async fn certify(
 }
 
 /// Whether [`certify`] would refuse this original. Nothing is stored.
-pub(crate) async fn check(gateway: &Gateway, original: SubmittedMail) -> Result<(), Refusal> {
+pub(crate) async fn check(gateway: &Gateway, original: SubmittedMail) -> Result<(), SubmissionRejection> {
     let mut examined = examine(gateway, original).await?;
     Box::pin(plan(gateway, &mut examined)).await.map(drop)
 }
@@ -114,13 +114,13 @@ pub(crate) async fn check(gateway: &Gateway, original: SubmittedMail) -> Result<
 async fn examine(
     gateway: &Gateway,
     original: SubmittedMail<impl Into<SpooledBuffer>>,
-) -> Result<ValidatedMail, Refusal> {
+) -> Result<ValidatedMail, SubmissionRejection> {
     let SubmittedMail { sender, recipient, mail, language, requested, key, max_bytes } = original;
     let original =
         SubmittedMail { sender, recipient, mail: mail.into(), language, requested, key, max_bytes };
     let (config, texts) = (gateway.config.clone(), gateway.texts.clone());
     let examined = spawn_blocking(move || validation::examine(&config, &texts, original)).await;
-    examined.map_err(|error| Refusal::Later(error.into()))?
+    examined.map_err(|error| SubmissionRejection::Later(error.into()))?
 }
 
 /// How a mail is to be sealed.
@@ -130,7 +130,7 @@ struct Plan {
     card: Option<Card>,
 }
 
-async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, Refusal> {
+async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, SubmissionRejection> {
     let (requested, recipient) = (std::mem::take(&mut examined.requested), &examined.recipient);
     let resolved =
         requested.resolve(&gateway.config, gateway.clusters.max_days(), &examined.sender, recipient)?;
@@ -216,7 +216,7 @@ async fn seal(
     gateway: &Gateway,
     examined: ValidatedMail,
     plan: Plan,
-) -> Result<(Mail, Option<Vec<u8>>), Refusal> {
+) -> Result<(Mail, Option<Vec<u8>>), SubmissionRejection> {
     let ValidatedMail { sender, recipient, draft, language, subject, message_id, fingerprint, .. } = examined;
     let cluster = gateway.clusters.choose()?;
     let identity =
@@ -297,9 +297,9 @@ impl Lock {
     fn seal(self, mut draft: validation::Draft) -> anyhow::Result<(Sealed, SpooledBuffer, SpooledBuffer)> {
         let Self { identity, signer, recipient, trust, lifetime } = self;
         let (to, protocol) = match &signer {
-            Signer::Card(card) => (To::Card(card), Protocol::Cmp2),
-            Signer::Address => (To::Address(&recipient), Protocol::Cmp1),
-            Signer::OneTimeKey(key) => (To::Key(&recipient, *key), Protocol::Cmp1),
+            Signer::Card(card) => (Addressee::Card(card), Protocol::Cmp2),
+            Signer::Address => (Addressee::Address(&recipient), Protocol::Cmp1),
+            Signer::OneTimeKey(key) => (Addressee::Key(&recipient, *key), Protocol::Cmp1),
         };
         let (mut part, mut opening, options) =
             (SpooledBuffer::new(), SpooledBuffer::new(), Options { protocol, lifetime, now: None });

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use fairpost::{Address, Span, seal};
 use unicode_normalization::UnicodeNormalization as _;
 
-use super::Refusal;
-use super::header::Header;
+use super::SubmissionRejection;
+use super::header::MailHeader;
 use crate::config::Config;
 use crate::model::{
     DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor, display_line, normalize_passphrase,
@@ -51,33 +51,29 @@ pub enum WaivedAuthFactor {
 
 /// An option by its two names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HeaderAndApiFieldName {
+pub struct MailOptionName {
     /// The header field.
     pub header: &'static str,
     /// The API's field.
     pub field: &'static str,
 }
 
-const DAYS: HeaderAndApiFieldName = HeaderAndApiFieldName { header: "Fairpost-Days", field: "days" };
-const REMINDERS: HeaderAndApiFieldName =
-    HeaderAndApiFieldName { header: "Fairpost-Reminders", field: "reminders" };
-const PASSPHRASE: HeaderAndApiFieldName =
-    HeaderAndApiFieldName { header: "Fairpost-Passphrase", field: "factor.passphrase" };
-const SMS: HeaderAndApiFieldName = HeaderAndApiFieldName { header: "Fairpost-SMS", field: "factor.sms" };
-const OIDC: HeaderAndApiFieldName = HeaderAndApiFieldName { header: "Fairpost-OIDC", field: "factor.oidc" };
-pub(super) const WAIVE: HeaderAndApiFieldName =
-    HeaderAndApiFieldName { header: "Fairpost-Waive", field: "waive" };
-const NOTIFY: HeaderAndApiFieldName = HeaderAndApiFieldName { header: "Fairpost-Notify", field: "notify" };
-const REFERENCE: HeaderAndApiFieldName =
-    HeaderAndApiFieldName { header: "Fairpost-Reference", field: "reference" };
-const METADATA: HeaderAndApiFieldName = HeaderAndApiFieldName { header: "metadata", field: "metadata" };
-const HEADERS: [HeaderAndApiFieldName; 8] =
-    [DAYS, REMINDERS, PASSPHRASE, SMS, OIDC, WAIVE, NOTIFY, REFERENCE];
+const DAYS: MailOptionName = MailOptionName { header: "Fairpost-Days", field: "days" };
+const REMINDERS: MailOptionName = MailOptionName { header: "Fairpost-Reminders", field: "reminders" };
+const PASSPHRASE: MailOptionName =
+    MailOptionName { header: "Fairpost-Passphrase", field: "factor.passphrase" };
+const SMS: MailOptionName = MailOptionName { header: "Fairpost-SMS", field: "factor.sms" };
+const OIDC: MailOptionName = MailOptionName { header: "Fairpost-OIDC", field: "factor.oidc" };
+pub(super) const WAIVE: MailOptionName = MailOptionName { header: "Fairpost-Waive", field: "waive" };
+const NOTIFY: MailOptionName = MailOptionName { header: "Fairpost-Notify", field: "notify" };
+const REFERENCE: MailOptionName = MailOptionName { header: "Fairpost-Reference", field: "reference" };
+const METADATA: MailOptionName = MailOptionName { header: "metadata", field: "metadata" };
+const HEADERS: [MailOptionName; 8] = [DAYS, REMINDERS, PASSPHRASE, SMS, OIDC, WAIVE, NOTIFY, REFERENCE];
 
-impl HeaderAndApiFieldName {
+impl MailOptionName {
     /// The problem goes back to the sender and into Postfix's log, so it never quotes a secret.
-    pub(super) fn refuse(self, problem: impl Into<String>) -> Refusal {
-        Refusal::Option { name: self, problem: problem.into() }
+    pub(super) fn refuse(self, problem: impl Into<String>) -> SubmissionRejection {
+        SubmissionRejection::Option { name: self, problem: problem.into() }
     }
 }
 
@@ -87,16 +83,18 @@ pub(super) struct ResolvedOptions {
     pub(super) waive: Option<WaivedAuthFactor>,
     pub(super) options: MailOptions,
     /// Why the factor that the sender's domain requires can't be had. It counts unless the factor is waived.
-    pub(super) missing_factor: Option<Refusal>,
+    pub(super) missing_factor: Option<SubmissionRejection>,
 }
 
 impl RequestedOptions {
     /// Adds what the mail's header asks for. A misspelt field is refused: it may have been meant to protect the mail.
-    pub(super) fn with_header(mut self, header: &Header) -> Result<Self, Refusal> {
+    pub(super) fn with_header(mut self, header: &MailHeader) -> Result<Self, SubmissionRejection> {
         let (mut seen, mut has_factor) = (Vec::new(), false);
         for (field, value) in header.options() {
             let Some(name) = HEADERS.into_iter().find(|name| name.header.eq_ignore_ascii_case(field)) else {
-                return Err(Refusal::UnknownOption { known: HEADERS.map(|name| name.header).join(", ") });
+                return Err(SubmissionRejection::UnknownOption {
+                    known: HEADERS.map(|name| name.header).join(", "),
+                });
             };
             let is_factor = [PASSPHRASE, SMS, OIDC].contains(&name);
             if seen.contains(&name) || (is_factor && has_factor) {
@@ -113,7 +111,7 @@ impl RequestedOptions {
         Ok(self)
     }
 
-    fn add(&mut self, name: HeaderAndApiFieldName, value: &str) -> Result<(), String> {
+    fn add(&mut self, name: MailOptionName, value: &str) -> Result<(), String> {
         let word = value.to_ascii_lowercase();
         match (name, word.as_str()) {
             (DAYS, _) => {
@@ -165,7 +163,7 @@ impl RequestedOptions {
         max_days: u32,
         sender: &Address,
         recipient: &Address,
-    ) -> Result<ResolvedOptions, Refusal> {
+    ) -> Result<ResolvedOptions, SubmissionRejection> {
         let days = self.days.or_else(|| config.setting(sender, |profile| profile.days));
         if days.is_some_and(|days| !(1..=max_days).contains(&days)) {
             return Err(
@@ -236,7 +234,7 @@ fn check_factor(
     config: &Config,
     recipient: &Address,
     is_silent: bool,
-) -> Result<SecondFactor, Refusal> {
+) -> Result<SecondFactor, SubmissionRejection> {
     let name = match &factor {
         SecondFactor::Passphrase { .. } => PASSPHRASE,
         SecondFactor::Sms { .. } => SMS,

@@ -7,9 +7,9 @@ use fairpost::{Address, address};
 use mail_parser::Message;
 use sha2::{Digest as _, Sha256};
 
-use super::header::{self, Header, one_line};
+use super::header::{self, MailHeader, one_line};
 use super::options::{RequestedOptions, display_name};
-use super::{Refusal, SubmittedMail};
+use super::{SubmissionRejection, SubmittedMail};
 use crate::config::Config;
 use crate::config::MAX_BYTES;
 use crate::files::SpooledBuffer;
@@ -42,35 +42,35 @@ pub(super) fn examine(
     config: &Config,
     texts: &Catalog,
     original: SubmittedMail<SpooledBuffer>,
-) -> Result<ValidatedMail, Refusal> {
+) -> Result<ValidatedMail, SubmissionRejection> {
     let SubmittedMail { sender, recipient, mut mail, language, key, max_bytes, requested } = original;
     if !config.is_customer(&sender) {
-        return Err(Refusal::NoCustomer { sender });
+        return Err(SubmissionRejection::NoCustomer { sender });
     }
-    let header = Header::read(&mut mail)?.ok_or(Refusal::Header)?;
+    let header = MailHeader::read(&mut mail)?.ok_or(SubmissionRejection::Header)?;
     if header.all(MARK).any(|mark| mark.eq_ignore_ascii_case(&config.domain)) {
-        return Err(Refusal::Loop);
+        return Err(SubmissionRejection::Loop);
     }
     let bytes = header.bytes();
     let Some(parsed) = header::parse(&bytes) else {
-        return Err(Refusal::From { found: String::new(), login: sender });
+        return Err(SubmissionRejection::From { found: String::new(), login: sender });
     };
     check_from(&header, &parsed, &sender)?;
     let requested = requested.with_header(&header)?;
     let has_subject = parsed.subject().is_some_and(|subject| !header::is_empty(subject));
     if !has_subject && header.is_blank(&mut mail)? {
-        return Err(Refusal::Empty);
+        return Err(SubmissionRejection::Empty);
     }
     let mail = header.without_trace(&mut mail)?;
     let limit =
         max_bytes.or(config.submission.as_ref().map(|settings| settings.max_bytes)).unwrap_or(MAX_BYTES);
     let size = mail.size()?;
     if size > limit {
-        return Err(Refusal::TooLarge { size, limit });
+        return Err(SubmissionRejection::TooLarge { size, limit });
     }
     let mut draft = Draft::read(mail).map_err(|error| match error {
-        draft::Error::Empty => Refusal::Empty,
-        other => Refusal::Later(other.into()),
+        draft::Error::Empty => SubmissionRejection::Empty,
+        other => SubmissionRejection::Later(other.into()),
     })?;
 
     let message_id = message_id(&parsed);
@@ -100,7 +100,7 @@ pub(super) fn examine(
 }
 
 /// That the header names the one who has logged in, and nobody else.
-fn check_from(header: &Header, parsed: &Message<'_>, login: &Address) -> Result<(), Refusal> {
+fn check_from(header: &MailHeader, parsed: &Message<'_>, login: &Address) -> Result<(), SubmissionRejection> {
     let from = parsed.from().into_iter().flat_map(|from| from.iter());
     let from: Vec<&str> = from.filter_map(|one| one.address.as_deref()).collect();
     let is_login =
@@ -114,7 +114,7 @@ fn check_from(header: &Header, parsed: &Message<'_>, login: &Address) -> Result<
             } else {
                 from.join(", ")
             };
-            Err(Refusal::From { found: one_line(&found), login: login.clone() })
+            Err(SubmissionRejection::From { found: one_line(&found), login: login.clone() })
         }
     }
 }

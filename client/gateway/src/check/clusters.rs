@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use fairpost::client::{Client, Options};
-use fairpost::seal::clock::ClockSkew;
+use fairpost::seal::clock_skew::ClockSkew;
 use fairpost::{Trust, trust};
 use tokio::time::timeout;
 

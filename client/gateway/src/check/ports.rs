@@ -10,11 +10,11 @@ use tokio::time::timeout;
 
 use super::{Check, Finding, Severity};
 use crate::Config;
-use crate::run::Component;
+use crate::run::ListeningService;
 
 pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
     let mut checks = Vec::new();
-    for part in Component::ALL {
+    for part in ListeningService::ALL {
         if let Some(address) = part.address(config) {
             checks.push(own(Check { name: "port", subject: part.key() }, address, patience).await);
         }

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use super::{Check, Finding, Severity};
 use crate::Config;
 use crate::brand::Brands;
-use crate::clusters::Clusters;
+use crate::clusters::ClusterPool;
 use crate::gateway::check_days;
 use crate::i18n::Catalog;
 use crate::oidc::OpenIdProvider;
@@ -60,7 +60,7 @@ fn profiles(config: &Config) -> Finding {
     let check = Check { name: "profiles", subject: "" };
     // A cluster that can't be opened has a finding of its own.
     let days = || {
-        Clusters::open(&config.clusters, &config.data)
+        ClusterPool::open(&config.clusters, &config.data)
             .map_or(Ok(()), |clusters| check_days(config, &clusters))
     };
     match Brands::open(config).and_then(|_| days()) {

@@ -4,7 +4,7 @@
 //! default. A value is taken from the environment (`FAIRPOST_GATEWAY_…`, a double underscore between table and key)
 //! before the file.
 
-mod profile;
+mod branding_and_defaults;
 mod services;
 mod tables;
 
@@ -13,13 +13,13 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use fairpost::armor;
-use fairpost_api::platform;
+use fairpost_api::files_and_env;
 use figment::Figment;
 use figment::providers::{Env, Format as _, Toml};
 use serde::{Deserialize, Serialize};
 
 use crate::model::{MAX_REMINDERS, domain};
-pub use profile::BrandingAndMailDefaults;
+pub use branding_and_defaults::BrandingAndMailDefaults;
 pub use services::{DeliveryEvidenceConfig, Oidc, PdfSigningConfig, Pkcs11, Sms};
 pub use tables::{
     Api, Cluster, KeyDirectoryConfig, MAX_BYTES, NotificationMailLimits, PickupPagesConfig,
@@ -171,12 +171,12 @@ impl Config {
             return Err(Error::Conflict { path: path.to_owned(), problem });
         }
         let text = armor::text(&std::fs::read(path).map_err(io)?);
-        let ignored = platform::service_links(ENVIRONMENT).join(", ");
+        let ignored = files_and_env::service_links(ENVIRONMENT).join(", ");
         if !ignored.is_empty() {
             tracing::warn!(ignored, "ignoring variables that Kubernetes sets for a Service");
         }
         let environment = Env::prefixed(ENVIRONMENT).ignore(FLAGS);
-        let environment = environment.filter(|key| !platform::is_service_link(key.as_str())).split("__");
+        let environment = environment.filter(|key| !files_and_env::is_service_link(key.as_str())).split("__");
         let config = Figment::new().merge(Toml::string(&text)).merge(environment).extract();
         let mut config: Self =
             config.map_err(|source| Error::Invalid { path: path.to_owned(), source: Box::new(source) })?;

@@ -23,7 +23,7 @@ use futures::future::join_all;
 use hashlink::LruCache;
 use tokio::task::spawn_blocking;
 
-use crate::clusters::Clusters;
+use crate::clusters::ClusterPool;
 use crate::config::Config;
 use crate::store::Store;
 use crate::store::customers::Customer;
@@ -40,7 +40,7 @@ const PAGE: u32 = 32;
 pub struct Customers {
     config: Config,
     store: Store,
-    clusters: Arc<Clusters>,
+    clusters: Arc<ClusterPool>,
     registrar: Arc<IdentityIssuer>,
     /// By their encrypted form, so that a change by another process counts at once.
     cache: Mutex<LruCache<Vec<u8>, Arc<Cached>>>,
@@ -65,7 +65,12 @@ impl Customers {
     /// # Errors
     ///
     /// When this gateway accepts mails from customers, and the CA's files can't be read.
-    pub fn new(config: &Config, store: Store, vault: Vault, clusters: Arc<Clusters>) -> anyhow::Result<Self> {
+    pub fn new(
+        config: &Config,
+        store: Store,
+        vault: Vault,
+        clusters: Arc<ClusterPool>,
+    ) -> anyhow::Result<Self> {
         let longest =
             clusters.iter().map(|cluster| cluster.trust().view().parameters().longest_lifetime).max();
         let registrar =

@@ -4,7 +4,7 @@ use super::bounce_parts::ReportParts;
 use super::{Outcome, bounce_phrases, failure_details};
 
 /// A report's wording, prepared for phrase matching.
-pub(super) struct ReportText {
+pub(super) struct BounceText {
     subject: String,
     text: String,
     /// Whether the text quotes a permanent SMTP reply or status code.
@@ -14,7 +14,7 @@ pub(super) struct ReportText {
     has_failed_recipients: bool,
 }
 
-impl ReportText {
+impl BounceText {
     pub(super) fn new(parts: &ReportParts) -> Self {
         // The original's subject is the sender's text, and may say anything.
         let lines = parts.text.lines().filter(|line| !bounce_phrases::repeats_subject(line));

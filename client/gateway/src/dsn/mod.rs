@@ -24,7 +24,7 @@ mod status;
 mod tests;
 
 use bounce_parts::ReportParts;
-use free_text_classifier::ReportText;
+use free_text_classifier::BounceText;
 use mailer_daemon_detection::AuthorKind;
 use status::PerRecipientFields;
 
@@ -63,7 +63,7 @@ pub(crate) fn classify(mail: &[u8], recipient: &str) -> Classification {
     if origin == AuthorKind::Correspondent {
         return Classification::AutoReply;
     }
-    let prose = ReportText::new(&parts);
+    let prose = BounceText::new(&parts);
     match parts.report_type.as_deref() {
         // Sieve's `reject` sends a disposition notification (RFC 5429), which must not pass as a success.
         Some(bounce_parts::DISPOSITION) if prose.is_sieve_rejection() => return Classification::Unknown,
@@ -82,7 +82,7 @@ pub(crate) fn classify(mail: &[u8], recipient: &str) -> Classification {
 fn from_entries(
     entries: &[PerRecipientFields],
     parts: &ReportParts,
-    prose: &ReportText,
+    prose: &BounceText,
     recipient: &str,
 ) -> Option<Classification> {
     // Some servers write `Action: failed` for an attempt that they will repeat.
@@ -113,7 +113,7 @@ fn from_entries(
 fn from_prose(
     entries: &[PerRecipientFields],
     parts: &ReportParts,
-    prose: &ReportText,
+    prose: &BounceText,
     recipient: &str,
 ) -> Classification {
     let reason = |address: &str| one_line(&failure_details::reason(&parts.text, address, &parts.subject));

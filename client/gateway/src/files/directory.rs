@@ -7,7 +7,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use fairpost::secret_file::Destination;
+use fairpost::secret_file::OutputPath;
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, linkat, open};
 
 use super::SpooledBuffer;
@@ -30,7 +30,7 @@ impl LocalDirectory {
         content.rewind()?;
         if !add(&path, parent, &mut content)? {
             content.rewind()?;
-            Destination::find(&path)?.write(|file| io::copy(&mut content, file).map(|_| ()))?;
+            OutputPath::find(&path)?.write(|file| io::copy(&mut content, file).map(|_| ()))?;
         }
         // The file is synced by now, but its name is the folder's.
         File::open(parent)?.sync_all()?;

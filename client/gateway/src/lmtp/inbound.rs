@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 use super::reply::Reply;
 use super::session::Envelope;
 use crate::Gateway;
-use crate::certify::header::{self, Header};
+use crate::certify::header::{self, MailHeader};
 use crate::files::SpooledBuffer;
 use crate::message::{Message, PICKUP_AT_SENDER, RecipientInvitationMail};
 use crate::model::{MailForPickup, MailOptions, random_id, sealed_file};
@@ -133,9 +133,9 @@ fn find(
     domain: &str,
     mut mail: SpooledBuffer,
 ) -> anyhow::Result<(SpooledBuffer, Option<(SealedMail, Seen)>)> {
-    let header = Header::read(&mut mail)?;
+    let header = MailHeader::read(&mut mail)?;
     mail.rewind()?;
-    let keeps_its_link = |header: &Header| {
+    let keeps_its_link = |header: &MailHeader| {
         header.count(PICKUP_AT_SENDER) > 0 || header.all(MARK).any(|mark| mark.eq_ignore_ascii_case(domain))
     };
     let Some(header) = header.filter(|header| !keeps_its_link(header)) else {

@@ -21,7 +21,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::reply::Reply;
 use super::{Settings, bounce, inbound, submission};
-use crate::certify::Refusal;
+use crate::certify::SubmissionRejection;
 use crate::files::SpooledBuffer;
 use crate::{Gateway, metrics};
 
@@ -385,7 +385,7 @@ fn is_xforward(line: &[u8]) -> bool {
 }
 
 fn too_large(size: u64, limit: u64) -> Reply {
-    Refusal::TooLarge { size, limit }.into()
+    SubmissionRejection::TooLarge { size, limit }.into()
 }
 
 fn no_room(error: &io::Error) -> Reply {

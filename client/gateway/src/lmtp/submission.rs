@@ -4,7 +4,7 @@ use fairpost::{Address, address};
 
 use super::reply::Reply;
 use crate::Gateway;
-use crate::certify::{Refusal, SmtpStatus, SubmittedMail, certify};
+use crate::certify::{SmtpStatus, SubmissionRejection, SubmittedMail, certify};
 use crate::config::Config;
 use crate::files::SpooledBuffer;
 
@@ -26,21 +26,21 @@ pub(super) fn check_envelope(config: &Config, from: &str, to: &str) -> Result<()
     Ok(people(config, from, to).map(|_| ())?)
 }
 
-fn people(config: &Config, from: &str, to: &str) -> Result<(Address, Address), Refusal> {
+fn people(config: &Config, from: &str, to: &str) -> Result<(Address, Address), SubmissionRejection> {
     if from.is_empty() {
-        return Err(Refusal::NoSender);
+        return Err(SubmissionRejection::NoSender);
     }
-    let sender = address::read(from).map_err(Refusal::Sender)?;
+    let sender = address::read(from).map_err(SubmissionRejection::Sender)?;
     if !config.is_customer(&sender) {
-        return Err(Refusal::NoCustomer { sender });
+        return Err(SubmissionRejection::NoCustomer { sender });
     }
-    Ok((sender, address::read(to).map_err(Refusal::Recipient)?))
+    Ok((sender, address::read(to).map_err(SubmissionRejection::Recipient)?))
 }
 
-impl From<Refusal> for Reply {
-    fn from(refusal: Refusal) -> Self {
+impl From<SubmissionRejection> for Reply {
+    fn from(refusal: SubmissionRejection) -> Self {
         let SmtpStatus { code, enhanced } = refusal.status();
-        if let Refusal::Later(error) = &refusal {
+        if let SubmissionRejection::Later(error) = &refusal {
             tracing::error!("cannot certify a mail now: {error:#}");
         }
         Self::new(code, enhanced, refusal.to_string())

@@ -9,7 +9,7 @@ use fairpost::Verdict;
 use maud::html;
 use serde::Deserialize;
 
-use super::backends::{RecipientAction, ReinjectionRoute};
+use super::external_services::{RecipientAction, ReinjectionRoute};
 use super::landing::{self, FormError};
 use super::one_time_codes::{CodeCheck, Codes, IssueResult};
 use super::read_mail::note;

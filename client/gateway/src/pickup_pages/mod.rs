@@ -22,9 +22,9 @@
 //!   (`mail_viewer::html`).
 
 mod accept_or_decline;
-mod backends;
 mod connection;
 mod delivery_certificate;
+mod external_services;
 mod fraud_evidence;
 mod landing;
 mod login;
@@ -52,7 +52,7 @@ use tokio::net::TcpListener;
 
 use crate::Gateway;
 use crate::config::PickupPagesConfig as Settings;
-use backends::Backends;
+use external_services::Backends;
 
 /// Serves the pages, until the gateway ends.
 ///

@@ -26,7 +26,7 @@ use fairpost_proto::threshold_signing::Token;
 use tokio::task::spawn_blocking;
 
 use super::Pickup;
-use super::backends::{ClusterRequestError, RecipientAction};
+use super::external_services::{ClusterRequestError, RecipientAction};
 use crate::metrics::{self, RecipientPageEvent};
 use crate::model::DeliveryReport;
 use crate::model::MailForPickup;
@@ -55,7 +55,7 @@ pub(super) enum AcceptOrDeclineResult {
 
 /// Why a mail that was accepted can't be shown.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum OpenError {
+pub(super) enum OpenMailError {
     /// The sender has locked something other than what it signed.
     #[error("the decrypted content differs from what the sender signed")]
     Fraud,
@@ -206,26 +206,27 @@ pub(super) async fn prove(pickup: &Pickup, delivery: &MailForPickup) -> anyhow::
 async fn accepted(
     pickup: &Pickup,
     delivery: &MailForPickup,
-) -> Result<(SealedMail, Arc<Identity>), OpenError> {
-    let part = pickup.gateway.store.files().read(&delivery.sealed_file()).await?.ok_or(OpenError::Gone)?;
+) -> Result<(SealedMail, Arc<Identity>), OpenMailError> {
+    let part =
+        pickup.gateway.store.files().read(&delivery.sealed_file()).await?.ok_or(OpenMailError::Gone)?;
     let mail = spawn_blocking(|| SealedMail::read(part))
         .await
         .context("the task that reads an encrypted mail failed")?;
     let mail = mail.context("cannot parse a stored encrypted mail")?;
     let identity = identity(pickup, delivery, &mail, None).await?;
-    Ok((mail, identity.ok_or(OpenError::Gone)?))
+    Ok((mail, identity.ok_or(OpenMailError::Gone)?))
 }
 
 /// The proof that the sender of this mail locked something other than what it signed: it convinces together with the
 /// sealed mail.
-pub(super) async fn prove_fraud(pickup: &Pickup, delivery: &MailForPickup) -> Result<Proof, OpenError> {
+pub(super) async fn prove_fraud(pickup: &Pickup, delivery: &MailForPickup) -> Result<Proof, OpenMailError> {
     let (mail, identity) = accepted(pickup, delivery).await?;
     let proof = pickup.outside.prove_fraud(&delivery.cluster, &identity, &mail).await;
     Ok(proof.context("cannot build the proof of sender fraud (content that differs from what was signed)")?)
 }
 
 /// Opens a mail that was accepted: its content, byte for byte, ready to be read from its start.
-pub(super) async fn open(pickup: &Pickup, delivery: &MailForPickup) -> Result<Spool, OpenError> {
+pub(super) async fn open(pickup: &Pickup, delivery: &MailForPickup) -> Result<Spool, OpenMailError> {
     let token =
         delivery.token.as_deref().context("the cluster has not released the mail's decryption key yet")?;
     let token =
@@ -235,13 +236,13 @@ pub(super) async fn open(pickup: &Pickup, delivery: &MailForPickup) -> Result<Sp
     opened.await.context("the task that decrypts a mail failed")?
 }
 
-fn unlock(mut mail: SealedMail, identity: &Identity, token: &Token) -> Result<Spool, OpenError> {
+fn unlock(mut mail: SealedMail, identity: &Identity, token: &Token) -> Result<Spool, OpenMailError> {
     let lock =
         mail.lock_for(identity.sealing_key()).context("cannot read the encrypted key of a stored mail")?;
     let mut content = Spool::new().context("no temporary disk space for the mail")?;
     match mail.unlock(&lock, token, BufWriter::new(&mut content)) {
         Ok(_) => {}
-        Err(mail_sealing::Error::Garbage(_)) => return Err(OpenError::Fraud),
+        Err(mail_sealing::Error::Garbage(_)) => return Err(OpenMailError::Fraud),
         Err(error) => return Err(anyhow::Error::new(error).context("cannot decrypt a stored mail").into()),
     }
     content.rewind().context("cannot rewind the decrypted mail")?;

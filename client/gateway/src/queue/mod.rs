@@ -5,7 +5,7 @@
 //! | `deliver` | submits the invitation to Postfix |
 //! | `proof_of_posting` | fetches the proof of posting |
 //! | `remind` | reminds the recipient, unless the cluster has a verdict |
-//! | `poll_verdict` | asks the cluster for the verdict, with backoff; stores proof and certificate before the mail becomes final |
+//! | `poll_mail_outcome` | asks the cluster for the verdict, with backoff; stores proof and certificate before the mail becomes final |
 //! | `withdraw` | withdraws a mail, for its sender or because it is undeliverable |
 //! | `notify` | notifies the sender of a stage or a report, in the thread of the original mail |
 //! | `cleanup` | each hour: encrypts what an earlier version stored, and archives or removes what is past retention |
@@ -23,7 +23,7 @@
 pub mod cleanup;
 mod deliver;
 mod notify;
-mod poll_verdict;
+mod poll_mail_outcome;
 mod proof_of_posting;
 mod remind;
 mod schedule;
@@ -176,7 +176,7 @@ async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::
         Task::Post { .. } => proof_of_posting::post(gateway, mail).await,
         Task::Remind { number, .. } => remind::remind(gateway, mail, *number).await,
         Task::NotifyPosted { .. } => notify::posted(gateway, mail).await,
-        Task::Follow { .. } => Box::pin(poll_verdict::poll(gateway, mail)).await,
+        Task::Follow { .. } => Box::pin(poll_mail_outcome::poll(gateway, mail)).await,
         Task::Withdraw { .. } => Box::pin(withdraw::withdraw(gateway, mail)).await,
         Task::Notify { stage, .. } => Box::pin(notify::stage(gateway, mail, *stage)).await,
         Task::Report { report, .. } => notify::report(gateway, mail, report).await,

@@ -1,6 +1,6 @@
 //! Fetches a mail's proof of posting. It is a task, so that submission needs no quorum.
 
-use super::poll_verdict::MailOutcomeQuery;
+use super::poll_mail_outcome::MailOutcomeQuery;
 use crate::model::{Mail, TaskOutcome};
 use crate::{Gateway, evidence};
 

@@ -3,7 +3,7 @@
 use fairpost::Span;
 
 use super::deliver::invitation;
-use super::poll_verdict::MailOutcomeQuery;
+use super::poll_mail_outcome::MailOutcomeQuery;
 use crate::Gateway;
 use crate::model::{Mail, Stage, TaskOutcome, TimelineEventKind};
 use crate::smtp::{self, ReturnPath};

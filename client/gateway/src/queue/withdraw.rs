@@ -2,7 +2,7 @@
 
 use fairpost::client::Error;
 
-use super::poll_verdict::{MailOutcomeQuery, poll};
+use super::poll_mail_outcome::{MailOutcomeQuery, poll};
 use crate::Gateway;
 use crate::model::{Mail, TaskOutcome};
 

@@ -51,7 +51,7 @@ pub(crate) struct NotAProof(pub(crate) &'static str);
 /// Something that came with a valid proof, and is not valid itself.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct InvalidExtraEvidenceError(pub(crate) String);
+pub(crate) struct SupportingEvidenceError(pub(crate) String);
 
 /// An error and its causes, each said once: most of ours repeat their cause in their own words.
 pub(crate) fn text(error: &anyhow::Error) -> String {
@@ -71,7 +71,7 @@ pub(crate) fn of(error: &anyhow::Error) -> Exit {
             return Exit::Usage;
         }
         if cause.is::<NotAProof>()
-            || cause.is::<InvalidExtraEvidenceError>()
+            || cause.is::<SupportingEvidenceError>()
             || cause.is::<verify::Error>()
             || cause.is::<proof::Error>()
             || cause.is::<evidence::Error>()

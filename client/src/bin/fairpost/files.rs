@@ -15,7 +15,7 @@ use fairpost::identity::Identity;
 pub(crate) use fairpost::path_args::named;
 use fairpost::public_key_card::Card;
 use fairpost::sealed_mail::SealedMail;
-use fairpost::secret_file::Destination;
+use fairpost::secret_file::OutputPath;
 use fairpost::spool::Spool;
 use fairpost::trust::{self, Trust};
 use fairpost_proto::ids::Span;
@@ -230,9 +230,9 @@ impl OutputFileArgs {
 
     /// Where the result goes; none is standard output. Complains before anything is done if it can't be written there,
     /// or if that is one of `inputs`, which it is made from.
-    pub(crate) fn find(&self, inputs: &[&Path]) -> anyhow::Result<Option<Destination>> {
+    pub(crate) fn find(&self, inputs: &[&Path]) -> anyhow::Result<Option<OutputPath>> {
         not_in_place(self.file().unwrap_or(Path::new("-")), inputs)?;
-        Ok(self.file().map(Destination::find).transpose()?)
+        Ok(self.file().map(OutputPath::find).transpose()?)
     }
 
     /// For what no terminal can show: complains before anything is done.
@@ -247,7 +247,7 @@ impl OutputFileArgs {
 }
 
 /// Writes all of `result` there, or to standard output.
-pub(crate) fn write(to: Option<Destination>, result: &mut impl Read) -> anyhow::Result<()> {
+pub(crate) fn write(to: Option<OutputPath>, result: &mut impl Read) -> anyhow::Result<()> {
     if let Some(to) = to {
         return Ok(to.write(|file| copy(result, file))?);
     }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 use clap::Args;
 use fairpost::PostingProof;
-use fairpost::client::{self, Disclosure};
+use fairpost::client::{self, ContentDisclosure};
 use fairpost::delivery_certificate::Certificate;
 use fairpost::identity::Identity;
 use fairpost::sealed_mail::SealedMail;
@@ -23,12 +23,12 @@ use crate::verify::evidence::read_evidence;
 /// Withdraw a mail that you sent, if it is still undecided.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost withdraw --identity anna.id --cluster cluster.trust sealed.eml")]
-pub(crate) struct Withdraw {
+pub(crate) struct WithdrawArgs {
     #[command(flatten)]
     exchange: SealedMailArgs,
 }
 
-impl Withdraw {
+impl WithdrawArgs {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         let outcome = block_on(async {
             let (identity, client, mail) = load_header(&self.exchange)?;
@@ -80,7 +80,7 @@ pub(crate) fn stands(verdict: Verdict, wanted: Verdict) -> anyhow::Result<Exit> 
 /// Show the verdict on a mail that you sent or received.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost status --identity anna.id --cluster cluster.trust sealed.eml")]
-pub(crate) struct Status {
+pub(crate) struct StatusArgs {
     #[command(flatten)]
     exchange: SealedMailArgs,
     #[command(flatten)]
@@ -97,7 +97,7 @@ struct Standing {
     expires: String,
 }
 
-impl Status {
+impl StatusArgs {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         let standing = block_on(async {
             let (identity, client, mail) = load_header(&self.exchange)?;
@@ -131,7 +131,7 @@ impl Status {
                   The delivery certificate is a human-readable PDF/A-3 with the proof and the sealed mail \
                   attached. `fairpost verify` accepts it in place of a proof with --mail."
 )]
-pub(crate) struct MakeProof {
+pub(crate) struct ProofArgs {
     #[command(flatten)]
     exchange: SealedMailArgs,
     /// Prove that the mail was accepted, but leave out the key that would let the proof's readers open it. For CMP2
@@ -151,13 +151,14 @@ pub(crate) struct MakeProof {
     output: OutputFileArgs,
 }
 
-impl MakeProof {
+impl ProofArgs {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         self.output.not_to_a_terminal()?;
         let inputs =
             self.exchange.files().into_iter().chain(self.certificate.files()).chain(self.posting.as_deref());
         let output = self.output.find(&inputs.collect::<Vec<_>>())?;
-        let disclosure = if self.without_content { Disclosure::Acceptance } else { Disclosure::Content };
+        let disclosure =
+            if self.without_content { ContentDisclosure::Acceptance } else { ContentDisclosure::Content };
         let (file, report) = block_on(async {
             let has_mail = self.pdf && !self.without_content;
             let (identity, client, mut mail) = if has_mail {

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use fairpost::client::{self, Fraud, Opening};
+use fairpost::client::{self, Fraud, OpenOutcome};
 use fairpost::identity::Identity;
-use fairpost::secret_file::Destination;
+use fairpost::secret_file::OutputPath;
 use fairpost_proto::evidence;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 
@@ -21,7 +21,7 @@ use crate::trust_cache;
 /// Show who sent a sealed mail, what signing means, and the deadline. Signs nothing, and tells nobody about the mail.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost show --cluster cluster.trust sealed.eml")]
-pub(crate) struct Show {
+pub(crate) struct ShowArgs {
     /// The cluster's trust file, to verify the sender's certificate.
     #[arg(long, value_name = "FILE", env = "FAIRPOST_CLUSTER", value_parser = named())]
     cluster: Option<PathBuf>,
@@ -35,7 +35,7 @@ pub(crate) struct Show {
     mail: PathBuf,
 }
 
-impl Show {
+impl ShowArgs {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         let (mail, now) = (sealed_mail(&self.mail)?, fairpost::now());
         let mut letter = MailSummary::of(&mail);
@@ -80,7 +80,7 @@ impl Show {
 #[command(
     after_help = "Example:\n  fairpost open --identity ben.id --cluster cluster.trust sealed.eml > mail.eml"
 )]
-pub(crate) struct Open {
+pub(crate) struct OpenArgs {
     #[command(flatten)]
     exchange: SealedMailArgs,
     #[command(flatten)]
@@ -91,7 +91,7 @@ pub(crate) struct Open {
     fraud_proof: Option<PathBuf>,
 }
 
-impl Open {
+impl OpenArgs {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         let inputs = self.exchange.files();
         let output = self.output.find(&inputs)?;
@@ -105,7 +105,7 @@ impl Open {
             Ok((opened, fraud_file))
         })?;
         match opened {
-            Ok(Opening::Opened { mut mail, length, .. }) => {
+            Ok(OpenOutcome::Opened { mut mail, length, .. }) => {
                 write(output, &mut mail).context(
                     "your receipt is recorded, but the decrypted mail could not be written: fix the output, \
                      and open the mail again",
@@ -115,7 +115,7 @@ impl Open {
                 );
                 Ok(Exit::Yes)
             }
-            Ok(Opening::Shut(outcome)) => {
+            Ok(OpenOutcome::Shut(outcome)) => {
                 bail!("the mail cannot be opened. Verdict: {}: {}", outcome.verdict, meaning(outcome.verdict))
             }
             Err(client::Error::Fraud(fraud)) => {
@@ -141,7 +141,7 @@ impl Open {
 /// Writes a proof of fraud, and says what to do with it.
 fn keep(fraud: &Fraud, path: &Path) {
     let written = match &fraud.proof {
-        Ok(proof) => Destination::find(path)
+        Ok(proof) => OutputPath::find(path)
             .and_then(|file| file.write(|file| file.write_all(&proof.to_bytes())))
             .map_err(|error| error.to_string()),
         Err(error) => Err(error.to_string()),
@@ -163,12 +163,12 @@ fn keep(fraud: &Fraud, path: &Path) {
 /// Decline a sealed mail. The sender then has proof of that, and nobody can open the mail.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost refuse --identity ben.id --cluster cluster.trust sealed.eml")]
-pub(crate) struct Refuse {
+pub(crate) struct RefuseArgs {
     #[command(flatten)]
     exchange: SealedMailArgs,
 }
 
-impl Refuse {
+impl RefuseArgs {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         let outcome = block_on(async {
             let at = self.exchange.load()?;

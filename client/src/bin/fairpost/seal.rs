@@ -12,7 +12,7 @@ use clap::{ArgGroup, Args, ValueEnum};
 use fairpost::draft::{Draft, Warning};
 use fairpost::identity::Identity;
 use fairpost::mail::{self, Cover};
-use fairpost::seal::clock::ClockSkew;
+use fairpost::seal::clock_skew::ClockSkew;
 use fairpost::seal::{self, Sealed};
 use fairpost::sealed_mail::SealedMail;
 use fairpost::spool::Spool;
@@ -40,7 +40,7 @@ use sealed_files::OutputDestination;
                   mail.eml > sealed.eml",
     group = ArgGroup::new("recipients").args(["to", "to_address"]).required(true).multiple(true)
 )]
-pub(crate) struct Seal {
+pub(crate) struct SealArgs {
     #[command(flatten)]
     who: IdentityArgs,
     /// The recipient's card (public keys); - for standard input. Repeat it to seal one mail for each of several
@@ -100,7 +100,7 @@ struct Files {
     openings: Option<OutputDestination>,
 }
 
-impl Seal {
+impl SealArgs {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         for (place, card) in self.to.iter().enumerate() {
             not_both(card, &self.mail)?;

@@ -1,7 +1,7 @@
 //! `fairpost verify`: verifies a proof offline.
 
 pub(crate) mod evidence;
-mod extra_checks;
+mod supporting_evidence;
 
 use std::io::{self, Seek as _, Write};
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use clap::Args;
 use fairpost::authentication::Authentication;
 use fairpost::pades::TrustedCas;
-use fairpost::secret_file::Destination;
+use fairpost::secret_file::OutputPath;
 use fairpost::spool::Spool;
 use fairpost::trust::Trust;
 use fairpost::{PostingProof, content_proof, file_import};
@@ -26,8 +26,8 @@ use crate::exit::{self, Exit, UsageError};
 use crate::files::{TrustFileArgs, named, not_both, not_in_place, open, shown, write};
 use crate::proof_of_posting;
 use crate::show::{OutputFormat, VERSION, meaning, names, table, word};
-use evidence::{Evidence, find_sealed, no_proof, read_evidence};
-use extra_checks::ExtraChecks;
+use evidence::{ProofBundle, find_sealed, no_proof, read_evidence};
+use supporting_evidence::SupportingEvidenceReport;
 
 /// Verify a proof offline, with only the cluster's trust file.
 #[derive(Debug, Args)]
@@ -44,7 +44,7 @@ use extra_checks::ExtraChecks;
                   if it is not valid, or if the seal, the posting or the opening that comes with it is not valid. \
                   Only the verdict \"released\" is a delivery."
 )]
-pub(crate) struct Verify {
+pub(crate) struct VerifyArgs {
     #[command(flatten)]
     cluster: TrustFileArgs,
     /// The sealed mail that the proof is about, to verify that it decrypts to what the sender signed. A delivery
@@ -69,7 +69,7 @@ pub(crate) struct Verify {
     proof: PathBuf,
 }
 
-impl Verify {
+impl VerifyArgs {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         if let Some(mail) = &self.mail {
             not_both(mail, &self.proof)?;
@@ -83,12 +83,12 @@ impl Verify {
         // Whether there is a mail to write, only a certificate itself can tell.
         let lacks_mail = self.output.is_some() && self.mail.is_none() && self.opening.is_none();
         let given = lacks_mail.then(|| read_evidence(&self.proof));
-        if let Some(Ok(Evidence { sealed: None, opening: None, .. })) = given {
+        if let Some(Ok(ProofBundle { sealed: None, opening: None, .. })) = given {
             let message = "--output requires the sealed mail or its plaintext: give --mail, --opening, or a PDF \
                            certificate that embeds the mail";
             return Err(UsageError(message.to_owned()).into());
         }
-        let (trust, mut annex) = (self.cluster.load()?, ExtraChecks::default());
+        let (trust, mut annex) = (self.cluster.load()?, SupportingEvidenceReport::default());
         let mut evidence = match given.unwrap_or_else(|| read_evidence(&self.proof)) {
             Err(error) if exit::of(&error) == Exit::Invalid => {
                 self.print(&PostingReport::of_no_proof(), String::new(), &annex)?;
@@ -120,13 +120,18 @@ impl Verify {
         Ok(exit)
     }
 
-    fn print(&self, sheet: &impl Serialize, table: String, annex: &ExtraChecks) -> anyhow::Result<()> {
+    fn print(
+        &self,
+        sheet: &impl Serialize,
+        table: String,
+        annex: &SupportingEvidenceReport,
+    ) -> anyhow::Result<()> {
         #[derive(Serialize)]
         struct Both<'b, S> {
             #[serde(flatten)]
             sheet: &'b S,
             #[serde(flatten)]
-            annex: &'b ExtraChecks,
+            annex: &'b SupportingEvidenceReport,
         }
         self.form
             .print(&Both { sheet, annex }, |_| if table.is_empty() { table } else { table + &annex.table() })
@@ -140,7 +145,7 @@ impl Verify {
     }
 
     /// The sealed part from `--mail`, or else from the certificate.
-    fn sealed_part(&self, evidence: &Evidence) -> anyhow::Result<Option<Spool>> {
+    fn sealed_part(&self, evidence: &ProofBundle) -> anyhow::Result<Option<Spool>> {
         match (&self.mail, &evidence.sealed) {
             (Some(path), _) => find_sealed(path).with_context(|| shown(path)).map(Some),
             (None, sealed) => Ok(sealed.as_deref().map(Spool::of).transpose()?),
@@ -150,9 +155,9 @@ impl Verify {
     /// Verifies the opening from `--opening` or the certificate, and returns its mail if it matches `terms`.
     fn committed_mail(
         &self,
-        evidence: &Evidence,
+        evidence: &ProofBundle,
         terms: &ExchangeTerms,
-        annex: &mut ExtraChecks,
+        annex: &mut SupportingEvidenceReport,
     ) -> anyhow::Result<Option<Spool>> {
         let opening = match (&self.opening, &evidence.opening) {
             (Some(path), _) => {
@@ -167,11 +172,16 @@ impl Verify {
     fn write_mail(&self, mail: Option<Spool>) -> anyhow::Result<()> {
         let (Some(path), Some(mut mail)) = (&self.output, mail) else { return Ok(()) };
         mail.rewind()?;
-        write(Some(Destination::find(path)?), &mut mail)
+        write(Some(OutputPath::find(path)?), &mut mail)
     }
 
     /// Judges a proof of a verdict, or of the sender's fraud.
-    fn decide(&self, evidence: &Evidence, trust: &Trust, annex: &mut ExtraChecks) -> anyhow::Result<Exit> {
+    fn decide(
+        &self,
+        evidence: &ProofBundle,
+        trust: &Trust,
+        annex: &mut SupportingEvidenceReport,
+    ) -> anyhow::Result<Exit> {
         let proof = match Proof::parse_for(&evidence.proof, trust.cluster()) {
             Ok(proof) => proof,
             Err(error) => {
@@ -188,7 +198,7 @@ impl Verify {
             }
         };
         let part = self.sealed_part(evidence)?;
-        self.output.as_deref().map(Destination::find).transpose()?;
+        self.output.as_deref().map(OutputPath::find).transpose()?;
         let mut opened = self.output.as_ref().map(|_| Spool::new()).transpose()?;
         let (report, judgement) = match &mut opened {
             Some(mail) => judge(&proof, trust, part, mail),
@@ -236,7 +246,12 @@ impl Verify {
     }
 
     /// Judges a proof of posting, and whether the mail at hand is the one that was posted.
-    fn date(&self, evidence: &Evidence, trust: &Trust, annex: &mut ExtraChecks) -> anyhow::Result<Exit> {
+    fn date(
+        &self,
+        evidence: &ProofBundle,
+        trust: &Trust,
+        annex: &mut SupportingEvidenceReport,
+    ) -> anyhow::Result<Exit> {
         let parsed = PostingProof::parse_for(&evidence.proof, trust.cluster());
         let posted = parsed.and_then(|proof| {
             let posted = proof.verify(trust)?;
@@ -259,7 +274,7 @@ impl Verify {
     }
 
     /// Judges a proof of misconduct: it is against servers, and no mail belongs to it.
-    fn convict(&self, bytes: &[u8], trust: &Trust, annex: &ExtraChecks) -> anyhow::Result<Exit> {
+    fn convict(&self, bytes: &[u8], trust: &Trust, annex: &SupportingEvidenceReport) -> anyhow::Result<Exit> {
         if self.mail.is_some() || self.opening.is_some() {
             return Err(UsageError(
                 "this is a proof of a server's misconduct: leave out --mail and --opening".into(),

@@ -22,7 +22,7 @@ use crate::show::{OutputFormat, VERSION, meaning, word};
 /// --timeout says, or when nobody reads its output any more.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost watch --identity anna.id --cluster cluster.trust sealed.eml")]
-pub(crate) struct Watch {
+pub(crate) struct WatchArgs {
     #[command(flatten)]
     exchange: SealedMailArgs,
     #[command(flatten)]
@@ -40,7 +40,7 @@ struct Seen<'s> {
     expires: &'s str,
 }
 
-impl Watch {
+impl WatchArgs {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         block_on(async {
             tokio::select! {

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use fairpost::client::{Client, Options};
 use fairpost::delivery_certificate::Certificate;
-use fairpost::seal::{To, seal_with_opening};
+use fairpost::seal::{Addressee, seal_with_opening};
 use fairpost::{PostingProof, Proof, SealedMail, Verdict};
 use fairpost_proto::proof::Claim;
 use serde_json::Value;
@@ -59,7 +59,7 @@ impl Case {
 
     async fn post(folder: PathBuf, world: Arc<World>, nodes: Arc<JoinSet<()>>) -> Self {
         let (mut sealed, mut opening, card) = (Vec::new(), Vec::new(), world.card());
-        let (to, mail) = (To::Card(&card), Cursor::new(LETTER));
+        let (to, mail) = (Addressee::Card(&card), Cursor::new(LETTER));
         seal_with_opening(
             &world.sender,
             to,

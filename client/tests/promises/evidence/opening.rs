@@ -3,7 +3,7 @@
 use std::io::Cursor;
 
 use fairpost::delivery_certificate::{self, Certificate};
-use fairpost::seal::{self, To};
+use fairpost::seal::{self, Addressee};
 use fairpost::{Identity, Protocol, SealedMail, Verdict, content_proof};
 use fairpost_proto::exchange_terms::ExchangeTerms;
 use fairpost_proto::ids::Digest;
@@ -131,7 +131,7 @@ fn terms_can_name_a_one_time_key() {
     let world = crate::support::World::new();
     let key = Identity::generate(world.recipient.address().clone());
     let options = seal::Options { protocol: Protocol::Cmp1, ..seal::Options::default() };
-    let (to, sink) = (To::Key(key.address(), key.key_id()), std::io::sink());
+    let (to, sink) = (Addressee::Key(key.address(), key.key_id()), std::io::sink());
     let sealed =
         seal::seal_with_opening(&world.sender, to, &world.trust, options, Cursor::new(LETTER), sink, sink)
             .unwrap();

@@ -198,7 +198,7 @@ async fn long_stories_are_cut_visibly() {
         part.repeat(149)
     );
     let (mut sealed, mut opening, world) = (Vec::new(), Vec::new(), &case.world);
-    let to = fairpost::seal::To::Card(&world.card());
+    let to = fairpost::seal::Addressee::Card(&world.card());
     fairpost::seal::seal_with_opening(
         &world.sender,
         to,

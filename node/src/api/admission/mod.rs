@@ -61,7 +61,7 @@ use self::retry_backoff::{RETRY, RejectedClients};
 use super::error;
 use crate::config::Limits;
 pub use crate::coordinator::ClientQuotaKey;
-use crate::host::fair_queue::{ActiveAndTotalLimits, QueueFull, QueueLimits};
+use crate::host::fair_queue::{QueueFull, QueueLimits, RequestLimits};
 use crate::host::fair_semaphore::{FairPermit, FairSemaphore, off_thread};
 
 /// How many refusals are remembered, and how many are held back at once.
@@ -75,7 +75,7 @@ const BEGINNING: usize = 32;
 /// How often a node that stops looks whether it has finished.
 const LOOK: Duration = Duration::from_millis(20);
 /// Members sign shares for each other: how many chunks of them may wait.
-const SHARES: ActiveAndTotalLimits = ActiveAndTotalLimits { working: usize::MAX, held: 4096 };
+const SHARES: RequestLimits = RequestLimits { working: usize::MAX, held: 4096 };
 
 /// Who asks, among those who come from one source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -152,7 +152,7 @@ impl Admission {
         let cores = available_parallelism().map_or(1, usize::from);
         let (all, source, party) =
             (limits.concurrent_requests, limits.requests_per_source, limits.requests_per_party);
-        let bound = |working: usize, held| ActiveAndTotalLimits { working: working.max(1), held };
+        let bound = |working: usize, held| RequestLimits { working: working.max(1), held };
         // As many as can have arrived.
         let begins = QueueLimits {
             lane: bound(BEGINNING, limits.requests_per_connection as usize),
@@ -170,7 +170,7 @@ impl Admission {
             all: bound(all, all),
         };
         let shares = QueueLimits {
-            lane: ActiveAndTotalLimits { working: cores, ..SHARES },
+            lane: RequestLimits { working: cores, ..SHARES },
             group: SHARES,
             all: bound(cores, SHARES.held),
         };

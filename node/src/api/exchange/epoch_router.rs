@@ -8,7 +8,7 @@
 //! | has its verdict in this member's history | the history |
 //! | passed to that engine by [state transfer](crate::reconfiguration::state_transfer) from the previous epoch | that engine |
 //! | belongs to an earlier epoch that still runs here | that engine |
-//! | belongs to any other epoch | another member (`forward`) |
+//! | belongs to any other epoch | another member (`request_forwarding`) |
 //!
 //! # Guarantees
 //!
@@ -30,7 +30,7 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status};
 
-use super::forward::{Forwarder, ForwardingDirection, is_from_legacy_server, watched};
+use super::request_forwarding::{ForwardingDirection, RequestForwarder, is_from_legacy_server, watched};
 use super::unverifiable_responses::UnverifiableResponse;
 use super::{dropped_by_policy, request_timeout, state};
 use crate::api::admission::{Admission, Client};
@@ -39,12 +39,12 @@ use crate::api::error::{self, GrpcResult};
 use crate::coordinator;
 use crate::history_replication;
 use crate::host::clock;
-use crate::ledger::{EpochResponsibleForMail, OwningEpochOfOlderMail};
+use crate::ledger::{EpochResponsibleForMail, OlderMailOwner};
 
 /// How long a forwarded watch may last: longer than any server keeps one open.
 const WATCHED: Duration = Duration::from_secs(300);
 
-pub struct RequestToEpochRouter {
+pub struct RequestRouter {
     pub engines: EpochRoutingTable,
     pub history: history_replication::Handle,
     pub admission: Arc<Admission>,
@@ -55,7 +55,7 @@ pub struct RequestToEpochRouter {
 enum Route {
     Engine(Arc<RunningEpochServices>),
     History(Box<VerdictRecord>),
-    Forward(Forwarder),
+    Forward(RequestForwarder),
 }
 
 /// Answers a unary call by its route; `$stored` makes the answer from the history.
@@ -73,18 +73,20 @@ macro_rules! routed {
                 let message = $request.get_ref().clone();
                 let answer = Box::pin(engine.exchange.$call($request)).await;
                 let denial = UnverifiableResponse::of(&answer).filter(UnverifiableResponse::is_denial);
-                match denial.and_then(|denial| Forwarder::confirming(&$router.history, &engine, &denial)) {
+                match denial
+                    .and_then(|denial| RequestForwarder::confirming(&$router.history, &engine, &denial))
+                {
                     Some(confirming) => (confirming, message),
                     None => return answer,
                 }
             }
         };
-        let call = async |mut client: super::forward::Client, request| client.$call(request).await;
+        let call = async |mut client: super::request_forwarding::Client, request| client.$call(request).await;
         Box::pin(forwarding.ask(message, limit.saturating_sub(started.elapsed()), false, call)).await
     }};
 }
 
-impl RequestToEpochRouter {
+impl RequestRouter {
     async fn route(&self, method: Method, request: &Request<PartyRequest>) -> Result<Route, Status> {
         let (newest, nro) = (self.engines.newest().ok_or_else(not_begun)?, &request.get_ref().nro);
         let owner = newest.contact.ledger.tenure().owner_of(nro);
@@ -107,8 +109,13 @@ impl RequestToEpochRouter {
             match oldest.contact.ledger.tenure().owner_of(nro) {
                 EpochResponsibleForMail::This => return Ok(Route::Engine(oldest)),
                 EpochResponsibleForMail::Next if owner == EpochResponsibleForMail::Next => {
-                    return Forwarder::new(&self.history, request, &oldest, ForwardingDirection::Later)
-                        .map(Route::Forward);
+                    return RequestForwarder::new(
+                        &self.history,
+                        request,
+                        &oldest,
+                        ForwardingDirection::Later,
+                    )
+                    .map(Route::Forward);
                 }
                 EpochResponsibleForMail::Next => {
                     return Err(error::unavailable(
@@ -126,7 +133,8 @@ impl RequestToEpochRouter {
             };
             (oldest, is_consulted) = (before, false);
         }
-        let forwarding = Forwarder::new(&self.history, request, &oldest, ForwardingDirection::Earlier)?;
+        let forwarding =
+            RequestForwarder::new(&self.history, request, &oldest, ForwardingDirection::Earlier)?;
         let is_over = !is_decided && self.is_abandoned(&oldest, &exchange, created);
         Ok(Route::Forward(forwarding.or_else(if is_over { over() } else { self.not_here(oldest.epoch()) })))
     }
@@ -140,8 +148,7 @@ impl RequestToEpochRouter {
     ) -> bool {
         let tenure = engine.contact.ledger.tenure();
         let has_begun = engine.member.hand_over.begins().is_some_and(|begins| begins < clock::now());
-        if !has_begun || tenure.ownership_of(&request.get_ref().nro) != Some(OwningEpochOfOlderMail::Unknown)
-        {
+        if !has_begun || tenure.ownership_of(&request.get_ref().nro) != Some(OlderMailOwner::Unknown) {
             return false;
         }
         let PartyRequest { request: signed, nro, evidence } = request.get_ref().clone();
@@ -208,7 +215,7 @@ impl RequestToEpochRouter {
 }
 
 #[tonic::async_trait]
-impl Service for RequestToEpochRouter {
+impl Service for RequestRouter {
     async fn redeem(&self, request: Request<PartyRequest>) -> GrpcResult<Outcome> {
         routed!(self, request, redeem, Method::Redeem, outcome)
     }
@@ -236,7 +243,9 @@ impl Service for RequestToEpochRouter {
             Route::Engine(engine) => engine.exchange.watch(request).await,
             Route::History(record) => Ok(Response::new(stream::iter([Ok(outcome(*record))]).boxed())),
             Route::Forward(forwarding) => {
-                let call = async |mut client: super::forward::Client, request| client.watch(request).await;
+                let call = async |mut client: super::request_forwarding::Client, request| {
+                    client.watch(request).await
+                };
                 let watching = Box::pin(forwarding.ask(request.into_inner(), WATCHED, true, call)).await?;
                 Ok(watching.map(|outcomes| watched(outcomes).boxed()))
             }

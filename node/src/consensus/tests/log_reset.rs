@@ -10,7 +10,7 @@ use openraft::{CommittedLeaderId, EntryPayload};
 
 use super::truncation::Node;
 use crate::consensus::codec::Encode as _;
-use crate::consensus::log_reset_term_encoding::{beginning, first_vote, is_beginning};
+use crate::consensus::log_ids_after_reset::{beginning, first_vote, is_beginning};
 use crate::consensus::types::{Entry, LogId, Member};
 use crate::ledger::MailOutcomeLookup as _;
 use crate::recovery::{apply_log_reset as begins, log_fork};
@@ -51,7 +51,7 @@ async fn an_era_begins_whenever_a_node_is_killed() {
                 |sequence| log_fork::held(to, sequence, &world.view, ledger, log).map(|(left, _)| left);
             let (last, left) = log_fork::newest(to, 1, ledger, held).unwrap();
             witness.leave(&left).await.unwrap();
-            let footing = crate::consensus::log_reset_term_encoding::PositionAfterLogReset::new(
+            let footing = crate::consensus::log_ids_after_reset::PositionAfterLogReset::new(
                 3,
                 is_whole,
                 parts.voters.clone(),

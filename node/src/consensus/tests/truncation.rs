@@ -26,9 +26,9 @@ use crate::consensus::types::{Entry, LogId, Proposal, Vote};
 use crate::host::background_work::REST_CALLS;
 use crate::keys::MissingKeyShare;
 use crate::ledger::{LedgerState, MailOutcomeLookup as _, voting_round};
-use crate::members::NoOpMembers;
+use crate::members::StubMembers;
 use crate::recovery::evidence_retention;
-use crate::recovery::log_fork::equivocation::EntryHeaders;
+use crate::recovery::log_fork::equivocation::LogHeaderLookup;
 use crate::recovery::log_fork::{self, CommandResubmitter, DivergentLogTruncation};
 use crate::signing::store::{SeenRecipientReceipt, Store as WitnessStore};
 use crate::signing::{self, misbehavior};
@@ -56,7 +56,7 @@ impl Node {
         let mut log = mocks::log(folder.path(), fixed_clock(7_000)).await;
         let witness = signing::tests::open(folder.path(), &world, 0).await.store;
         let machine =
-            LedgerStateMachine::new(Arc::new(world.view.clone()), ledger.clone(), Arc::new(NoOpMembers));
+            LedgerStateMachine::new(Arc::new(world.view.clone()), ledger.clone(), Arc::new(StubMembers));
         // Raft's own entries, before and in between.
         let blank = |index| Entry { log_id: log_id(index), payload: EntryPayload::Blank };
         log.blocking_append([blank(0), blank(1)]).await.unwrap();
@@ -570,7 +570,7 @@ async fn heads_that_contradict_each_other_convict_and_others_do_not() {
     let options = misbehavior::Options { trust: Arc::new(world.trust()), clock: || after(20) };
     let (_, blame) = misbehavior::Service::open(options, node.witness.clone()).unwrap();
     let (view, ledger, log) = (Arc::new(world.view.clone()), node.ledger.clone(), node.log.clone());
-    let heads = EntryHeaders { view, ledger, log, blame: blame.clone() };
+    let heads = LogHeaderLookup { view, ledger, log, blame: blame.clone() };
     // Of the first entry, as this leader would have stamped it.
     let first = |leader, seconds| {
         let command = world.command(1, Verdict::Released);

@@ -37,7 +37,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tracing::info;
 
 use super::{EpochHandover, Error, Options};
-use crate::ledger::{EpochHandoverStage, VoteIndexFile, votes_at_epoch_end};
+use crate::ledger::{EpochHandoverStage, VoteIndexFile, voted_mail_index};
 use crate::reconfiguration::backoff::{self, Backoff, persist};
 use crate::reconfiguration::fetch_previous_epoch_votes::PreviousEpochVoteFetcher;
 use crate::signing::store::MailIndex;
@@ -106,7 +106,7 @@ impl EpochHandover {
         let voted = IdPage::chain(|from| witness.exchange_ids(MailIndex::Voted, from));
         let lists =
             vec![voted, IdPage::chain(|from| ledger.exchange_ids(from)), kept.exchanges(&IdPage::FIRST)?];
-        Ok(files.put_claims(kept.since, votes_at_epoch_end::merge(lists, 1))?)
+        Ok(files.put_claims(kept.since, voted_mail_index::merge(lists, 1))?)
     }
 
     pub(super) async fn erase(&self) {

@@ -32,7 +32,7 @@ use super::Error;
 use super::merge_member_reports::{ReportedMailState, combine};
 use crate::host::clock;
 use crate::host::keyed_lock::KeyedLock;
-use crate::ledger::{OwningEpochOfOlderMail, PreviousEpochState};
+use crate::ledger::{OlderMailOwner, PreviousEpochState};
 use crate::members::{self, calls::connect};
 use crate::messages::EVIDENCE;
 use crate::signing::records::{PreviousEpochMailState, SeenRecipientReceipt};
@@ -307,15 +307,15 @@ impl StateImporter {
 }
 
 impl PreviousEpochState for StateImporter {
-    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> OwningEpochOfOlderMail {
+    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> OlderMailOwner {
         // The history is read last: a token gets there before the completion.
         match (self.known(exchange), self.history.has(exchange)) {
-            (_, Ok(true)) => OwningEpochOfOlderMail::Earlier,
+            (_, Ok(true)) => OlderMailOwner::Earlier,
             (Ok(Some(known)), Ok(false)) if known.is_blocked || created <= known.since => {
-                OwningEpochOfOlderMail::Earlier
+                OlderMailOwner::Earlier
             }
-            (Ok(Some(_)), Ok(false)) => OwningEpochOfOlderMail::Inherited,
-            _ => OwningEpochOfOlderMail::Unknown,
+            (Ok(Some(_)), Ok(false)) => OlderMailOwner::Inherited,
+            _ => OlderMailOwner::Unknown,
         }
     }
 

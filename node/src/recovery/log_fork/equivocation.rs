@@ -15,7 +15,7 @@
 //! - Forged evidence convicts nobody: both signatures and the complete proof are verified
 //!   (`heads_that_contradict_each_other_convict_and_others_do_not`).
 //! - One call reads no entry twice, and none for a header with an invalid signature, because an entry may be megabytes
-//!   and naming it takes a few bytes ([`EntryHeaders::compare`]).
+//!   and naming it takes a few bytes ([`LogHeaderLookup::compare`]).
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -41,7 +41,7 @@ const LONGEST: Duration = Duration::from_secs(60);
 
 /// The heads of the entries that this node has, and of those that were cut off from its log.
 #[derive(Clone)]
-pub struct EntryHeaders {
+pub struct LogHeaderLookup {
     pub view: Arc<View>,
     /// Where in the log an entry stands.
     pub ledger: Ledger,
@@ -49,7 +49,7 @@ pub struct EntryHeaders {
     pub blame: misbehavior::Handle,
 }
 
-impl EntryHeaders {
+impl LogHeaderLookup {
     /// Convicts whoever signed one of these heads and, for the same term and sequence, another that is or was here. Gives those
     /// from here.
     pub fn compare(&self, heads: &[Signed<EntryHeader>]) -> Result<Vec<Signed<EntryHeader>>, Error> {

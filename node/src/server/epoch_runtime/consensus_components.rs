@@ -15,16 +15,16 @@ use crate::api::raft::{RaftTransport, connections};
 use crate::consensus::{self, VoterSet, purge, sequencer};
 use crate::coordinator::RequestCoordinator;
 use crate::coordinator::leader_progress_probes::{self, LeaderProbes};
-use crate::coordinator::progress_timers::PendingCommandTimers;
+use crate::coordinator::progress_timers::ProgressTimers;
 use crate::host::clock;
-use crate::key_ceremony::Paths;
+use crate::key_ceremony::CeremonyFilePaths;
 use crate::keys::{KeyShareAvailability, KeyShareProvider};
 use crate::ledger::EpochHandoverStage;
 use crate::members::{MemberClients, Members};
 use crate::reconfiguration::driver;
 use crate::reconfiguration::epoch_files::{ClusterSignedConfig, EpochFilePaths};
 use crate::reconfiguration::state_transfer::StateImporter;
-use crate::recovery::log_fork::equivocation::EntryHeaders;
+use crate::recovery::log_fork::equivocation::LogHeaderLookup;
 use crate::recovery::log_reset::PendingCommandCount;
 use crate::recovery::{apply_log_reset, evidence_retention, log_fork, log_reset};
 use crate::server::Error;
@@ -46,7 +46,7 @@ pub(super) struct ConsensusComponents {
     pub(super) contact: RequestCoordinator,
     pub(super) log: consensus::LogStore,
     pub(super) copies: verdict_signature_replication::Handle,
-    pub(super) heads: EntryHeaders,
+    pub(super) heads: LogHeaderLookup,
     pub(super) healing: log_reset::Handle,
     /// How this epoch has begun, and the next one, as far as they have.
     pub(super) begun: Option<ClusterSignedConfig>,
@@ -124,7 +124,7 @@ pub(super) async fn start(
         "failed to resubmit the requests that were lost when a forked log was truncated",
         handing_in,
     );
-    let heads = EntryHeaders {
+    let heads = LogHeaderLookup {
         view: Arc::clone(&view),
         ledger: ledger.clone(),
         log: log.clone(),
@@ -207,7 +207,7 @@ async fn recover(setting: &Setting<'_>, share: &mut dyn KeyShareProvider) -> Res
     // Where this node alone elects, nobody else can have had a vote that it has forgotten.
     if view.quorum().majority() > 1
         && log.is_new()?
-        && has_worked(&signing, witness.number()?, &Paths::new(config), &identity.verifying_key())
+        && has_worked(&signing, witness.number()?, &CeremonyFilePaths::new(config), &identity.verifying_key())
     {
         log.forget().await?;
     }
@@ -296,7 +296,7 @@ fn start_contact(
         collector: collector.clone(),
         rounds: stuck,
         trials: LeaderProbes::default(),
-        timers: PendingCommandTimers::default(),
+        timers: ProgressTimers::default(),
         drain: host.drain.clone(),
         space: disks.space.clone(),
         waiting: PendingCommandCount::default(),
@@ -313,7 +313,12 @@ pub(super) fn raft_group(view: &View) -> ClusterId {
 
 /// Whether this node has taken part in the cluster before, so that it had a log: it has signed something, or had a
 /// share that it could sign with.
-fn has_worked(signing: &SigningState, signed: u64, made: &Paths, identity: &VerifyingKey) -> bool {
+fn has_worked(
+    signing: &SigningState,
+    signed: u64,
+    made: &CeremonyFilePaths,
+    identity: &VerifyingKey,
+) -> bool {
     signed > 0
         || match signing {
             SigningState::Lost { .. } | SigningState::Damaged { .. } => true,

@@ -26,7 +26,7 @@ use crate::api::raft::RaftService;
 use crate::api::verdict_signatures::VerdictSignatureService;
 use crate::api::watch::Watchers;
 use crate::disk_space;
-use crate::key_ceremony::Paths;
+use crate::key_ceremony::CeremonyFilePaths;
 use crate::key_ceremony::service::{CeremonyService, Stage};
 use crate::reconfiguration::driver::ReconfigurationDriver;
 use crate::reconfiguration::epoch_files::EpochFilePaths;
@@ -161,8 +161,11 @@ fn routes(
     let Setting { host, config, trust, index, .. } = *setting;
     let ConsensusComponents { contact, copies, heads, healing, has_share, .. } = core;
     let (admission, space) = (|| Arc::clone(&host.admission), contact.space.clone());
-    let finished =
-        Stage::Finished { trust: trust.to_bytes(), transcript: Paths::new(config).transcript, has_share };
+    let finished = Stage::Finished {
+        trust: trust.to_bytes(),
+        transcript: CeremonyFilePaths::new(config).transcript,
+        has_share,
+    };
     let raft =
         RaftService::new(gate.clone(), raft_group(&contact.view), contact.consensus.clone(), halted.clone());
     let raft = ConsensusServer::new(raft)

@@ -4,9 +4,9 @@ use fairpost_proto::ids::KeyId;
 use fairpost_proto::quorum::Quorum;
 use tracing::{error, info, warn};
 
-use super::{DurableWrite, Engine, EngineInputs, OutgoingMessage, SigningDisabled};
-use crate::signing::latest_signatures::{self, SequencedSignedMessage};
+use super::{DurableWrite, Engine, OutgoingMessage, SigningDisabled, Storage};
 use crate::signing::records::SigningState;
+use crate::signing::rollback_detection::{self, SequencedSignedMessage};
 use crate::signing::{metrics, safety_rules};
 
 /// How a member stands before anybody has told anything.
@@ -18,7 +18,7 @@ pub(super) fn begin(state: SigningState, quorum: Quorum) -> SigningState {
     }
 }
 
-impl<F: EngineInputs> Engine<F> {
+impl<F: Storage> Engine<F> {
     pub(crate) const fn state(&self) -> &SigningState {
         &self.state
     }
@@ -88,7 +88,7 @@ impl<F: EngineInputs> Engine<F> {
     /// The number of what a member shows; 0 if this one did not sign it.
     fn number_of(&self, member: u16, bytes: &[u8]) -> u64 {
         let (view, own) = (&self.past.member.view, self.past.member.key());
-        let checked = SequencedSignedMessage::parse(bytes).map_err(latest_signatures::Error::from);
+        let checked = SequencedSignedMessage::parse(bytes).map_err(rollback_detection::Error::from);
         match checked.and_then(|object| object.check(view, own)) {
             Ok(number) => number,
             Err(problem) => {

@@ -11,7 +11,7 @@
 //! - names a different log for an entry than this server's ledger has, and no quorum has signed this server's; or
 //! - is for an entry that this server neither has nor can get, because its Raft log conflicts at or before that
 //!   position. The member confirms this itself when asked, and it is asked once an entry arrives that does not follow
-//!   the local log ([`EngineInputs::beyond`]). A Byzantine leader can trigger that and withhold entries, but a member
+//!   the local log ([`Storage::beyond`]). A Byzantine leader can trigger that and withhold entries, but a member
 //!   that has them answers correctly.
 //!
 //! # Guarantees
@@ -34,7 +34,7 @@ use fairpost_proto::quorum::Quorum;
 use fairpost_proto::vote::Vote;
 use tracing::error;
 
-use super::{Engine, EngineInputs};
+use super::{Engine, Storage};
 use crate::messages::signer::signed_by;
 
 /// How long more than `f` members must differ, the first time. What is only late has come by then.
@@ -111,7 +111,7 @@ pub(crate) struct ForkRecoveryPlan {
     pub(crate) back: Option<u64>,
 }
 
-impl<F: EngineInputs> Engine<F> {
+impl<F: Storage> Engine<F> {
     pub(crate) fn look_for_branch(&mut self) -> Result<ForkRecoveryPlan, F::Error> {
         let (vouched, last) = (self.checkpoint(), self.past.facts.last());
         let mut direction = ForkRecoveryPlan { last, ..ForkRecoveryPlan::default() };

@@ -15,7 +15,7 @@
 //!
 //! # Relies on
 //!
-//! [`EngineInputs`] for the stores, ledger and log, and [`Engine::at`] for the time. The engine uses no lock, clock,
+//! [`Storage`] for the stores, ledger and log, and [`Engine::at`] for the time. The engine uses no lock, clock,
 //! disk or network, which a check in `tools` enforces.
 //!
 //! # Guarantees
@@ -23,12 +23,12 @@
 //! Those of [`super`], which [`super::simulation`] checks on this code.
 
 mod disk_rollback_check;
-mod inputs;
 mod log_fork_detection;
 mod new_voting_round;
 mod own_signed_messages;
 mod side_effects;
 mod signature_shares;
+mod storage;
 mod votes;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -39,14 +39,14 @@ use fairpost_proto::verdict_leaf::VotingRound;
 
 use super::metrics;
 use super::records::SigningState;
-use super::refusals::SignatureKind;
+use super::refusals::RefusedSignatureKind;
 use super::safety_rules::RefusalToSign;
 use super::vote_tally::{ReceivedVote, Tally};
-pub(crate) use inputs::{EngineInputs, SigningDisabled};
 pub(crate) use log_fork_detection::PARTED_TIME;
 pub(crate) use new_voting_round::ROUND_TIME;
-pub(crate) use own_signed_messages::{OwnSignedMessages, SigningIdentity};
+pub(crate) use own_signed_messages::{MemberIdentity, OwnSignedMessages};
 pub(crate) use side_effects::{DurableWrite, OutgoingMessage, ThrottledLogEvent};
+pub(crate) use storage::{SigningDisabled, Storage};
 pub(crate) use votes::{AddVoteResult, BATCH as VOTED_TOGETHER};
 
 /// A contested exchange behind where it was ordered: the sequence of its entry, and how many before it are contested there. So the newest is
@@ -100,7 +100,7 @@ pub(crate) struct Engine<F> {
     messages: Vec<OutgoingMessage>,
 }
 
-impl<F: EngineInputs> Engine<F> {
+impl<F: Storage> Engine<F> {
     /// The engine of a member that stands so after a start.
     pub(crate) fn new(
         past: OwnSignedMessages<F>,
@@ -189,7 +189,7 @@ impl<F: EngineInputs> Engine<F> {
     /// Keeps in mind that something was not signed, and why.
     fn refuse(
         &mut self,
-        asked: SignatureKind,
+        asked: RefusedSignatureKind,
         exchange: &ExchangeId,
         round: VotingRound,
         refusal: &RefusalToSign,

@@ -13,14 +13,13 @@ use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use tracing::{error, info};
 
 use super::{
-    DisputedMailSortKey, DurableWrite, Engine, EngineInputs, OutgoingMessage, SigningDisabled,
-    ThrottledLogEvent,
+    DisputedMailSortKey, DurableWrite, Engine, OutgoingMessage, SigningDisabled, Storage, ThrottledLogEvent,
 };
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome, voting_round};
 use crate::messages::signer::SignerError;
 use crate::signing::metrics;
 use crate::signing::records::{StoredPriorVoteReport, UndecidedMailState};
-use crate::signing::refusals::SignatureKind;
+use crate::signing::refusals::RefusedSignatureKind;
 use crate::signing::safety_rules::{self, ReasonsToRetryVoting, RefusalToSign, VotingRoundStatus};
 use crate::signing::vote_tally::{InvalidVoteReason, Tally};
 
@@ -31,7 +30,7 @@ const LOOKED_AT: usize = 64;
 /// For how long it is kept in mind since when a later round is known: longer than any gets.
 const LATELY: Duration = Duration::from_secs(60);
 
-impl<F: EngineInputs> Engine<F> {
+impl<F: Storage> Engine<F> {
     /// The leaves of this entry whose exchange has a further round by now.
     pub(super) fn mark_superseded(&mut self, sequence: u64) -> Result<(), F::Error> {
         let Some(tally) = self.tallies.get(&sequence) else { return Ok(()) };
@@ -127,7 +126,7 @@ impl<F: EngineInputs> Engine<F> {
                 Err(refusal) => {
                     info!(%exchange, %round, %refusal, "refusing to acknowledge a quorum's votes on a mail's outcome \
                         (quorum certificate): a safety rule forbids it");
-                    self.refuse(SignatureKind::Acknowledgement, &exchange, round, &refusal);
+                    self.refuse(RefusedSignatureKind::Acknowledgement, &exchange, round, &refusal);
                 }
             }
         }

@@ -12,20 +12,20 @@ use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 
-use super::EngineInputs;
+use super::Storage;
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
 use crate::signing::records::{QuorumCertificateLocation, StoredPriorVoteReport, name};
 use crate::signing::safety_rules::RefusalToSign;
 use crate::signing::vote_tally::{self, CountedVote, Tally};
 
 #[derive(Clone)]
-pub(crate) struct SigningIdentity {
+pub(crate) struct MemberIdentity {
     pub(crate) view: Arc<View>,
     pub(crate) index: u16,
     pub(crate) identity: Arc<SigningKey>,
 }
 
-impl SigningIdentity {
+impl MemberIdentity {
     pub(crate) fn key(&self) -> KeyId {
         cert_chain::key_id(&self.identity.verifying_key())
     }
@@ -37,11 +37,11 @@ type Quorum = (usize, Vec<Cose<QuorumCertificateAck>>);
 /// What a member has on disk, as signed objects.
 #[derive(Clone)]
 pub(crate) struct OwnSignedMessages<F> {
-    pub(crate) member: SigningIdentity,
+    pub(crate) member: MemberIdentity,
     pub(crate) facts: F,
 }
 
-impl<F: EngineInputs> OwnSignedMessages<F> {
+impl<F: Storage> OwnSignedMessages<F> {
     pub(crate) fn own_vote(&self, block: &AppliedEntryRecord) -> Result<Option<CountedVote>, F::Error> {
         let Some(chosen) = self.facts.chosen(block)? else { return Ok(None) };
         let view = &self.member.view;

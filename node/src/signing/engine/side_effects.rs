@@ -9,7 +9,7 @@ use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
 use crate::signing::records::StoredPriorVoteReport;
-use crate::signing::refusals::SignatureKind;
+use crate::signing::refusals::RefusedSignatureKind;
 use crate::signing::safety_rules::RefusalToSign;
 use crate::signing::vote_tally::{ReceivedVote, Tally, VoteBitmap};
 
@@ -86,7 +86,7 @@ pub(crate) enum OutgoingMessage {
     /// To who blames: this member sent something whose signature does not hold.
     Forged { from: u16, what: String, bytes: Vec<u8> },
     /// To operators: something was not signed.
-    Refused { asked: SignatureKind, exchange: ExchangeId, round: VotingRound, refusal: RefusalToSign },
+    Refused { asked: RefusedSignatureKind, exchange: ExchangeId, round: VotingRound, refusal: RefusalToSign },
     /// To the log file.
     Report(ThrottledLogEvent),
 }

@@ -9,13 +9,13 @@ use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 
-use super::{Engine, EngineInputs};
+use super::{Engine, Storage};
 use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
-use crate::signing::refusals::SignatureKind;
+use crate::signing::refusals::RefusedSignatureKind;
 use crate::signing::safety_rules::{self, QuorumCertAckCount};
 use crate::signing::vote_tally::{ReceivedVote, Tally};
 
-impl<F: EngineInputs> Engine<F> {
+impl<F: Storage> Engine<F> {
     /// For which verdict this member may give its share of the token for an exchange that stands so.
     pub(crate) fn release(&mut self, last: &RecordedMailOutcome) -> Result<Verdict, F::Error> {
         self.check_open()?;
@@ -58,7 +58,7 @@ impl<F: EngineInputs> Engine<F> {
         let signed = self.past.facts.signed(&exchange, round)?;
         let acknowledged = QuorumCertAckCount { needed: self.past.member.view.quorum().q(), found };
         safety_rules::may_share(&signed, asked, certified, acknowledged).map_err(|refusal| {
-            self.refuse(SignatureKind::Share, &exchange, round, &refusal);
+            self.refuse(RefusedSignatureKind::Share, &exchange, round, &refusal);
             refusal.into()
         })
     }

@@ -17,7 +17,7 @@ use fairpost_proto::voting_round::QuorumCertificateAck;
 use crate::ledger::tests::Memory;
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
 use crate::messages::ReceivedVote;
-use crate::signing::engine::{DurableWrite, EngineInputs, SigningDisabled};
+use crate::signing::engine::{DurableWrite, SigningDisabled, Storage};
 use crate::signing::records::{
     PersistedVoteBatch, QuorumCertificateLocation, SeenRecipientReceipt, StoredPriorVoteReport, name,
 };
@@ -55,7 +55,7 @@ const NEWEST: usize = 8;
 
 /// The two logs that there may be. Each was applied once: members read as far as they have come.
 #[derive(Clone)]
-pub(super) struct Logs(Rc<RefCell<Inner>>);
+pub(super) struct ForkedLogs(Rc<RefCell<Inner>>);
 
 struct Inner {
     world: Arc<World>,
@@ -69,7 +69,7 @@ struct Written {
     rounds: HashMap<ExchangeId, Vec<DecidedMailRecord>>,
 }
 
-impl Logs {
+impl ForkedLogs {
     pub(super) fn new(world: Arc<World>) -> Self {
         let log = || Written { ledger: Memory::new(), entries: Vec::new(), rounds: HashMap::new() };
         Self(Rc::new(RefCell::new(Inner { world, logs: [log(), log()] })))
@@ -277,7 +277,7 @@ impl Disk {
 pub(super) struct MemberStorage(Rc<RefCell<Local>>);
 
 struct Local {
-    logs: Logs,
+    logs: ForkedLogs,
     disk: Disk,
     log: usize,
     applied: u64,
@@ -286,7 +286,7 @@ struct Local {
 }
 
 impl MemberStorage {
-    pub(super) fn new(logs: &Logs, log: usize, mutant: Option<DisabledSafetyRule>) -> Self {
+    pub(super) fn new(logs: &ForkedLogs, log: usize, mutant: Option<DisabledSafetyRule>) -> Self {
         let (logs, disk) = (logs.clone(), Disk::default());
         Self(Rc::new(RefCell::new(Local { logs, disk, log, applied: 0, edition: 0, mutant })))
     }
@@ -343,7 +343,7 @@ pub(super) enum SigningError {
     Closed(#[from] SigningDisabled),
 }
 
-impl EngineInputs for MemberStorage {
+impl Storage for MemberStorage {
     type Error = SigningError;
 
     fn number(&self) -> Result<u64, SigningError> {

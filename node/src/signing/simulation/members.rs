@@ -11,11 +11,11 @@ use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 
 use super::MEMBERS;
-use super::disk::{DisabledSafetyRule, Disk, Logs, MemberStorage};
+use super::disk::{DisabledSafetyRule, Disk, ForkedLogs, MemberStorage};
 use crate::messages::ReceivedVote;
 use crate::signing::engine::{
-    AddVoteResult, ClockReading, DurableWrite, Engine, EngineInputs as _, OutgoingMessage, OwnSignedMessages,
-    SigningIdentity,
+    AddVoteResult, ClockReading, DurableWrite, Engine, MemberIdentity, OutgoingMessage, OwnSignedMessages,
+    Storage as _,
 };
 use crate::signing::records::{SeenRecipientReceipt, SigningState};
 use crate::testing::{World, after};
@@ -49,7 +49,7 @@ impl InFlightMessage {
 
 /// What is on its way, and all votes that ever were.
 pub(super) struct SimulatedNetwork {
-    logs: Logs,
+    logs: ForkedLogs,
     parcels: Vec<InFlightMessage>,
     known: HashSet<Digest>,
     /// By author: the vote, and its leaves.
@@ -61,7 +61,7 @@ pub(super) struct SimulatedNetwork {
 }
 
 impl SimulatedNetwork {
-    pub(super) fn new(logs: &Logs) -> Self {
+    pub(super) fn new(logs: &ForkedLogs) -> Self {
         let (parcels, known, votes, statements, arrived) = Default::default();
         Self { logs: logs.clone(), parcels, known, votes, statements, arrived }
     }
@@ -161,7 +161,7 @@ pub(super) struct HonestMember {
 impl HonestMember {
     pub(super) fn new(
         world: &Arc<World>,
-        logs: &Logs,
+        logs: &ForkedLogs,
         index: usize,
         log: usize,
         offset: i64,
@@ -169,7 +169,7 @@ impl HonestMember {
         mutant: Option<DisabledSafetyRule>,
     ) -> Self {
         let place = MemberStorage::new(logs, log, mutant);
-        let member = SigningIdentity {
+        let member = MemberIdentity {
             view: Arc::new(world.view.clone()),
             index: index as u16,
             identity: Arc::new(world.identities[index].clone()),

@@ -33,7 +33,7 @@ use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
-use self::disk::{DisabledSafetyRule, Logs};
+use self::disk::{DisabledSafetyRule, ForkedLogs};
 use self::members::{HonestMember, InFlightMessage, SimulatedNetwork};
 use super::voting_rounds::{self, PriorVoteReports};
 use crate::messages::NewVotingRoundReply;
@@ -81,7 +81,7 @@ struct Run<'s> {
     stage: &'s Stage,
     trouble: Trouble,
     random: ChaCha8Rng,
-    logs: Logs,
+    logs: ForkedLogs,
     members: Vec<HonestMember>,
     post: SimulatedNetwork,
     /// Milliseconds since the exchanges were made.
@@ -93,7 +93,7 @@ struct Run<'s> {
 impl<'s> Run<'s> {
     fn new(stage: &'s Stage, trouble: Trouble, seed: u64) -> Self {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
-        let logs = Logs::new(Arc::clone(&stage.world));
+        let logs = ForkedLogs::new(Arc::clone(&stage.world));
         let (start, skew) = (Instant::now(), stage.world.view.parameters().skew.millis() as i64);
         let members = (0..MEMBERS).map(|index| {
             // One clock may be wrong by more than it should.

@@ -9,7 +9,7 @@ use fairpost_proto::vote::QuorumCertificate;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::truncated_log_forks::{left_key, write_demand};
+use super::truncated_entries::{left_key, write_demand};
 use super::{Error, HANDED, HELD, LEFT, META, RECEIPTS, SeenRecipientReceipt, Store, VOTED, put_receipt};
 use crate::ledger::read_time;
 use crate::signing::records::PreviousEpochMailState;

@@ -4,7 +4,7 @@ use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::vote::QuorumCertificate;
 
-use super::truncated_log_forks::{read_demand, write_demand};
+use super::truncated_entries::{read_demand, write_demand};
 use super::{ACKNOWLEDGEMENTS, Error, HANDED, HANDED_EVIDENCE, Store, round_key, write_acknowledgements};
 use crate::signing::quorum_certificate::QuorumCertificateBundle;
 use crate::store::{Durability, Order, WriteOps};

@@ -19,7 +19,7 @@ use tokio::sync::RwLock;
 use super::*;
 use crate::consensus::state_machine_trait::{CommittedEntry, ReplicatedStateMachine as _};
 use crate::ledger::LedgerState;
-use crate::members::{CallFuture, NoOpMembers};
+use crate::members::{CallFuture, StubMembers};
 use crate::messages::{
     NewVotingRoundReply, PartialOrFullSignature, QuorumCertificateBundle, ReceivedVote,
     ReplicatedVerdictSignature, SignatureShareReply, SignatureShareRequestError,
@@ -463,7 +463,7 @@ async fn member(
     let ledger = world.ledger(folder.path());
     let Opened { store, share, state, .. } = open(folder.path(), world, index).await;
     let link = || Arc::new(Link { net: Arc::clone(net), world: Arc::clone(world), own });
-    let machine = LedgerStateMachine::new(Arc::clone(&view), ledger.clone(), Arc::new(NoOpMembers));
+    let machine = LedgerStateMachine::new(Arc::clone(&view), ledger.clone(), Arc::new(StubMembers));
     let (leave, back) = watch::channel(None);
     let around =
         (Arc::new(Sight { net: Arc::clone(net), own }) as Arc<dyn RaftLogAccess>, link() as Arc<dyn Members>);

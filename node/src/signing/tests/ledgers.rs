@@ -11,14 +11,14 @@ use futures::future::BoxFuture;
 use super::single_member::{Node, all, counted, counted_for, idle};
 use super::*;
 use crate::consensus::state_machine_trait::{AppliedPosition, SnapshotRecords, SnapshotStager as _};
-use crate::ledger::UnverifiedSnapshotPosition;
+use crate::ledger::ClaimedLedgerPosition;
 use crate::ledger::tests::Memory as LedgerMemory;
 use crate::ledger::{
     self, AppliedEntryRecord, DecidedMailRecord, LedgerRebuilder, LedgerState, MailOutcomeLookup as _,
     MerkleRootAtEntry,
 };
 use crate::messages::ReceivedVote;
-use crate::signing::checkpoint;
+use crate::signing::log_checkpoint;
 use crate::signing::store::TruncatedEntry;
 use crate::signing::vote_tally::{Tally, VoteBitmap};
 use crate::state_machine::LedgerStateMachine;
@@ -46,7 +46,7 @@ async fn what_shows_that_the_log_is_vouched_for_is_there_after_a_restart() {
 
 /// Who has signed just the log that ends in this block, as these votes show.
 fn signers(world: &World, block: &AppliedEntryRecord, votes: &[ReceivedVote]) -> BTreeSet<u16> {
-    checkpoint::signers(&world.view, &MerkleRootAtEntry::from(block), votes)
+    log_checkpoint::signers(&world.view, &MerkleRootAtEntry::from(block), votes)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -90,7 +90,7 @@ impl Members for All {
         Box::pin(async { votes })
     }
 
-    fn committed(&self, _: UnverifiedSnapshotPosition) -> BoxFuture<'static, usize> {
+    fn committed(&self, _: ClaimedLedgerPosition) -> BoxFuture<'static, usize> {
         Box::pin(async { 3 })
     }
 }
@@ -179,7 +179,7 @@ async fn stage(
     ledger: &Ledger,
     other: &LedgerMemory,
     world: &World,
-) -> (store::PartialReplacementLedger, LedgerState) {
+) -> (store::PartlyRestoredLedger, LedgerState) {
     let retention = world.view.parameters().retention;
     let mut staging = ledger.stage().await.unwrap();
     let mut rebuild = LedgerRebuilder::toward(&other.state.to_bytes(), retention, after(20)).unwrap();
@@ -233,10 +233,10 @@ async fn a_snapshot_has_every_round_of_an_exchange() {
     let (mut state, mut records) = (Vec::new(), Vec::new());
     let read = from.records().unwrap().read::<store::Error>(None, &mut |record| {
         match record {
-            store::Record::State(bytes) => state = bytes.to_vec(),
-            store::Record::Block(bytes) => records.push((true, bytes.to_vec())),
-            store::Record::Exchange(bytes) => records.push((false, bytes.to_vec())),
-            store::Record::Held(_) => panic!("nothing is there yet"),
+            store::SnapshotRecord::State(bytes) => state = bytes.to_vec(),
+            store::SnapshotRecord::Block(bytes) => records.push((true, bytes.to_vec())),
+            store::SnapshotRecord::Exchange(bytes) => records.push((false, bytes.to_vec())),
+            store::SnapshotRecord::Held(_) => panic!("nothing is there yet"),
         }
         Ok(())
     });
@@ -367,7 +367,7 @@ async fn votes_that_came_with_a_snapshot_are_not_taken_for_those_on_another_logs
     let (mut node, service) = Node::idle(folder.path(), &world).await;
     let (mut staging, state) = stage(&node.ledger, &other, &world).await;
     let votes = [1, 2, 3].map(|member| counted_for(&world, &block, member, 2, 1..2));
-    staging.put_checkpoint_votes(checkpoint::keep(&world.view, block, &votes));
+    staging.put_checkpoint_votes(log_checkpoint::keep(&world.view, block, &votes));
     staging.finish(None, None, state).await.unwrap().install().await.unwrap();
     assert_eq!((node.ledger.taken(), node.witness.votes(1).unwrap().len()), (1, 3));
 

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::consensus::state_machine_trait::{CommittedEntry, ReplicatedStateMachine as _};
 use crate::ledger::AppliedEntryRecord;
-use crate::members::NoOpMembers;
+use crate::members::StubMembers;
 use crate::messages::ReceivedVote;
 use crate::signing::engine::AddVoteResult;
 use crate::signing::vote_tally::VoteBitmap;
@@ -99,7 +99,7 @@ impl Node {
         let (stop, stopped) = watch::channel(false);
         let running = vec![tokio::spawn(async move { blaming.run(stopped).await.unwrap() })];
         let machine =
-            LedgerStateMachine::new(Arc::new(world.view.clone()), ledger.clone(), Arc::new(NoOpMembers));
+            LedgerStateMachine::new(Arc::new(world.view.clone()), ledger.clone(), Arc::new(StubMembers));
         let node = Self { witness, others, log, ledger, machine, stop, running, files, _ledger: ledgers };
         (node, actor)
     }

@@ -44,7 +44,7 @@ use crate::members::Members;
 use crate::messages::ReplicatedVerdictSignature;
 use crate::signing;
 use crate::store::{self, Ledger, StoredVotes, VerifiedVerdictSignature};
-use pending::SignatureVerificationQueue;
+use pending::VerificationQueue;
 use repair::RepairScan;
 use verification::VerificationResult;
 
@@ -56,7 +56,7 @@ struct Inner {
     view: Arc<View>,
     ledger: Ledger,
     blame: misbehavior::Handle,
-    pending: SignatureVerificationQueue,
+    pending: VerificationQueue,
     arrived: Notify,
     made: mpsc::Sender<ReplicatedVerdictSignature>,
 }
@@ -206,7 +206,7 @@ impl Service {
         members: Arc<dyn Members>,
     ) -> (Self, Handle) {
         let (sender, made) = mpsc::channel(QUEUE);
-        let (pending, arrived) = (SignatureVerificationQueue::default(), Notify::new());
+        let (pending, arrived) = (VerificationQueue::default(), Notify::new());
         let inner = Arc::new(Inner { view, ledger, blame, pending, arrived, made: sender });
         (Self { inner: Arc::clone(&inner), made, index, members }, Handle(inner))
     }

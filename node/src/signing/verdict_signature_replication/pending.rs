@@ -17,7 +17,7 @@ type Key = (ExchangeId, Verdict, u16);
 pub(super) type UnverifiedSignature = (u16, ReplicatedVerdictSignature);
 
 #[derive(Default)]
-pub(super) struct SignatureVerificationQueue(Mutex<Waiting>);
+pub(super) struct VerificationQueue(Mutex<Waiting>);
 
 #[derive(Default)]
 struct Waiting {
@@ -27,7 +27,7 @@ struct Waiting {
     last: Option<Key>,
 }
 
-impl SignatureVerificationQueue {
+impl VerificationQueue {
     /// Has a copy wait; whether there was room.
     pub(super) fn insert(&self, from: u16, copy: ReplicatedVerdictSignature) -> bool {
         let waiting = &mut *self.0.lock();
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn all_copies_have_their_turn_and_their_places() {
-        let pending = SignatureVerificationQueue::default();
+        let pending = VerificationQueue::default();
         for (number, from) in [(1, 0), (2, 0), (3, 0), (1, 2)] {
             assert!(pending.insert(from, copy(number, from as u8)));
         }
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn one_member_can_not_take_anothers_room() {
-        let pending = SignatureVerificationQueue::default();
+        let pending = VerificationQueue::default();
         let numbered = |number: usize| {
             let mut id = [0; 32];
             id[..8].copy_from_slice(&number.to_be_bytes());

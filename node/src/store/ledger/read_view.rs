@@ -69,16 +69,16 @@ impl LedgerReadView {
     pub fn read<E: From<Error>>(
         &self,
         held: Option<LedgerPosition>,
-        sink: &mut dyn FnMut(Record<'_>) -> Result<(), E>,
+        sink: &mut dyn FnMut(SnapshotRecord<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         let database = &self.generation.database;
-        sink(Record::State(&self.state.to_bytes()))?;
+        sink(SnapshotRecord::State(&self.state.to_bytes()))?;
         let held = match held {
             Some(held) if self.begins_with(&held)? => held,
             _ => LedgerPosition { sequence: 0, exchanges: 0, history: LedgerState::empty().history },
         };
         if held.sequence > 0 {
-            sink(Record::Held(&held.to_bytes()))?;
+            sink(SnapshotRecord::Held(&held.to_bytes()))?;
         }
         let (first, end) = (held.sequence.to_be_bytes(), self.state.sequence.saturating_add(1).to_be_bytes());
         for stored in database.range(BLOCKS, &first, Some(&end), Order::Ascending)? {
@@ -86,7 +86,7 @@ impl LedgerReadView {
             let block = parse(database, AppliedEntryRecord::parse(&bytes))?;
             let there = if block.sequence == held.sequence { held.exchanges as usize } else { 0 };
             if block.sequence > held.sequence {
-                sink(Record::Block(&bytes))?;
+                sink(SnapshotRecord::Block(&bytes))?;
             }
             for leaf in block.leaves.iter().skip(there) {
                 let missing = || Error::Corrupt {
@@ -97,7 +97,7 @@ impl LedgerReadView {
                     ),
                 };
                 let (exchange, _) = of_round(database, &leaf.exchange, leaf.round)?.ok_or_else(missing)?;
-                sink(Record::Exchange(&exchange.to_bytes()))?;
+                sink(SnapshotRecord::Exchange(&exchange.to_bytes()))?;
             }
         }
         Ok(())
@@ -112,7 +112,7 @@ impl LedgerReadView {
 
 /// A record that a snapshot carries, as it is stored.
 #[derive(Clone, Copy, Debug)]
-pub enum Record<'b> {
+pub enum SnapshotRecord<'b> {
     Block(&'b [u8]),
     Exchange(&'b [u8]),
     State(&'b [u8]),

@@ -32,7 +32,7 @@ pub struct EpochHandoverStatus {
 
 /// Who holds what an epoch has decided.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct PastEpochReplicaStatus {
+pub struct ReplicationStatus {
     pub epoch: u32,
     /// The current members that hold all of it.
     pub holders: Vec<String>,
@@ -106,7 +106,7 @@ impl<'a> Answers<'a> {
             .any(|(_, status)| holding(status, epoch).is_some_and(|holding| holding.state() == state))
     }
 
-    fn history(&self, past: &View) -> PastEpochReplicaStatus {
+    fn history(&self, past: &View) -> ReplicationStatus {
         let (epoch, quorum) = (past.epoch(), self.view.quorum());
         let said =
             self.all.iter().filter_map(|(member, status)| Some((&member.name, holding(status, epoch)?)));
@@ -128,7 +128,7 @@ impl<'a> Answers<'a> {
         });
         let is_coming =
             [HoldingState::Fetching, HoldingState::HandingOver].map(|state| self.is_any(epoch, state));
-        PastEpochReplicaStatus {
+        ReplicationStatus {
             epoch,
             verdicts: holdings.iter().map(|holding| holding.verdicts).max().unwrap_or_default(),
             is_lost: holders.is_empty() && is_coming == [false; 2] && self.all.len() >= quorum.q(),
@@ -191,7 +191,7 @@ impl<'a> Answers<'a> {
         })
     }
 
-    fn alarm(&self, history: &PastEpochReplicaStatus) -> Option<Finding> {
+    fn alarm(&self, history: &ReplicationStatus) -> Option<Finding> {
         let (epoch, held, needed) = (history.epoch, history.holders.len(), self.view.quorum().q());
         let late = if epoch + 1 == self.view.epoch() { self.not_taken_over() } else { Vec::new() };
         let text = if history.is_lost {

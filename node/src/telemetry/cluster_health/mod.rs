@@ -34,7 +34,7 @@ use serde::Serialize;
 
 pub use alarm_acknowledgement::{Acknowledgement, Alarm, MOST as MOST_ACKNOWLEDGED};
 pub use alarms::{Kind, authority, node_problem};
-pub use history::{EpochHandoverStatus, FetchProgress, PastEpochReplicaStatus};
+pub use history::{EpochHandoverStatus, FetchProgress, ReplicationStatus};
 pub use reconfiguration::PendingReconfiguration;
 pub(super) use response::clean;
 pub use response::{StatusQuery, StatusResponse, explain};
@@ -60,7 +60,7 @@ pub struct Report {
     /// The hand-overs of the epochs before it, the latest first.
     pub earlier_epochs: Vec<EpochHandoverStatus>,
     /// Who holds each of the epochs before it, the latest first.
-    pub history: Vec<PastEpochReplicaStatus>,
+    pub history: Vec<ReplicationStatus>,
     pub state: ClusterHealth,
     pub quorum: QuorumStatus,
     pub leader: Option<String>,

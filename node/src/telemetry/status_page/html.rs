@@ -54,9 +54,9 @@ impl Display for HumanDuration {
 }
 
 /// The day of an RFC 3339 time, as an element that has the whole time.
-pub(super) struct Day<'a>(pub(super) &'a str);
+pub(super) struct DateElement<'a>(pub(super) &'a str);
 
-impl Display for Day<'_> {
+impl Display for DateElement<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let day = self.0.get(..10).unwrap_or(self.0);
         write!(f, "<time datetime=\"{}\">{}</time>", EscapedText(self.0), EscapedText(day))
@@ -85,7 +85,7 @@ mod tests {
             ["59 s", "1 min 1 s", "2 h 1 min", "1 d 1 h"]
         );
         assert_eq!(
-            Day("2036-11-25T09:00:00Z").to_string(),
+            DateElement("2036-11-25T09:00:00Z").to_string(),
             "<time datetime=\"2036-11-25T09:00:00Z\">2036-11-25</time>"
         );
     }

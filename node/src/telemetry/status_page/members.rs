@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use super::html::{Day, EscapedText, Number};
+use super::html::{DateElement, EscapedText, Number};
 use super::{Icon, Look};
 use crate::telemetry::cluster_health::{KeyShareStatus, MemberStatus, Report, clean};
 
@@ -91,7 +91,7 @@ impl Table<'_> {
             ("Index", "number", number(node.last_log_index)),
             ("Term", "number", number(node.term)),
             ("Clock", "number", clock),
-            ("Certificate", "number", expires.map(|end| format!("<span>until {}</span>", Day(end)))),
+            ("Certificate", "number", expires.map(|end| format!("<span>until {}</span>", DateElement(end)))),
             ("Version", "", text(&node.version)),
         ];
         for (name, class, value) in cells {

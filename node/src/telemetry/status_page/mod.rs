@@ -180,7 +180,7 @@ impl Display for Document<'_> {
             f,
             "<div class=\"pair\">{}{}</div>\n</main>",
             sections::MailOutcomesSection(self),
-            sections::Node(self)
+            sections::ThisServerSection(self)
         )?;
         writeln!(f, "{}</div>\n<script>{SCRIPT}</script>\n</body>\n</html>", sections::Footer(self))
     }

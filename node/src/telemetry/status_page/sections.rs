@@ -3,7 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use super::html::{Day, EscapedText, HumanDuration, Number};
+use super::html::{DateElement, EscapedText, HumanDuration, Number};
 use super::{Document, Icon};
 use crate::telemetry::cluster_health::{self, Alarm, ClusterHealth, Report};
 use crate::telemetry::mail_outcome_counts::{KINDS, RecentMailOutcomes};
@@ -138,7 +138,7 @@ impl Display for Alarms<'_> {
         for alarm in self.0.iter().take(ALARMS) {
             write!(f, "<li>{}", EscapedText(&alarm.text))?;
             if let Some(until) = &alarm.acknowledged_until {
-                write!(f, "<small>acknowledged until {}</small>", Day(until))?;
+                write!(f, "<small>acknowledged until {}</small>", DateElement(until))?;
             }
             f.write_str("</li>\n")?;
         }
@@ -207,9 +207,9 @@ impl Display for Curve<'_> {
 }
 
 /// What this node looks at in itself.
-pub(super) struct Node<'a>(pub(super) &'a Document<'a>);
+pub(super) struct ThisServerSection<'a>(pub(super) &'a Document<'a>);
 
-impl Display for Node<'_> {
+impl Display for ThisServerSection<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let page = self.0;
         let ready = if page.not_ready.is_none() { "ready" } else { "not ready" };

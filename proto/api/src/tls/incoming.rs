@@ -23,10 +23,10 @@ use tonic::transport::server::Connected;
 
 use super::concurrency::{ClientNetwork, ConcurrencyLimit, ConnectionCounts, ConnectionSlot};
 use super::connection::Connection;
+use super::cooperative_reader::CooperativeReader;
 use super::io_batching::BatchingStream;
 use super::load_shedding::{LoadShedder, SheddingStream};
 use super::peer::{Error, PeerCertificate};
-use super::yielding_reader::YieldingReader;
 
 /// How long to wait when the system has no file or no memory for a connection: none of them tells when it has.
 const EXHAUSTED: Duration = Duration::from_millis(100);
@@ -317,7 +317,7 @@ async fn shake_hands(
     });
     let info = ConnectInfo { remote_addr, peer, connection: Connection::at(port) };
     let stream = SheddingStream::new(BatchingStream::new(stream, Arc::clone(&info.connection)));
-    let stream = YieldingReader::new(stream, if cut.is_some() { PORTION } else { usize::MAX });
+    let stream = CooperativeReader::new(stream, if cut.is_some() { PORTION } else { usize::MAX });
     Ok(TlsStream { stream, info, cut, _seat: seat })
 }
 
@@ -350,7 +350,7 @@ fn of_one_connection(error: &io::Error) -> bool {
 
 /// A connection with a finished handshake.
 pub struct TlsStream {
-    stream: YieldingReader<SheddingStream<BatchingStream<tokio_rustls::server::TlsStream<TcpStream>>>>,
+    stream: CooperativeReader<SheddingStream<BatchingStream<tokio_rustls::server::TlsStream<TcpStream>>>>,
     info: ConnectInfo,
     /// None for whom the server knows: those may be silent, and are found dead by pings.
     cut: Option<Cut>,

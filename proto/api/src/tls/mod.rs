@@ -36,12 +36,12 @@ mod channel;
 mod concurrency;
 mod config;
 mod connection;
+mod cooperative_reader;
 mod credentials;
 mod incoming;
 mod io_batching;
 mod load_shedding;
 mod peer;
-mod yielding_reader;
 
 pub use channel::{ChannelOptions, ConnectError, Target, TargetError, channel, connect_error};
 pub use concurrency::{ClientNetwork, ConcurrencyLimit, ConcurrencyPermit, ConnectionCounts};

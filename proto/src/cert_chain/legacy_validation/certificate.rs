@@ -15,7 +15,7 @@ use x509_cert::spki::{ObjectIdentifier, SubjectPublicKeyInfoOwned};
 use super::{Error, der_lengths, der_sets};
 use crate::cert_chain::Chain;
 use crate::cert_chain::certificate::time;
-use crate::error_snippets;
+use crate::quote_input;
 
 /// The extensions that are read.
 const READ: [ObjectIdentifier; 4] =
@@ -68,12 +68,12 @@ impl Certificate {
 
     /// Its subject, as text (RFC 4514).
     pub(super) fn subject_text(&self) -> String {
-        error_snippets::start(&self.subject)
+        quote_input::start(&self.subject)
     }
 
     /// Its issuer, as text (RFC 4514).
     pub(super) fn issuer_text(&self) -> String {
-        error_snippets::start(&self.issuer)
+        quote_input::start(&self.issuer)
     }
 }
 

@@ -49,12 +49,12 @@ fn a_dealing_of_the_set_stays_in_it_whatever_comes_afterwards() {
     };
     harness.deliver(again(1)).unwrap();
     let refusal = harness.deliver(again(2)).unwrap_err();
-    assert!(matches!(refusal, Refusal::Repeated { kind: Kind::Dealing, .. }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::Repeated { kind: Kind::Dealing, .. }), "{refusal}");
     let opening = |row| DisputedShareReveal { context, dealing: dealt.digest, reader: one, row };
     let wrong = |seed| sign(opening(polynomial(seed).row(one)), &identity(dealt.dealer));
     harness.deliver(wrong(1)).unwrap();
     let refusal = harness.deliver(wrong(2)).unwrap_err();
-    assert!(matches!(refusal, Refusal::Repeated { kind: Kind::Opening, .. }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::Repeated { kind: Kind::Opening, .. }), "{refusal}");
     assert_eq!(harness.ceremony.progress().misdeeds.len(), 2);
     // The first that complained still gets its row, and the other one none.
     let mut rng = ChaCha20Rng::seed_from_u64(3);
@@ -71,7 +71,7 @@ fn a_dealing_of_the_set_stays_in_it_whatever_comes_afterwards() {
     assert_eq!(readers, [one]);
     let signed = |member| sign(AcceptedDealersVote { context, set }, &identity(member));
     harness.deliver(signed(one)).unwrap();
-    assert!(matches!(harness.deliver(signed(other)), Err(Refusal::Unresolved { .. })));
+    assert!(matches!(harness.deliver(signed(other)), Err(MessageRejection::Unresolved { .. })));
     assert_eq!(harness.attempt().set.as_ref().unwrap().digest, set);
 }
 
@@ -86,11 +86,17 @@ fn a_dealing_for_another_threshold_or_other_readers_is_refused() {
     };
     for q in [2, 4] {
         let refusal = deal(q, 4).unwrap_err();
-        assert!(matches!(refusal, Refusal::Threshold { expected: 3, found, .. } if found == q), "{refusal}");
+        assert!(
+            matches!(refusal, MessageRejection::Threshold { expected: 3, found, .. } if found == q),
+            "{refusal}"
+        );
     }
     for readers in [3, 5] {
         let refusal = deal(3, readers).unwrap_err();
-        assert!(matches!(refusal, Refusal::Rows { expected: 4, found, .. } if found == readers), "{refusal}");
+        assert!(
+            matches!(refusal, MessageRejection::Rows { expected: 4, found, .. } if found == readers),
+            "{refusal}"
+        );
     }
     assert!(harness.attempt().dealings.is_empty());
 }
@@ -113,7 +119,7 @@ fn a_dealing_of_which_a_wrong_row_was_opened_is_out_for_good() {
     let row = Polynomial::random(3, &mut rng).unwrap().row(reader);
     harness.deliver(sign(DisputedShareReveal { context, dealing, reader, row }, &identity(dealer))).unwrap();
     let refusal = harness.deliver(right.unwrap()).unwrap_err();
-    assert!(matches!(refusal, Refusal::NotAsked { .. }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::NotAsked { .. }), "{refusal}");
     for member in harness.members().filter(|member| *member != reader) {
         harness.deliver(report(vec![], member)).unwrap();
     }

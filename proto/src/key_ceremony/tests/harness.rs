@@ -168,7 +168,7 @@ impl Harness {
     }
 
     /// The log gets this message.
-    pub(super) fn deliver(&mut self, message: Vec<u8>) -> Result<(), Refusal> {
+    pub(super) fn deliver(&mut self, message: Vec<u8>) -> Result<(), MessageRejection> {
         let outcome = self.ceremony.apply(&parse(&message));
         if outcome.is_ok() {
             self.taken.insert(message.clone());
@@ -275,9 +275,11 @@ impl Harness {
                 // What honest members say is refused for two reasons only; and one rogue forges.
                 let usual = matches!(
                     refusal,
-                    Refusal::Late { .. } | Refusal::Repeated { .. } | Refusal::NotAsked { .. }
+                    MessageRejection::Late { .. }
+                        | MessageRejection::Repeated { .. }
+                        | MessageRejection::NotAsked { .. }
                 );
-                let forged = matches!(refusal, Refusal::Signature(_))
+                let forged = matches!(refusal, MessageRejection::Signature(_))
                     && self.rogues.values().any(|rogue| *rogue == Rogue::Forges);
                 assert!(usual || forged, "{refusal}");
             }

@@ -136,7 +136,9 @@ fn what_belongs_elsewhere_is_refused_with_both_values() {
     for message in &old {
         let refusal = ceremony.apply(&parse(message)).unwrap_err();
         let values = (other.digest(), harness.proposal.digest());
-        assert!(matches!(refusal, Refusal::Proposal { expected, found } if (expected, found) == values));
+        assert!(
+            matches!(refusal, MessageRejection::Proposal { expected, found } if (expected, found) == values)
+        );
     }
 
     // A later attempt, and one of the same number that began otherwise.
@@ -149,8 +151,13 @@ fn what_belongs_elsewhere_is_refused_with_both_values() {
         for message in &old[1..] {
             let refusal = ceremony.apply(&parse(message)).unwrap_err();
             match attempts {
-                2 => assert!(matches!(refusal, Refusal::Attempt { expected: 2, found: 1 }), "{refusal}"),
-                _ => assert!(matches!(refusal, Refusal::Begun { expected, found } if expected != found)),
+                2 => assert!(
+                    matches!(refusal, MessageRejection::Attempt { expected: 2, found: 1 }),
+                    "{refusal}"
+                ),
+                _ => assert!(
+                    matches!(refusal, MessageRejection::Begun { expected, found } if expected != found)
+                ),
             }
         }
     }
@@ -158,9 +165,9 @@ fn what_belongs_elsewhere_is_refused_with_both_values() {
     // Before anything, and after the end.
     let mut ceremony = Ceremony::new(harness.proposal.clone());
     let refusal = ceremony.apply(&parse(&old[1])).unwrap_err();
-    assert!(matches!(refusal, Refusal::Attempt { expected: 0, found: 1 }));
+    assert!(matches!(refusal, MessageRejection::Attempt { expected: 0, found: 1 }));
     let begin = sign(harness.ceremony.begin((0..6).collect()), &operator());
-    assert!(matches!(harness.deliver(begin), Err(Refusal::Finished { attempt: 1 })));
+    assert!(matches!(harness.deliver(begin), Err(MessageRejection::Finished { attempt: 1 })));
 }
 
 #[test]
@@ -171,23 +178,23 @@ fn only_operators_let_attempts_begin_and_with_enough_members() {
     assert_eq!(good.participants, [0, 1, 2, 3, 4]);
     let with = |participants: Vec<u16>| BeginAttempt { participants, ..good.clone() };
     let refusal = begin(good.clone(), identity(0)).unwrap_err();
-    assert!(matches!(refusal, Refusal::NoOperator { operators: 1, .. }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::NoOperator { operators: 1, .. }), "{refusal}");
     let refusal = begin(with(vec![0, 1, 2, 3]), operator()).unwrap_err();
-    assert!(matches!(refusal, Refusal::TooFew { needed: 5, found: 4 }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::TooFew { needed: 5, found: 4 }), "{refusal}");
     let refusal = begin(with(vec![0, 1, 2, 3, 6]), operator()).unwrap_err();
-    assert!(matches!(refusal, Refusal::NoMember { members: 6, found: 6 }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::NoMember { members: 6, found: 6 }), "{refusal}");
     let refusal = begin(BeginAttempt { attempt: LEAP + 1, ..good.clone() }, operator()).unwrap_err();
-    assert!(matches!(refusal, Refusal::Number { expected: 1, found: 101 }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::Number { expected: 1, found: 101 }), "{refusal}");
     begin(good.clone(), operator()).unwrap();
     let refusal = begin(good.clone(), operator()).unwrap_err();
-    assert!(matches!(refusal, Refusal::Number { expected: 2, found: 1 }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::Number { expected: 2, found: 1 }), "{refusal}");
     // A forged signature.
     let forged = Signed::sign(
         BeginAttempt { attempt: 2, ..good },
         crate::cert_chain::key_id(&operator().verifying_key()),
         &identity(1),
     );
-    assert!(matches!(ceremony.apply(&Message::Begin(forged)), Err(Refusal::Signature(_))));
+    assert!(matches!(ceremony.apply(&Message::Begin(forged)), Err(MessageRejection::Signature(_))));
     assert_eq!(ceremony.progress().attempt, 1);
 
     // Where there are no operators, a member does it.
@@ -196,7 +203,7 @@ fn only_operators_let_attempts_begin_and_with_enough_members() {
     let mut ceremony = Ceremony::new(Proposal::new("test", draft).unwrap());
     let begin = ceremony.begin(vec![0, 1, 2, 3]);
     let refusal = ceremony.apply(&parse(&sign(begin.clone(), &operator()))).unwrap_err();
-    assert!(matches!(refusal, Refusal::NoOperator { operators: 0, .. }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::NoOperator { operators: 0, .. }), "{refusal}");
     ceremony.apply(&parse(&sign(begin, &identity(2)))).unwrap();
 }
 
@@ -216,7 +223,7 @@ fn who_missed_a_begin_takes_part_in_the_next_attempt() {
     harness.deliver(join).unwrap();
     // The first one comes too late.
     let refusal = missed.apply(&parse(&harness.log[0])).unwrap_err();
-    assert!(matches!(refusal, Refusal::Number { expected: 3, found: 1 }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::Number { expected: 3, found: 1 }), "{refusal}");
 }
 
 #[test]
@@ -232,7 +239,7 @@ fn who_takes_no_part_says_nothing_and_is_not_heard() {
     let Message::Join(join) = parse(join) else { panic!("no join") };
     for stranger in [identity(5), operator()] {
         let refusal = harness.deliver(sign(join.payload().clone(), &stranger)).unwrap_err();
-        assert!(matches!(refusal, Refusal::Stranger { attempt: 1, .. }), "{refusal}");
+        assert!(matches!(refusal, MessageRejection::Stranger { attempt: 1, .. }), "{refusal}");
     }
     harness.run();
     assert!(harness.check());
@@ -358,10 +365,13 @@ fn a_row_is_published_for_those_only_who_complained() {
     let polynomial = Polynomial::random(3, &mut ChaCha20Rng::seed_from_u64(1)).unwrap();
     let opening = |reader| DisputedShareReveal { context, dealing, reader, row: polynomial.row(reader) };
     let refusal = harness.deliver(sign(opening(1), &identity(dealt.dealer))).unwrap_err();
-    assert!(matches!(refusal, Refusal::NotAsked { answered: 1, reader: 1, .. }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::NotAsked { answered: 1, reader: 1, .. }), "{refusal}");
     let other = (dealt.dealer + 1) % 4;
     let refusal = harness.deliver(sign(opening(1), &identity(other))).unwrap_err();
-    assert!(matches!(refusal, Refusal::NotItsDealing { found, .. } if found == dealing), "{refusal}");
+    assert!(
+        matches!(refusal, MessageRejection::NotItsDealing { found, .. } if found == dealing),
+        "{refusal}"
+    );
 }
 
 #[test]
@@ -400,7 +410,7 @@ fn nothing_counts_before_its_time() {
         let mut stopped = honest_until(4, 1, |step| step == before);
         let refusal = stopped.deliver(early.clone()).unwrap_err();
         assert!(
-            matches!(&refusal, Refusal::Early { kind: found, step, .. } if (*found, *step) == (kind, before)),
+            matches!(&refusal, MessageRejection::Early { kind: found, step, .. } if (*found, *step) == (kind, before)),
             "{refusal}"
         );
     }
@@ -448,10 +458,10 @@ fn who_complains_after_the_set_is_closed_can_sign_once_its_row_is_published() {
     let set = harness.attempt().set.as_ref().unwrap().digest;
     let signature = sign(AcceptedDealersVote { context, set }, &identity(late));
     let refusal = harness.deliver(signature.clone()).unwrap_err();
-    assert!(matches!(refusal, Refusal::Unresolved { .. }), "it has not reported: {refusal}");
+    assert!(matches!(refusal, MessageRejection::Unresolved { .. }), "it has not reported: {refusal}");
     harness.deliver(report(vec![0], late)).unwrap();
     let refusal = harness.deliver(signature.clone()).unwrap_err();
-    assert!(matches!(refusal, Refusal::Unresolved { .. }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::Unresolved { .. }), "{refusal}");
     let awaited = harness.ceremony.progress().awaited;
     assert!(awaited.contains(&AwaitedMessage { member: dealer, kind: Kind::Opening }), "{awaited:?}");
     let kept = harness.kept(dealer);
@@ -461,7 +471,10 @@ fn who_complains_after_the_set_is_closed_can_sign_once_its_row_is_published() {
             && parse(&message).kind() == Kind::Opening
         {
             harness.deliver(message.clone()).unwrap();
-            assert!(matches!(harness.deliver(message), Err(Refusal::Repeated { kind: Kind::Opening, .. })));
+            assert!(matches!(
+                harness.deliver(message),
+                Err(MessageRejection::Repeated { kind: Kind::Opening, .. })
+            ));
         }
     }
     harness.deliver(signature).unwrap();

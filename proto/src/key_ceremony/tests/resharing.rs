@@ -296,7 +296,7 @@ fn second_and_late_dealings_do_not_count() {
         .find(|member| harness.attempt().dealings.iter().all(|dealt| dealt.dealer != *member));
     let refusal =
         harness.deliver(sign(dealt.signed.payload().clone(), &identity(late.unwrap()))).unwrap_err();
-    assert!(matches!(refusal, Refusal::Late { dealings: 5, .. }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::Late { dealings: 5, .. }), "{refusal}");
     let commitment = Polynomial::random(4, &mut ChaCha20Rng::seed_from_u64(1)).unwrap().commitment().unwrap();
     let again = KeyShareDealing { commitment, ..dealt.signed.payload().clone() };
     harness.deliver(sign(again, &identity(dealt.dealer))).unwrap();
@@ -323,7 +323,10 @@ fn only_those_deal_who_were_members_before() {
     let rows = vec![vec![0; threshold_signing::PolynomialRow::size(q) + super::super::message::OVERHEAD]; 7];
     let dealing = KeyShareDealing { context, commitment, rows };
     let refusal = harness.deliver(sign(dealing, &identity(1))).unwrap_err();
-    assert!(matches!(&refusal, Refusal::NothingToDeal { member } if member == "server-01"), "{refusal}");
+    assert!(
+        matches!(&refusal, MessageRejection::NothingToDeal { member } if member == "server-01"),
+        "{refusal}"
+    );
 }
 
 #[test]
@@ -335,12 +338,12 @@ fn a_resharing_begins_with_enough_old_members() {
     };
     // Members 5 to 8 were there before, and it takes all four.
     let refusal = begin(&[0, 1, 2, 3, 4, 5, 6, 7], operator()).unwrap_err();
-    assert!(matches!(refusal, Refusal::TooFewDealers { needed: 4, found: 3 }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::TooFewDealers { needed: 4, found: 3 }), "{refusal}");
     let refusal = begin(&[4, 5, 6, 7, 8], operator()).unwrap_err();
-    assert!(matches!(refusal, Refusal::TooFew { needed: 7, found: 5 }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::TooFew { needed: 7, found: 5 }), "{refusal}");
     let all: Vec<u16> = (2..9).collect();
     let refusal = begin(&all, identity(6)).unwrap_err();
-    assert!(matches!(refusal, Refusal::Beginner { .. }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::Beginner { .. }), "{refusal}");
     begin(&all, operator()).unwrap();
 }
 
@@ -353,7 +356,7 @@ fn the_old_operators_let_a_resharing_begin() {
     let mut state = Resharing::new(&change, &old.trust).unwrap();
     let begin = state.begin(vec![0, 1, 2, 3]);
     let refusal = state.apply(&parse(&sign(begin.clone(), &identity(90)))).unwrap_err();
-    assert!(matches!(refusal, Refusal::Beginner { .. }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::Beginner { .. }), "{refusal}");
     state.apply(&parse(&sign(begin, &operator()))).unwrap();
 }
 
@@ -370,13 +373,13 @@ fn once_new_shares_are_fixed_they_stay() {
         harness.deliver(begin).unwrap_err()
     };
     let refusal = begin(&mut harness);
-    assert!(matches!(refusal, Refusal::SharesFixed { attempt: 1 }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::SharesFixed { attempt: 1 }), "{refusal}");
     assert!(outcome(&harness).is_none());
     harness.rogues.clear();
     harness.run();
     assert!(harness.check());
     let refusal = begin(&mut harness);
-    assert!(matches!(refusal, Refusal::SharesMade { attempt: 1 }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::SharesMade { attempt: 1 }), "{refusal}");
 }
 
 #[test]
@@ -386,9 +389,12 @@ fn what_was_said_for_another_change_is_refused() {
     let fresh = Harness::new(4, 1, 1, CALM);
     for message in &log {
         let refusal = other.ceremony.clone().apply(&parse(message)).unwrap_err();
-        assert!(matches!(refusal, Refusal::Change { expected, found } if expected != found), "{refusal}");
+        assert!(
+            matches!(refusal, MessageRejection::Change { expected, found } if expected != found),
+            "{refusal}"
+        );
         let refusal = fresh.ceremony.clone().apply(&parse(message)).unwrap_err();
-        assert!(matches!(refusal, Refusal::Proposal { .. }), "{refusal}");
+        assert!(matches!(refusal, MessageRejection::Proposal { .. }), "{refusal}");
     }
 }
 

@@ -466,7 +466,7 @@ fn once_the_key_is_fixed_no_other_attempt_begins() {
     assert!(!harness.check());
     let begin = sign(harness.ceremony.begin(harness.members().collect()), &operator());
     let refusal = harness.deliver(begin).unwrap_err();
-    assert!(matches!(refusal, Refusal::Fixed { attempt: 1 }), "{refusal}");
+    assert!(matches!(refusal, MessageRejection::Fixed { attempt: 1 }), "{refusal}");
     harness.rogues.clear();
     harness.run();
     assert!(harness.check());

@@ -128,7 +128,10 @@ fn a_transcript_in_another_order_is_refused_with_the_place() {
         let mut other = whole.clone();
         other.messages.swap(place - 1, place);
         match other.check().err().unwrap() {
-            TranscriptError::Refused { place: found, source: Refusal::Early { step: found_step, .. } } => {
+            TranscriptError::Refused {
+                place: found,
+                source: MessageRejection::Early { step: found_step, .. },
+            } => {
                 assert_eq!((found, found_step), (place - 1, step));
             }
             error => panic!("{kind}: {error}"),
@@ -141,7 +144,7 @@ fn a_transcript_in_another_order_is_refused_with_the_place() {
     let error = other.check().err().unwrap();
     let early = matches!(
         error,
-        TranscriptError::Refused { place, source: Refusal::Early { step: Step::Reporting, .. } }
+        TranscriptError::Refused { place, source: MessageRejection::Early { step: Step::Reporting, .. } }
             if place == first(Kind::Qualified)
     );
     assert!(early, "{error}");
@@ -150,14 +153,14 @@ fn a_transcript_in_another_order_is_refused_with_the_place() {
     twice.messages.insert(2, twice.messages[1].clone());
     let error = twice.check().err().unwrap();
     assert!(
-        matches!(error, TranscriptError::Refused { place: 2, source: Refusal::Repeated { .. } }),
+        matches!(error, TranscriptError::Refused { place: 2, source: MessageRejection::Repeated { .. } }),
         "{error}"
     );
     let mut foreign = whole;
     foreign.messages[1] = parse(&honest(6, 1, 6, CALM).log[1]);
     let error = foreign.check().err().unwrap();
     assert!(
-        matches!(error, TranscriptError::Refused { place: 1, source: Refusal::Proposal { .. } }),
+        matches!(error, TranscriptError::Refused { place: 1, source: MessageRejection::Proposal { .. } }),
         "{error}"
     );
 }

@@ -11,7 +11,7 @@
 //! Later rounds are one step here: [`super::machine`] checks what happens within them. What a server inherits, and what
 //! a round decides, is for the server's own rules to say ([`combine`], [`choose`], [`may_vote_on_inherited`]).
 
-use fairpost_node::ledger::voting_round::{OutcomeForNewRound, PriorVoteReport, choose};
+use fairpost_node::ledger::voting_round::{PriorVoteReport, SafeProposal, choose};
 use fairpost_node::reconfiguration::state_transfer::merge_member_reports::{ReportedMailState, combine};
 use fairpost_node::signing::safety_rules::may_vote_on_inherited;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
@@ -213,9 +213,9 @@ impl Machine {
             }
         };
         match choose(&statements.iter().map(known).collect::<Vec<_>>(), Timestamp::MAX, FAULTS) {
-            OutcomeForNewRound::Certified(leaf) => leaf.verdict,
-            OutcomeForNewRound::Released(_) => Verdict::Released,
-            OutcomeForNewRound::Unreleased(_) => Verdict::Expired,
+            SafeProposal::Certified(leaf) => leaf.verdict,
+            SafeProposal::Released(_) => Verdict::Released,
+            SafeProposal::Unreleased(_) => Verdict::Expired,
         }
     }
 

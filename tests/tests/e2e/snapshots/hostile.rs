@@ -7,7 +7,7 @@ use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_api::v1::{GetVotesRequest, RaftMessage};
 use fairpost_node::config::Config;
 use fairpost_node::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState};
-use fairpost_node::store::{self, Record};
+use fairpost_node::store::{self, SnapshotRecord};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::election_vote::VoteGrant;
@@ -44,9 +44,9 @@ impl Told {
         let (mut records, held) = (Vec::new(), ledger.records().unwrap());
         let read = held.read(None, &mut |record| {
             match record {
-                Record::State(_) | Record::Held(_) => {}
-                Record::Block(bytes) => records.push((BLOCK, bytes.to_vec())),
-                Record::Exchange(bytes) => records.push((EXCHANGE, bytes.to_vec())),
+                SnapshotRecord::State(_) | SnapshotRecord::Held(_) => {}
+                SnapshotRecord::Block(bytes) => records.push((BLOCK, bytes.to_vec())),
+                SnapshotRecord::Exchange(bytes) => records.push((EXCHANGE, bytes.to_vec())),
             }
             Ok::<_, store::Error>(())
         });

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use fairpost::client::{Client, Disclosure, Error, Options, Outcome};
+use fairpost::client::{Client, ContentDisclosure, Error, Options, Outcome};
 use fairpost::identity::Identity;
 use fairpost::public_key_card::Card;
 use fairpost::seal;
@@ -207,7 +207,7 @@ pub(super) async fn ask(
             client.status(sender, mail).await.map(|outcome| outcome.map_or(Answer::Undecided, judged))
         }
         _ => {
-            let proof = Box::pin(client.proof(sender, mail, Disclosure::Content)).await;
+            let proof = Box::pin(client.proof(sender, mail, ContentDisclosure::Content)).await;
             proof.map(|(_, report)| Answer::Proof(report.verdict))
         }
     };

@@ -9,7 +9,7 @@ use fairpost::{Protocol, Span, Verdict};
 use super::{Browser, CUSTOMER, MAIL, RECIPIENT, State, World};
 use crate::model::Task;
 use crate::model::{Mail, Stage};
-use crate::pickup_pages::backends::RecipientAction;
+use crate::pickup_pages::external_services::RecipientAction;
 
 #[tokio::test]
 async fn looking_signs_nothing_and_shows_no_content() {

@@ -35,7 +35,7 @@ use rand::rngs::OsRng;
 use tokio::sync::Notify;
 use tower::ServiceExt as _;
 
-use super::backends::{Backends, ClusterRequestError, RecipientAction, ReinjectionRoute};
+use super::external_services::{Backends, ClusterRequestError, RecipientAction, ReinjectionRoute};
 use super::{Pickup, router};
 use crate::model::MailForPickup;
 use crate::{Config, Gateway, smtp};

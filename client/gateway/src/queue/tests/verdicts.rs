@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 
 use crate::model::{Mail, Stage};
 use crate::model::{Task, TaskOutcome};
-use crate::queue::{notify, poll_verdict::poll, withdraw::withdraw};
+use crate::queue::{notify, poll_mail_outcome::poll, withdraw::withdraw};
 use crate::{Config, Gateway};
 use support::Behaviour::{Dead, Honest};
 use support::{Behaviour, MAIL, World};

@@ -4,7 +4,7 @@ use std::io::{Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use fairpost::seal::{self, Options, Sealed, To};
+use fairpost::seal::{self, Addressee, Options, Sealed};
 use fairpost::{Address, Card, Identity, Protocol, Timestamp, Trust};
 
 use crate::files::load_card;
@@ -64,10 +64,10 @@ impl Recipient {
         }
     }
 
-    fn to(&self) -> To<'_> {
+    fn to(&self) -> Addressee<'_> {
         match self {
-            Self::Card(_, card) => To::Card(card),
-            Self::Address(address) => To::Address(address),
+            Self::Card(_, card) => Addressee::Card(card),
+            Self::Address(address) => Addressee::Address(address),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use fairpost::Address;
-use fairpost::secret_file::Destination;
+use fairpost::secret_file::OutputPath;
 
 use crate::exit::UsageError;
 use crate::files::{not_in_place, write};
@@ -17,7 +17,7 @@ const LONGEST_NAME: usize = 255;
 /// Where the sealed mails of one command go.
 pub(crate) enum OutputDestination {
     /// The only one: to this file, or to standard output.
-    One(Option<Destination>),
+    One(Option<OutputPath>),
     /// Each to a file that is named after its recipient.
     Folder {
         folder: PathBuf,
@@ -51,7 +51,7 @@ impl OutputDestination {
             return Err(UsageError(message.to_owned()).into());
         }
         not_in_place(file.unwrap_or(Path::new("-")), inputs)?;
-        Ok(Self::One(file.map(Destination::find).transpose()?))
+        Ok(Self::One(file.map(OutputPath::find).transpose()?))
     }
 
     /// The same for the openings of those mails. `outputs` are the command's other results.
@@ -86,7 +86,7 @@ impl OutputDestination {
                 path.display()
             );
         }
-        Ok(Self::One(Some(Destination::find(path)?)))
+        Ok(Self::One(Some(OutputPath::find(path)?)))
     }
 
     /// Complains before anything is written if two mails would go to one file, or one would replace another.
@@ -125,7 +125,7 @@ impl OutputDestination {
                 let path = path
                     .clone()
                     .context("internal error: there is no output path for this recipient's sealed mail")?;
-                write(Some(Destination::find(&path)?), mail)?;
+                write(Some(OutputPath::find(&path)?), mail)?;
                 written.push(path);
             }
         }

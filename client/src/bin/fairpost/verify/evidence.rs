@@ -16,7 +16,7 @@ use crate::files::{open, shown};
 
 /// What a judge was given.
 #[derive(Default)]
-pub(crate) struct Evidence {
+pub(crate) struct ProofBundle {
     /// The proof; or, if there is none, how the file begins: what it is will be said of it.
     pub(crate) proof: Vec<u8>,
     /// What else a certificate had inside.
@@ -27,21 +27,21 @@ pub(crate) struct Evidence {
     pub(crate) pdf: Option<Vec<u8>>,
 }
 
-impl Evidence {
+impl ProofBundle {
     fn bare(proof: Vec<u8>) -> Self {
         Self { proof, ..Self::default() }
     }
 }
 
 /// The proof in a file or standard input: bare, in a certificate, or in a mail that was saved there with one of these.
-pub(crate) fn read_evidence(path: &Path) -> anyhow::Result<Evidence> {
+pub(crate) fn read_evidence(path: &Path) -> anyhow::Result<ProofBundle> {
     let (mut input, mut bytes) = (open(path)?, Vec::new());
     let limit = proof::MAX_BYTES as u64 + 1;
     input.by_ref().take(limit).read_to_end(&mut bytes).with_context(|| shown(path))?;
     // `pdfdetach` takes posting.cbor out with its tag.
     let untagged = bytes.strip_prefix(delivery_certificate::SELF_DESCRIBED).unwrap_or(&bytes);
     if Kind::of(untagged) == Some(Kind::Proof) {
-        return Ok(Evidence::bare(untagged.to_vec()));
+        return Ok(ProofBundle::bare(untagged.to_vec()));
     }
     // It is searched twice.
     let mut file =
@@ -56,7 +56,7 @@ pub(crate) fn read_evidence(path: &Path) -> anyhow::Result<Evidence> {
         return Err(anyhow::Error::new(error).context(shown(path)));
     }
     match (found.pop_first(), found.len()) {
-        (Some(proof), 0) => return Ok(Evidence::bare(proof)),
+        (Some(proof), 0) => return Ok(ProofBundle::bare(proof)),
         (Some(_), others) => {
             bail!(
                 "{}: expected one proof, found {}: save only the one that you mean",
@@ -69,9 +69,9 @@ pub(crate) fn read_evidence(path: &Path) -> anyhow::Result<Evidence> {
     file.rewind()?;
     match delivery_certificate::read_with_pdf(&mut file) {
         Ok(Some((delivery_certificate::Contents { proof, sealed, posting, opening, .. }, pdf))) => {
-            Ok(Evidence { proof, sealed, posting, opening, pdf: Some(pdf) })
+            Ok(ProofBundle { proof, sealed, posting, opening, pdf: Some(pdf) })
         }
-        Ok(None) | Err(delivery_certificate::ReadError::Mail(_)) => Ok(Evidence::bare(bytes)),
+        Ok(None) | Err(delivery_certificate::ReadError::Mail(_)) => Ok(ProofBundle::bare(bytes)),
         Err(error) => Err(anyhow::Error::new(error).context(shown(path))),
     }
 }

@@ -31,8 +31,8 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tonic::Status;
 
-use self::queue::{Queue, Request};
-pub(crate) use self::rejection::Rejection;
+use self::queue::{AdmissionQueue, Request};
+pub(crate) use self::rejection::OverloadResponse;
 use crate::api::error;
 
 /// How long a request waits in the queue at most: longer than an election takes.
@@ -42,7 +42,7 @@ const LONGEST_WAIT: Duration = Duration::from_secs(2);
 type Answer = Result<u64, Duration>;
 
 struct State {
-    queue: Queue<ClientNetwork>,
+    queue: AdmissionQueue<ClientNetwork>,
     answers: HashMap<u64, oneshot::Sender<Answer>>,
 }
 
@@ -95,7 +95,8 @@ impl State {
 impl ConcurrencyWindow {
     /// A window that never grows beyond `most`.
     pub(crate) fn new(most: usize) -> Self {
-        let state = Mutex::new(State { queue: Queue::new(most, Instant::now()), answers: HashMap::new() });
+        let state =
+            Mutex::new(State { queue: AdmissionQueue::new(most, Instant::now()), answers: HashMap::new() });
         let [admitted, shed] = OUTCOMES.map(outcome);
         let rejected = error::rejections("overloaded");
         Self(Arc::new(Inner { state, keys: RandomState::new(), admitted, shed, rejected }))
@@ -145,7 +146,7 @@ impl ConcurrencyWindow {
     }
 
     /// The rejection that [`Self::enter`] would return at once for a request that is not urgent, if any.
-    pub(crate) fn shed_if_last(&self, source: ClientNetwork, what: impl Hash) -> Option<Rejection> {
+    pub(crate) fn shed_if_last(&self, source: ClientNetwork, what: impl Hash) -> Option<OverloadResponse> {
         let request = Request { source, key: self.0.keys.hash_one(what), is_urgent: false };
         let retry = self.0.state.lock().queue.shed_if_last(request, jitter(), Instant::now())?;
         Some(self.reject(retry))
@@ -183,10 +184,10 @@ impl ConcurrencyWindow {
         AdmissionPermit { window: self.clone(), number, has_verdict: false }
     }
 
-    fn reject(&self, retry: Duration) -> Rejection {
+    fn reject(&self, retry: Duration) -> OverloadResponse {
         self.0.shed.increment(1);
         self.0.rejected.increment(1);
-        Rejection::new(retry)
+        OverloadResponse::new(retry)
     }
 
     fn finish(&self, number: u64, has_verdict: bool) {

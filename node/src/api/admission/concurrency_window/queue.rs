@@ -49,7 +49,7 @@ struct Load {
     waiting: usize,
 }
 
-pub(super) struct Queue<S> {
+pub(super) struct AdmissionQueue<S> {
     pub(super) size: Size,
     /// By a number that grows with each admission.
     in_progress: BTreeMap<u64, (S, Instant)>,
@@ -61,7 +61,7 @@ pub(super) struct Queue<S> {
     next: u64,
 }
 
-impl<S: Copy + Eq + Hash> Queue<S> {
+impl<S: Copy + Eq + Hash> AdmissionQueue<S> {
     pub(super) fn new(most: usize, now: Instant) -> Self {
         Self {
             size: Size::new(most, now),

@@ -26,13 +26,13 @@ fn status(delay: Duration) -> Status {
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Rejection {
+pub(crate) struct OverloadResponse {
     delay: Duration,
     /// None if the delay is longer than all in [`RESPONSES`].
     encoded: Option<&'static EncodedStatus>,
 }
 
-impl Rejection {
+impl OverloadResponse {
     /// Rounds up, because a retry that comes early loses its place in the queue.
     pub(super) fn new(delay: Duration) -> Self {
         match RESPONSES.get(RESPONSES.partition_point(|(step, _)| *step < delay)) {
@@ -46,8 +46,8 @@ impl Rejection {
     }
 }
 
-impl From<Rejection> for Status {
-    fn from(rejection: Rejection) -> Self {
+impl From<OverloadResponse> for Status {
+    fn from(rejection: OverloadResponse) -> Self {
         status(rejection.delay)
     }
 }
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     fn sent_delay(delay: Duration) -> Duration {
-        let status = Status::from(Rejection::new(delay));
+        let status = Status::from(OverloadResponse::new(delay));
         status.get_details_retry_info().unwrap().retry_delay.unwrap()
     }
 
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn the_cached_response_equals_the_status() {
-        for rejection in [3, 300].map(Duration::from_secs).map(Rejection::new) {
+        for rejection in [3, 300].map(Duration::from_secs).map(OverloadResponse::new) {
             assert_eq!(rejection.encoded(), EncodedStatus::new(rejection.into()));
         }
     }

@@ -27,7 +27,7 @@ struct Seen {
 /// Clients from one source, each of which waits as told and then begins its next exchange.
 fn simulate(clients: u64) -> Seen {
     let start = Instant::now();
-    let (mut queue, mut seen) = (Queue::new(1024, start), Seen::default());
+    let (mut queue, mut seen) = (AdmissionQueue::new(1024, start), Seen::default());
     // An exchange is its number and the time of its first attempt.
     let mut arrivals: BTreeMap<(Instant, u64), Instant> =
         (0..clients).map(|key| ((start, key), start)).collect();
@@ -88,8 +88,8 @@ fn a_client_that_waits_is_not_starved() {
 }
 
 /// A queue whose window and waiting room are filled by source 0, and how many wait.
-fn full(now: Instant) -> (Queue<u8>, u64) {
-    let mut queue = Queue::new(8, now);
+fn full(now: Instant) -> (AdmissionQueue<u8>, u64) {
+    let mut queue = AdmissionQueue::new(8, now);
     while queue.try_admit(0, now).is_some() {}
     for key in 0.. {
         if let (_, Some(excess)) = queue.push(Request { source: 0, key, is_urgent: false }, now) {
@@ -154,13 +154,13 @@ proptest::proptest! {
         arrivals in proptest::collection::vec((0..3_u8, 0..600_u64, proptest::bool::weighted(0.05), 0..40_u64), 900),
     ) {
         let mut now = Instant::now();
-        let (mut plain, mut short) = (Queue::new(4, now), Queue::new(4, now));
+        let (mut plain, mut short) = (AdmissionQueue::new(4, now), AdmissionQueue::new(4, now));
         let mut shortcuts = 0;
         for (source, key, is_urgent, millis) in arrivals {
             now += Duration::from_millis(millis);
             let request = Request { source, key, is_urgent };
             // The retry delay of this request, if it is the one to be shed.
-            let push = |queue: &mut Queue<u8>| {
+            let push = |queue: &mut AdmissionQueue<u8>| {
                 let (ticket, excess) = queue.push(request, now);
                 excess.and_then(|excess| queue.shed(excess, 1.0, now).filter(|_| excess == ticket))
             };

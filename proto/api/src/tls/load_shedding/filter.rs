@@ -7,7 +7,7 @@ use prost::bytes::{Buf as _, Bytes, BytesMut};
 use tokio::io::ReadBuf;
 
 use super::LoadShedder;
-use super::frames::{
+use super::http2_frames::{
     ACK, DATA, END_HEADERS, END_STREAM, EncodedStatus, Frame, FrameHeader, HEADERS, RST_STREAM,
     ReceivedFrames, SETTINGS, SentFrames, WINDOW_UPDATE, put_frame,
 };

@@ -20,7 +20,7 @@
 //! - Memory is bounded, even if the client reads nothing (`unread_rejections_are_bounded`).
 
 mod filter;
-mod frames;
+mod http2_frames;
 #[cfg(test)]
 mod tests;
 
@@ -34,7 +34,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::task::JoinHandle;
 
 use self::filter::{FilterAction, FrameFilter};
-pub use self::frames::EncodedStatus;
+pub use self::http2_frames::EncodedStatus;
 use super::incoming::ConnectInfo;
 
 /// The most bytes that one read takes from the connection.

@@ -9,7 +9,7 @@ use tonic::codegen::http::{Request, Response};
 use tonic::{Code, Status};
 
 use super::filter::MAX_UNSENT;
-use super::frames::{
+use super::http2_frames::{
     CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADERS, PADDED, PRIORITY, RST_STREAM, WINDOW_UPDATE,
     put_frame,
 };

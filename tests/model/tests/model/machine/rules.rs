@@ -1,6 +1,6 @@
 //! The rules, which are the server's own: each question that can come up is put to them once, and the answers are kept.
 
-use fairpost_node::ledger::voting_round::{self, OutcomeForNewRound, PriorVoteReport};
+use fairpost_node::ledger::voting_round::{self, PriorVoteReport, SafeProposal};
 use fairpost_node::signing::safety_rules::{
     MailFirstSeenTimes, PriorSignatures, QuorumCertAckCount, ReasonsToRetryVoting, VotingRoundStatus,
     may_acknowledge, may_share, may_state, may_vote,
@@ -250,10 +250,10 @@ impl Rules {
                     }
                     self.opened[place(&[(first, END), (second, END), (third, END)])] =
                         match voting_round::choose(&set, deadline(), f) {
-                            OutcomeForNewRound::Certified(leaf) => [verdict(&leaf)].into_iter().collect(),
-                            OutcomeForNewRound::Released(_) => [RELEASED].into_iter().collect(),
+                            SafeProposal::Certified(leaf) => [verdict(&leaf)].into_iter().collect(),
+                            SafeProposal::Released(_) => [RELEASED].into_iter().collect(),
                             // Whether there is a withdrawal is up to those who cheat.
-                            OutcomeForNewRound::Unreleased(_) => {
+                            SafeProposal::Unreleased(_) => {
                                 self.verdicts.iter().filter(|verdict| *verdict != RELEASED).collect()
                             }
                         };

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use fairpost::{Address, armor};
 
 /// The addresses in a file. It is read again when it has changed.
-pub(super) struct Mailboxes {
+pub(super) struct MailboxList {
     path: PathBuf,
     read: Mutex<Option<Reading>>,
 }
@@ -22,7 +22,7 @@ struct Reading {
     addresses: Arc<HashSet<String>>,
 }
 
-impl Mailboxes {
+impl MailboxList {
     pub(super) fn new(path: &Path) -> Self {
         Self { path: path.to_owned(), read: Mutex::default() }
     }
@@ -60,7 +60,7 @@ mod tests {
     #[test]
     fn mailboxes_are_read_from_servers_files() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let mailboxes = Mailboxes::new(file.path());
+        let mailboxes = MailboxList::new(file.path());
         let has = |address| mailboxes.contain(&Address::parse(address).unwrap()).unwrap();
         for line in [
             "Anna@example.org example.org/anna/",

@@ -15,7 +15,7 @@ const LATE: Span = Span::from_seconds(86_400);
 
 /// A byte for each leaf from some index on.
 #[derive(Clone)]
-pub(super) struct OutcomeProofCoverage {
+pub(super) struct ProofTracker {
     from: u64,
     leaves: Vec<u8>,
     /// Index of the first leaf that is not older than [`LATE`].
@@ -24,7 +24,7 @@ pub(super) struct OutcomeProofCoverage {
     now: Timestamp,
 }
 
-impl OutcomeProofCoverage {
+impl ProofTracker {
     pub(super) const fn new(from: u64, quorum: usize, now: Timestamp) -> Self {
         Self { from, leaves: Vec::new(), recent: None, quorum, now }
     }

@@ -6,7 +6,7 @@ use crate::ids::{Digest, KeyId};
 
 /// Why a message changes nothing.
 #[derive(Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum MessageRejection {
     /// Its signature does not verify.
     #[error(transparent)]
     Signature(#[from] cose::Error),

@@ -4,13 +4,13 @@ use std::io;
 
 use fairpost::{Address, address};
 
-use super::HeaderAndApiFieldName;
+use super::MailOptionName;
 use crate::customers::CaRevokedError;
 
 /// Why a mail is not certified. Nothing of it was kept.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum Refusal {
+pub enum SubmissionRejection {
     /// It says that it is from somebody else.
     #[error(
         "the From address of this mail is {}, but it was sent by {login}. Certified mail is signed in the name of \
@@ -66,7 +66,7 @@ pub enum Refusal {
     #[error("{}: {problem}", .name.header)]
     Option {
         /// Which.
-        name: HeaderAndApiFieldName,
+        name: MailOptionName,
         /// What is wrong, and what to do.
         problem: String,
     },
@@ -99,7 +99,7 @@ pub struct SmtpStatus {
     pub enhanced: &'static str,
 }
 
-impl Refusal {
+impl SubmissionRejection {
     /// Its status in SMTP.
     pub const fn status(&self) -> SmtpStatus {
         let (code, enhanced) = match self {
@@ -124,13 +124,13 @@ const fn somebody(found: &str) -> &str {
     if found.is_empty() { "nobody" } else { found }
 }
 
-impl From<anyhow::Error> for Refusal {
+impl From<anyhow::Error> for SubmissionRejection {
     fn from(error: anyhow::Error) -> Self {
         error.downcast().map_or_else(Self::Later, Self::Revoked)
     }
 }
 
-impl From<io::Error> for Refusal {
+impl From<io::Error> for SubmissionRejection {
     fn from(error: io::Error) -> Self {
         Self::Later(error.into())
     }

@@ -104,7 +104,7 @@ impl Backends for Arc<Gateway> {
     ) -> BoxFuture<'a, Result<Proof, ClusterRequestError>> {
         Box::pin(async move {
             let client = &self.clusters.get(cluster).map_err(ClusterRequestError::Configuration)?.client;
-            Ok(Box::pin(client.proof(identity, mail, client::Disclosure::Content)).await?.0)
+            Ok(Box::pin(client.proof(identity, mail, client::ContentDisclosure::Content)).await?.0)
         })
     }
 

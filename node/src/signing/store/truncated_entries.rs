@@ -23,7 +23,7 @@ const OPENING: &str = "a voting round from a truncated fork";
 
 /// The last entry of whose log a quorum has signed the root.
 #[derive(Default)]
-pub(super) struct Checkpoint {
+pub(super) struct LastCheckpoint {
     /// As far as this server has seen it.
     seen: AtomicU64,
     /// As far as that is on disk, with the votes.

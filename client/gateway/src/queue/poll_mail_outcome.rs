@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::Context as _;
-use fairpost::client::Disclosure;
+use fairpost::client::ContentDisclosure;
 use fairpost::{Identity, Protocol, SealedMail, Verdict};
 
 use super::schedule::{self, PollSchedule};
@@ -69,7 +69,8 @@ impl<'g> MailOutcomeQuery<'g> {
     /// Stores proof and certificate, and gives the end that they prove.
     pub(super) async fn settle(&self, gateway: &Gateway, mail: &Mail) -> anyhow::Result<TaskOutcome> {
         let Self { cluster, identity, header } = self;
-        let (proof, report) = Box::pin(cluster.client.proof(identity, header, Disclosure::Content)).await?;
+        let (proof, report) =
+            Box::pin(cluster.client.proof(identity, header, ContentDisclosure::Content)).await?;
         let files = gateway.store.files();
         files.put(&mail.proof_file(), proof.to_bytes()).await?;
         // It may have bounced, or got its proof of posting, since this began.

@@ -8,21 +8,21 @@ use super::MEDIA_TYPE;
 
 /// What a relay does to the transfer encoding of the sealed part.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Reencoding {
+pub(super) enum TransferEncoding {
     Base64 { width: usize, blank_lines: bool },
     Quoted,
     Binary,
 }
 
-pub(super) fn encoded(sealed: &[u8], how: Reencoding) -> (&'static str, Vec<u8>) {
+pub(super) fn encoded(sealed: &[u8], how: TransferEncoding) -> (&'static str, Vec<u8>) {
     match how {
-        Reencoding::Base64 { width, blank_lines } => {
+        TransferEncoding::Base64 { width, blank_lines } => {
             let text = STANDARD.encode(sealed);
             let end = if blank_lines { " \t\r\n\r\n" } else { "\r\n" };
             let lines = text.as_bytes().chunks(width).map(|line| [line, end.as_bytes()].concat());
             ("base64", lines.flatten().collect())
         }
-        Reencoding::Quoted => {
+        TransferEncoding::Quoted => {
             let mut text = Vec::new();
             for line in sealed.chunks(20) {
                 for byte in line {
@@ -35,12 +35,12 @@ pub(super) fn encoded(sealed: &[u8], how: Reencoding) -> (&'static str, Vec<u8>)
             }
             ("Quoted-Printable", text)
         }
-        Reencoding::Binary => ("binary", [sealed, b"\r\n"].concat()),
+        TransferEncoding::Binary => ("binary", [sealed, b"\r\n"].concat()),
     }
 }
 
 /// The packed mail with its sealed part in another encoding.
-pub(super) fn recoded(mail: &[u8], sealed: &[u8], how: Reencoding) -> Vec<u8> {
+pub(super) fn recoded(mail: &[u8], sealed: &[u8], how: TransferEncoding) -> Vec<u8> {
     let (name, body) = encoded(sealed, how);
     let marker = b"Content-Disposition: attachment; filename=\"message.fairpost\"\r\n\r\n";
     let at = mail.windows(marker.len()).position(|window| window == marker).unwrap() + marker.len();
@@ -143,11 +143,11 @@ pub(super) fn mangled(mail: &[u8], how: ChangeInTransit) -> Vec<u8> {
         ChangeInTransit::MboxLine => [b"From sender@example.org Mon Nov 23 12:00:00 2026\n", mail].concat(),
         ChangeInTransit::Forward { base64: false } => forwarded("Content-Type: message/rfc822\r\n", mail),
         ChangeInTransit::Forward { base64: true } => {
-            let (_, body) = encoded(mail, Reencoding::Base64 { width: 76, blank_lines: false });
+            let (_, body) = encoded(mail, TransferEncoding::Base64 { width: 76, blank_lines: false });
             forwarded("Content-Type: message/rfc822\r\nContent-Transfer-Encoding: base64\r\n", &body)
         }
         ChangeInTransit::ForwardAsFile { name } => {
-            let (_, body) = encoded(mail, Reencoding::Base64 { width: 72, blank_lines: false });
+            let (_, body) = encoded(mail, TransferEncoding::Base64 { width: 72, blank_lines: false });
             let headers = format!(
                 "Content-Type: application/octet-stream\r\nContent-Transfer-Encoding: base64\r\n\
                  Content-Disposition: attachment;\r\n {name}\r\n"
@@ -177,11 +177,12 @@ pub(super) fn any_mangle() -> impl Strategy<Value = ChangeInTransit> {
     ]
 }
 
-pub(super) fn any_recoding() -> impl Strategy<Value = Reencoding> {
+pub(super) fn any_recoding() -> impl Strategy<Value = TransferEncoding> {
     prop_oneof![
-        4 => (1usize..2000, any::<bool>()).prop_map(|(width, blank_lines)| Reencoding::Base64 { width, blank_lines }),
-        2 => Just(Reencoding::Quoted),
-        1 => Just(Reencoding::Binary),
+        4 => (1usize..2000, any::<bool>())
+            .prop_map(|(width, blank_lines)| TransferEncoding::Base64 { width, blank_lines }),
+        2 => Just(TransferEncoding::Quoted),
+        1 => Just(TransferEncoding::Binary),
     ]
 }
 

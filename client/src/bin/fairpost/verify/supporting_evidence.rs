@@ -9,12 +9,12 @@ use fairpost::{PostingProof, Trust, content_proof};
 use fairpost_proto::exchange_terms::ExchangeTerms;
 use serde::Serialize;
 
-use crate::exit::InvalidExtraEvidenceError;
+use crate::exit::SupportingEvidenceError;
 use crate::show::{names, table};
 
 /// Further keys of the JSON form; each is null if there was nothing to verify.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct ExtraChecks {
+pub(super) struct SupportingEvidenceReport {
     posting: Option<Posting>,
     commitment: Option<Commitment>,
     authentication: Option<Authenticated>,
@@ -56,7 +56,7 @@ struct Seal {
     is_rejected: bool,
 }
 
-impl ExtraChecks {
+impl SupportingEvidenceReport {
     /// Verifies the seal of a PDF. With `cas`, only a seal from one of them is accepted.
     pub(super) fn add_seal(&mut self, pdf: &[u8], cas: Option<&TrustedCas>) {
         let report = pades::verify(pdf, cas.unwrap_or(&TrustedCas::default()));
@@ -124,7 +124,7 @@ impl ExtraChecks {
     }
 
     /// Fails if anything here is not valid, although the proof is.
-    pub(super) fn check(&self) -> Result<(), InvalidExtraEvidenceError> {
+    pub(super) fn check(&self) -> Result<(), SupportingEvidenceError> {
         let seal = self.seal.as_ref().filter(|seal| seal.is_rejected).map(|seal| match &seal.problem {
             Some(problem) => format!("the PDF's digital seal is {}: {problem}", seal.status),
             None => "the PDF has no seal (digital signature), which --seal-ca requires".to_owned(),
@@ -132,7 +132,7 @@ impl ExtraChecks {
         let posting = self.posting.as_ref().and_then(|posting| posting.problem.clone());
         let problem = posting.or_else(|| self.commitment.as_ref()?.problem.clone()).or(seal);
         problem.map_or(Ok(()), |problem| {
-            Err(InvalidExtraEvidenceError(format!("the proof itself is valid, but {problem}")))
+            Err(SupportingEvidenceError(format!("the proof itself is valid, but {problem}")))
         })
     }
 

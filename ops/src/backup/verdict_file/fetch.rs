@@ -10,7 +10,7 @@ use fairpost_proto::cluster_view::Member;
 use fairpost_proto::evidence_log::VerdictRecord;
 use tokio::time::timeout;
 
-use super::{Header, Writer};
+use super::{FileHeader, Writer};
 use crate::cluster::Cluster;
 use crate::evidence::Error;
 use crate::status::explain;
@@ -19,7 +19,7 @@ use crate::status::explain;
 pub(crate) async fn fetch(
     cluster: &Cluster,
     member: &Member,
-    header: Header,
+    header: FileHeader,
     path: &Path,
     room: Option<u64>,
 ) -> Result<(), Error> {

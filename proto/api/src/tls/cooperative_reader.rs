@@ -11,13 +11,13 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// HTTP/2 reads for as long as there is something to read, and begins every request that it finds. From a full socket
 /// buffer that is thousands in a row.
 #[derive(Debug)]
-pub(super) struct YieldingReader<S> {
+pub(super) struct CooperativeReader<S> {
     stream: S,
     portion: usize,
     left: usize,
 }
 
-impl<S> YieldingReader<S> {
+impl<S> CooperativeReader<S> {
     /// Reads `stream` in portions of so many bytes, at least 1.
     pub(super) fn new(stream: S, portion: usize) -> Self {
         let portion = portion.max(1);
@@ -29,7 +29,7 @@ impl<S> YieldingReader<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for YieldingReader<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for CooperativeReader<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -53,7 +53,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for YieldingReader<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for YieldingReader<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for CooperativeReader<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -117,7 +117,7 @@ mod tests {
     fn after_a_portion_the_others_are_let_in_and_then_it_goes_on() {
         let woken = Arc::new(Woken::default());
         let bytes = [7; 250];
-        let mut stream = YieldingReader::new(bytes.as_slice(), 120);
+        let mut stream = CooperativeReader::new(bytes.as_slice(), 120);
         let reads: Vec<_> = (0..7).map(|_| read(&mut stream, &woken)).collect();
         assert_eq!(reads, [Some(100), Some(20), None, Some(100), Some(20), None, Some(10)]);
         assert_eq!(woken.0.load(Ordering::Relaxed), 2, "who gives way is called again");
@@ -127,7 +127,7 @@ mod tests {
     async fn who_waited_for_bytes_has_a_whole_portion_again() {
         let woken = Arc::new(Woken::default());
         let (mut near, far) = tokio::io::duplex(1000);
-        let mut stream = YieldingReader::new(far, 120);
+        let mut stream = CooperativeReader::new(far, 120);
         for _ in 0..3 {
             tokio::io::AsyncWriteExt::write_all(&mut near, &[7; 100]).await.unwrap();
             assert_eq!(read(&mut stream, &woken), Some(100));

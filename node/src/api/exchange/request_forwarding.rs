@@ -5,7 +5,7 @@
 //!
 //! An answer that the client cannot verify is passed on only if [enough members](super::unverifiable_responses) give
 //! it. Version 0.1.0-2 passes on the first answer, so the member that it asks collects the denials instead
-//! ([`Forwarder::confirming`]).
+//! ([`RequestForwarder::confirming`]).
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ pub(super) enum ForwardingDirection {
     Later,
 }
 
-pub(super) struct Forwarder {
+pub(super) struct RequestForwarder {
     /// In the order in which they are asked.
     peers: Vec<Peer>,
     from: u32,
@@ -48,7 +48,7 @@ pub(super) struct Forwarder {
     otherwise: Status,
 }
 
-impl Forwarder {
+impl RequestForwarder {
     pub(super) fn new(
         history: &history_replication::Handle,
         request: &Request<PartyRequest>,
@@ -219,7 +219,7 @@ mod tests {
     /// Forwards to these members of a cluster of four, in this order. Returns the answer and how many were asked.
     async fn forward(members: &[(usize, Script)]) -> (Result<State, Code>, usize) {
         let world = World::new();
-        let forwarder = Forwarder {
+        let forwarder = RequestForwarder {
             peers: members.iter().map(|(member, _)| peer(&world, *member)).collect(),
             from: 1,
             tally: ResponseTally::new(Arc::new(world.trust()), 0..1),

@@ -26,7 +26,7 @@ use crate::signing::vote_tally::CountedVote;
 pub(crate) struct SigningDisabled(pub(crate) String);
 
 /// What an engine asks of what is around it. Asking changes nothing.
-pub(crate) trait EngineInputs {
+pub(crate) trait Storage {
     type Error: From<RefusalToSign> + From<SigningDisabled> + Debug;
 
     /// The number of what this member has signed last.

@@ -1,4 +1,4 @@
-//! Implements [`EngineInputs`] on this server's stores and Raft log.
+//! Implements [`Storage`] on this server's stores and Raft log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 
-use super::engine::{EngineInputs, SigningDisabled};
-use super::log_fork_signals::LogDivergenceSignals;
+use super::engine::{SigningDisabled, Storage};
+use super::log_divergence::LogDivergenceSignals;
 use super::quorum_waiters::QuorumCertificateWaiters;
 use super::records::{
     PersistedVoteBatch, PreviousEpochMailState, QuorumCertificateLocation, SeenRecipientReceipt,
@@ -24,8 +24,8 @@ use super::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
 use super::store::{self, Store};
 use super::vote_tally::CountedVote;
 use crate::ledger::{
-    AppliedEntryRecord, DecidedMailRecord, MailOutcomeLookup as _, OwningEpochOfOlderMail,
-    RecordedMailOutcome, created,
+    AppliedEntryRecord, DecidedMailRecord, MailOutcomeLookup as _, OlderMailOwner, RecordedMailOutcome,
+    created,
 };
 use crate::store::Ledger;
 
@@ -63,7 +63,7 @@ pub trait RaftLogAccess: Send + Sync + 'static {
 
 /// This server's stores and log.
 #[derive(Clone)]
-pub(super) struct DiskBackedEngineInputs {
+pub(super) struct DiskStorage {
     pub(super) store: Store,
     pub(super) ledger: Ledger,
     pub(super) log: Arc<dyn RaftLogAccess>,
@@ -76,7 +76,7 @@ pub(super) struct DiskBackedEngineInputs {
 /// How many entries are looked through for an exchange that was created lately. With more there is one, in all likelihood.
 const LOOKED_THROUGH: usize = 10_000;
 
-impl DiskBackedEngineInputs {
+impl DiskStorage {
     /// Asks the epoch before about this exchange of the ledger, if that is necessary.
     pub(super) async fn consult(&self, exchange: &ExchangeId) {
         let tenure = self.ledger.tenure();
@@ -113,7 +113,7 @@ impl DiskBackedEngineInputs {
     }
 }
 
-impl EngineInputs for DiskBackedEngineInputs {
+impl Storage for DiskStorage {
     type Error = Error;
 
     fn is_of_this_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
@@ -125,7 +125,7 @@ impl EngineInputs for DiskBackedEngineInputs {
     fn is_of_earlier_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
         let tenure = self.ledger.tenure();
         let is_earlier =
-            |held: DecidedMailRecord| tenure.ownership_of(&held.nro) == Some(OwningEpochOfOlderMail::Earlier);
+            |held: DecidedMailRecord| tenure.ownership_of(&held.nro) == Some(OlderMailOwner::Earlier);
         Ok(tenure.has_closings() && self.ledger.exchange(exchange)?.is_some_and(is_earlier))
     }
 

@@ -23,7 +23,7 @@ pub(crate) const EXTENSION: &str = "verdicts";
 
 /// What a file is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Header {
+pub(crate) struct FileHeader {
     pub(crate) cluster: ClusterId,
     /// The epoch that decided the verdicts.
     pub(crate) epoch: u32,
@@ -31,7 +31,7 @@ pub(crate) struct Header {
     pub(crate) replaces_log: bool,
 }
 
-impl Header {
+impl FileHeader {
     fn to_bytes(self) -> Vec<u8> {
         let mut writer = cbor::Writer::new();
         writer.map(4).uint(0).text(TAG).uint(1).bytes(self.cluster.as_bytes());
@@ -104,7 +104,7 @@ pub(super) fn read(
 
 /// Reads a file, record by record.
 pub(crate) struct Reader {
-    pub(crate) header: Header,
+    pub(crate) header: FileHeader,
     path: PathBuf,
     input: BufReader<File>,
     digest: Sha256,
@@ -116,7 +116,7 @@ impl Reader {
         let file = File::open(path).map_err(|source| Error::Io { path: path.to_owned(), source })?;
         let mut input = BufReader::new(file);
         let body = item(&mut input, path)?;
-        let header = Header::parse(&body).map_err(|problem| damaged(path, problem))?;
+        let header = FileHeader::parse(&body).map_err(|problem| damaged(path, problem))?;
         let digest = Sha256::new_with_prefix(frame(&body));
         Ok(Self { header, path: path.to_owned(), input, digest, records: 0 })
     }
@@ -180,7 +180,7 @@ pub(crate) struct Writer<W> {
 }
 
 impl<W: Write> Writer<W> {
-    pub(crate) fn new(mut output: W, header: Header) -> io::Result<Self> {
+    pub(crate) fn new(mut output: W, header: FileHeader) -> io::Result<Self> {
         let framed = frame(&header.to_bytes());
         output.write_all(&framed)?;
         Ok(Self { output, digest: Sha256::new_with_prefix(framed), records: 0 })
