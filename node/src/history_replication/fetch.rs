@@ -49,18 +49,21 @@ impl PastEpochDownload<'_> {
     /// Succeeds only if this member then has all that the source has offered.
     pub(super) async fn run(&self) -> Result<(), Error> {
         let (epoch, own) = (self.view.epoch(), self.store.state(self.view.epoch()));
+        let mut earlier = fetch_plan::starting_points(&own).peekable();
+        let mut fetched_after = 0;
         if self.offer.has_log {
             let resumes = self.source.may_append && own.completeness != EpochImportStatus::Complete;
-            let mut fetched_after = if resumes { Some(self.log_from(own.sequence).await?) } else { None };
-            for after in fetch_plan::starting_points(&own) {
-                if fetched_after.is_some_and(|fetched| fetched <= after || self.has_all()) {
-                    continue;
-                }
-                fetched_after = Some(self.log_from(after).await?);
-            }
+            let after = earlier.peek().copied().filter(|_| !resumes).unwrap_or(own.sequence);
+            fetched_after = self.log_from(after).await?;
         }
+        // Before the earlier parts of the log, which can be far larger.
         if self.offer.records > 0 && !self.has_all() {
             self.records().await?;
+        }
+        for after in earlier {
+            if after < fetched_after && !self.has_all() {
+                fetched_after = self.log_from(after).await?;
+            }
         }
         if !self.has_all() {
             return Err(invalid("the other member sent fewer delivery records or proofs than it announced"));

@@ -8,7 +8,7 @@
 //! | archive this member's ledger after the handover, or copy a 0.1.0-2 archive | `import_local_epochs` |
 //! | choose a member with a more complete copy of an epoch | `fetch_plan` |
 //! | fetch from it, and verify the data | `fetch` |
-//! | enforce retention in the archived ledgers, and bound their number | `linked_ledger_upkeep` |
+//! | enforce retention in the archived ledgers, and bound their number | `archived_ledger_cleanup` |
 //! | run these tasks, and delete signed statements after the retention period | `service` |
 //!
 //! # Guarantees
@@ -25,10 +25,10 @@
 //! - A member answers requests about past epochs from its history, and forwards those that it cannot answer.
 //! - The retention period is measured by the time of the newest ledger.
 
+mod archived_ledger_cleanup;
 mod fetch;
 mod fetch_plan;
 mod import_local_epochs;
-mod linked_ledger_upkeep;
 pub mod metrics;
 mod peers;
 mod service;

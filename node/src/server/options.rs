@@ -14,8 +14,9 @@ use crate::config::{Config, Limits};
 use crate::consensus;
 use crate::members::auth::Authenticator;
 
-/// How many files the node may need for other things than connections of strangers: three databases, members.
-const FILES: usize = 1536;
+/// How many files the node may need for other things than connections of strangers: the databases of two epochs
+/// and the history, its linked ledgers, and members.
+const FILES: usize = 2560;
 
 /// The most bytes of headers that a request may have.
 const HEADERS: u32 = 16 * 1024;

@@ -122,19 +122,34 @@ impl Database {
     ) -> Result<Self, Error> {
         let mut options = memory.database_options();
         options.set_wal_recovery_mode(recovery);
-        // RocksDB demands its own "default" column; it stays empty.
-        let named = columns.to_vec();
-        let columns =
-            columns.iter().copied().chain([ColumnFamilySpec::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME)]);
-        let columns = columns
-            .map(|column| ColumnFamilyDescriptor::new(column.name, memory.column_options(column.filters)));
-        let db =
-            DB::open_cf_descriptors(&options, path, columns).map_err(|error| Error::rocksdb(path, &error))?;
+        let db = DB::open_cf_descriptors(&options, path, descriptors(columns, memory));
+        let db = db.map_err(|error| Error::rocksdb(path, &error))?;
         let stamp = match torn_writes::stamp(path)? {
             Some(stamp) => stamp,
             None => torn_writes::make_stamp(path)?,
         };
-        Ok(Self(Arc::new(Inner { path: path.to_owned(), db, columns: named, stamp })))
+        Ok(Self(Arc::new(Inner { path: path.to_owned(), db, columns: columns.to_vec(), stamp })))
+    }
+
+    /// Opens an existing database without writing anything, so also on a full disk. Every write to it fails.
+    pub(super) fn open_read_only(
+        path: &Path,
+        columns: &[ColumnFamilySpec],
+        memory: &MemoryBudget,
+    ) -> Result<Self, Error> {
+        let db = DB::open_cf_descriptors_read_only(
+            &memory.database_options(),
+            path,
+            descriptors(columns, memory),
+            false,
+        );
+        let db = db.map_err(|error| Error::rocksdb(path, &error))?;
+        Ok(Self(Arc::new(Inner {
+            path: path.to_owned(),
+            db,
+            columns: columns.to_vec(),
+            stamp: Default::default(),
+        })))
     }
 
     pub fn path(&self) -> &Path {
@@ -472,6 +487,15 @@ impl WriteBatchSink for Database {
     fn flush(&mut self) -> Result<(), Error> {
         self.0.db.flush_wal(true).map_err(|error| self.0.error(&error))
     }
+}
+
+fn descriptors(
+    columns: &[ColumnFamilySpec],
+    memory: &MemoryBudget,
+) -> impl Iterator<Item = ColumnFamilyDescriptor> {
+    // RocksDB requires its own "default" column; it stays empty.
+    let columns = columns.iter().copied().chain([ColumnFamilySpec::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME)]);
+    columns.map(|column| ColumnFamilyDescriptor::new(column.name, memory.column_options(column.filters)))
 }
 
 fn bounded(from: &[u8], to: Option<&[u8]>) -> ReadOptions {

@@ -48,6 +48,7 @@ pub struct LedgerOpenOptions {
     folder: Arc<DataDir>,
     memory: MemoryBudget,
     on_fatal: Arc<dyn Fn(&Error) + Send + Sync>,
+    pub(super) is_read_only: bool,
 }
 
 impl LedgerOpenOptions {
@@ -57,7 +58,7 @@ impl LedgerOpenOptions {
         memory: MemoryBudget,
         on_fatal: impl Fn(&Error) + Send + Sync + 'static,
     ) -> Self {
-        Self { folder, memory, on_fatal: Arc::new(on_fatal) }
+        Self { folder, memory, on_fatal: Arc::new(on_fatal), is_read_only: false }
     }
 
     /// The folder.
@@ -76,7 +77,8 @@ impl LedgerOpenOptions {
 
     fn open(&self, number: u32) -> Result<LedgerDatabaseInstance, Error> {
         let path = self.folder.ledger(number);
-        let database = Database::open_up_to_damage(&path, Ledger::COLUMNS, &self.memory)?;
+        let open = if self.is_read_only { Database::open_read_only } else { Database::open_up_to_damage };
+        let database = open(&path, Ledger::COLUMNS, &self.memory)?;
         let on_fatal = Arc::clone(&self.on_fatal);
         let (writer, thread) =
             Writer::start(database.clone(), DatabaseKind::Ledger, move |error| on_fatal(error))?;

@@ -23,12 +23,19 @@ pub(super) enum BloomFilterPolicy {
 pub struct MemoryBudget {
     cache: Cache,
     bytes: usize,
+    /// For each database.
+    open_files: i32,
 }
 
 impl MemoryBudget {
     /// About `bytes` in all.
     pub fn new(bytes: usize) -> Self {
-        Self { cache: Cache::new_lru_cache(bytes), bytes }
+        Self { cache: Cache::new_lru_cache(bytes), bytes, open_files: 256 }
+    }
+
+    /// The same memory, for one of many databases that are seldom read.
+    pub(super) fn with_few_open_files(&self) -> Self {
+        Self { open_files: 32, ..self.clone() }
     }
 
     /// The bytes in use.
@@ -73,7 +80,7 @@ impl MemoryBudget {
             options.set_memtable_whole_key_filtering(true);
             options.set_memtable_prefix_bloom_ratio(0.005);
         }
-        options.set_max_open_files(256);
+        options.set_max_open_files(self.open_files);
         // A rarely written column would otherwise keep every write-ahead log since its last flush.
         options.set_max_total_wal_size(64 << 20);
         options.set_track_and_verify_wals_in_manifest(true);

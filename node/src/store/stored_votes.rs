@@ -80,7 +80,7 @@ impl StoredVotes {
     }
 
     pub(super) fn open_copy(path: &Path, memory: &MemoryBudget) -> Result<Self, Error> {
-        Database::open(path, COLUMNS, memory).map(Self)
+        Database::open_read_only(path, COLUMNS, memory).map(Self)
     }
 
     /// The votes that count for this entry, sorted by signer as in an evidence log.

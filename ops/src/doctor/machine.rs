@@ -19,7 +19,7 @@ const FAR_TOO_SLOW: Duration = Duration::from_millis(200);
 /// How often a write is timed.
 const WRITES: usize = 15;
 /// Files that RocksDB, the log and the rest keep open.
-const FILES: u64 = 1024;
+const FILES: u64 = 2560;
 /// Connections that wait to be taken by a node.
 const BACKLOG: u64 = 1024;
 /// Signs that a time service runs and has set the clock.

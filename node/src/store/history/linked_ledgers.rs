@@ -27,6 +27,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use fairpost_proto::evidence_log::Entry;
 use fairpost_proto::ids::{ClusterId, ExchangeId};
@@ -58,6 +59,8 @@ const DIRECTORY_PREFIX: &str = "epoch-";
 pub struct LinkedLedger {
     pub ledger: Ledger,
     votes: StoredVotes,
+    /// Set if it was opened on a full disk, or a write has failed since.
+    is_read_only: Arc<AtomicBool>,
 }
 
 impl LinkedLedger {
@@ -81,16 +84,31 @@ impl LinkedLedger {
         Self::open(path, memory)
     }
 
+    /// Every lookup needs every linked ledger, so a full disk must not keep one from opening.
     fn open(path: &Path, memory: &MemoryBudget) -> Result<Self, Error> {
+        match Self::open_as(path, memory, false) {
+            Err(Error::DiskFull { .. } | Error::ReadOnly { .. }) => Self::open_as(path, memory, true),
+            opened => opened,
+        }
+    }
+
+    fn open_as(path: &Path, memory: &MemoryBudget, read_only: bool) -> Result<Self, Error> {
         let [ledger, votes] =
             [DatabaseKind::Ledger, DatabaseKind::Witness].map(|kind| path.join(kind.name()));
         // RocksDB would create an empty one.
         if let Some(path) = [ledger, votes.clone()].into_iter().find(|path| !path.join("CURRENT").exists()) {
             return Err(Error::Corrupt { path, reason: "the database is missing".into() });
         }
-        // A failed write delays only retention, which reports it.
-        let options = LedgerOpenOptions::new(Arc::new(data_dir(path)?), memory.clone(), |_| ());
-        Ok(Self { ledger: Ledger::open(options)?, votes: StoredVotes::open_copy(&votes, memory)? })
+        let (memory, is_read_only) = (memory.with_few_open_files(), Arc::new(AtomicBool::new(read_only)));
+        let has_failed = Arc::clone(&is_read_only);
+        let on_fatal = move |_: &Error| has_failed.store(true, Ordering::Relaxed);
+        let mut options = LedgerOpenOptions::new(Arc::new(data_dir(path)?), memory.clone(), on_fatal);
+        options.is_read_only = read_only;
+        Ok(Self {
+            ledger: Ledger::open(options)?,
+            votes: StoredVotes::open_copy(&votes, &memory)?,
+            is_read_only,
+        })
     }
 
     fn summary(&self) -> Result<ProofSummary, Error> {
@@ -238,6 +256,14 @@ impl PastEpochStore {
         Ok(self.linked_log(epoch)?.map(|log| log.source))
     }
 
+    /// Closes the linked ledgers that can't be written and are not in use, so that the next access opens them again.
+    pub fn close_read_only_ledgers(&self) {
+        let mut open = self.0.linked.lock();
+        open.retain(|_, ledger| {
+            !ledger.is_read_only.load(Ordering::Relaxed) || Arc::strong_count(ledger) > 1
+        });
+    }
+
     /// Call it before reading the store's columns: the link is removed as soon as they have everything.
     pub(super) fn linked_log(&self, epoch: u32) -> Result<Option<LinkedLog>, Error> {
         let mut open = self.0.linked.lock();
@@ -249,7 +275,11 @@ impl PastEpochStore {
             return Ok(Some(LinkedLog { epoch, until, source: Arc::clone(source) }));
         }
         let source = match LinkedLedger::open(&self.ledger_path(epoch), &self.0.memory) {
-            Err(error @ (Error::Failed { .. } | Error::NoIdentity { .. })) => return Err(self.corrupt(error)),
+            // Other failures, such as too many open files, are no reason to fetch the history again.
+            Err(Error::Failed { reason, .. }) if reason.contains("No such file") => {
+                return Err(self.corrupt(reason));
+            }
+            Err(error @ Error::NoIdentity { .. }) => return Err(self.corrupt(error)),
             opened => Arc::new(opened?),
         };
         if source.summary()?.until < until {
@@ -286,6 +316,8 @@ impl PastEpochStore {
             while state.copied_until < log.until && size < STEP {
                 let sequence = state.copied_until + 1;
                 let ArchivedLogEntry { entry, kept } = self.logged(epoch, sequence)?;
+                // Retention has skipped the entry while it was only in the ledger.
+                state.retention.rewind_log(sequence - 1, entry.first());
                 ops.put(ENTRIES, key(epoch, sequence), entry.to_bytes());
                 if sequence.is_multiple_of(FRONTIER_EVERY) {
                     ops.put(FRONTIERS, key(epoch, sequence), frontier_bytes(&log.frontier(sequence)?));
@@ -301,8 +333,6 @@ impl PastEpochStore {
             }
             if state.copied_until >= log.until {
                 (state.linked_until, state.copied_until) = (0, 0);
-                // It has skipped the linked entries.
-                state.retention.rewind_log(0, 0);
             }
             Ok(())
         })

@@ -50,7 +50,7 @@ impl PastEpochStore {
     fn drop_from_log(
         &self,
         epoch: u32,
-        ArchivedEpochMetadata { retention: cursor, sequence: last, .. }: &mut ArchivedEpochMetadata,
+        ArchivedEpochMetadata { retention: cursor, sequence: last, copied_until, .. }: &mut ArchivedEpochMetadata,
         ops: &mut WriteOps,
         is_due: &dyn Fn(Timestamp) -> bool,
         now: Timestamp,
@@ -59,9 +59,9 @@ impl PastEpochStore {
         while cursor.sequence < *last
             && cursor.log_size + cursor.sequence < start.log_size + start.sequence + STEP
         {
-            // A linked ledger has its own retention, and the columns have nothing of its regular entries.
+            // A linked ledger has its own retention, and the columns have its regular entries only once they are copied.
             let last_skipped = self.skip_regular_entries(epoch, cursor.sequence + 1)? - 1;
-            if last_skipped > cursor.sequence {
+            if last_skipped > cursor.sequence && cursor.sequence >= *copied_until {
                 let Some(entry) = self.entry(epoch, last_skipped)? else { break };
                 (cursor.sequence, cursor.log_size) = (entry.sequence, entry.log_size);
                 continue;

@@ -251,6 +251,11 @@ async fn surplus_ledgers_are_copied_and_deleted() {
     linked.copy_linked_entries(0).unwrap();
     assert!((1..1107).contains(&linked.state(0).copied_until));
     epoch.assert_same(&linked, &copied);
+    // The copy may stall, so retention must not wait for its end.
+    for history in [&linked, &copied] {
+        while history.drop_due(0, Span::from_seconds(100), after(101)).unwrap().is_some() {}
+    }
+    assert!(linked.find(&epoch.world.trust(), &epoch.world.exchange(1)).unwrap().unwrap().nro.is_none());
     drop(linked);
 
     let linked = epoch.history("linked");
@@ -260,9 +265,9 @@ async fn surplus_ledgers_are_copied_and_deleted() {
     epoch.append(&[(10, 1)], 3, true).await;
     for history in [&linked, &copied] {
         assert!(history.put_entries(&epoch.world.view, OWN, epoch.log[1107..].to_vec()).unwrap());
-        while history.drop_due(0, Span::from_seconds(100), after(102)).unwrap().is_some() {}
+        while history.drop_due(0, Span::from_seconds(100), after(1207)).unwrap().is_some() {}
     }
-    assert!(linked.find(&epoch.world.trust(), &epoch.world.exchange(1)).unwrap().unwrap().nro.is_none());
+    assert!(linked.find(&epoch.world.trust(), &epoch.world.exchange(8)).unwrap().unwrap().nro.is_none());
     epoch.assert_same(&linked, &copied);
 }
 
@@ -313,6 +318,26 @@ async fn a_token_merged_late_does_not_escape_retention() {
     history.put_entries(&epoch.world.view, OWN, epoch.log.clone()).unwrap();
     drop_due();
     assert_eq!(history.find(&epoch.world.trust(), &id).unwrap().unwrap().nro, None);
+}
+
+#[tokio::test]
+async fn a_read_only_ledger_answers_until_reopened() {
+    let mut epoch = Epoch::new();
+    epoch.append(&[(1, 1)], 3, true).await;
+    epoch.archive(&epoch.history("linked")).await;
+    let history = epoch.history("linked");
+    let (path, before) = (history.ledger_path(0), files(&history.ledger_path(0)));
+    let read_only = Arc::new(LinkedLedger::open_as(&path, &MemoryBudget::default(), true).unwrap());
+    history.0.linked.lock().insert(0, read_only);
+    let record = history.find(&epoch.world.trust(), &epoch.world.exchange(1)).unwrap().unwrap();
+    assert!(record.certificate.is_some() && files(&path) == before);
+    let drop_due = async || {
+        let linked = history.linked_ledger(0).unwrap().unwrap();
+        linked.ledger.drop_due(Span::from_seconds(0), 9).await.map(|step| step.dropped)
+    };
+    assert!(drop_due().await.is_err());
+    history.close_read_only_ledgers();
+    assert_eq!(drop_due().await, Ok(1));
 }
 
 #[tokio::test]

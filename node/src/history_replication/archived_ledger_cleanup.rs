@@ -35,10 +35,14 @@ impl Handle {
 
     async fn retain_in_linked_ledger(&self, view: &View) -> anyhow::Result<()> {
         let (epoch, Some(store)) = (view.epoch(), self.store()) else { return Ok(()) };
-        let Some(linked) = spawn_blocking(move || store.linked_ledger(epoch)).await?? else { return Ok(()) };
-        if self.check_room().is_err() {
-            return Ok(());
-        }
+        let has_room = self.check_room().is_ok();
+        let opening = spawn_blocking(move || {
+            if has_room {
+                store.close_read_only_ledgers();
+            }
+            store.linked_ledger(epoch)
+        });
+        let Some(linked) = opening.await?? else { return Ok(()) };
         linked.ledger.advance_retention_time(self.ledger_time());
         if let Some(current) = self.current_engine() {
             linked.ledger.pace_by(&current.ledger);
@@ -46,7 +50,11 @@ impl Handle {
         let retention =
             evidence_retention::Service::without_witness(linked.ledger.clone(), view.parameters().retention);
         Box::pin(retention.drop_due(evidence_retention::STEP)).await?;
-        Box::pin(retention.erase_due(clock::now())).await.map(drop)
+        // Erasing rewrites the files.
+        if has_room {
+            Box::pin(retention.erase_due(clock::now())).await?;
+        }
+        Ok(())
     }
 
     /// Does one step towards the limit on linked ledgers. Returns whether more are needed.
