@@ -90,6 +90,8 @@ impl Handle {
     fn follow_hand_overs(&self) -> Result<(), Error> {
         let (trust, now) = (self.trust(), self.ledger_time());
         for view in (0..trust.view().epoch()).filter_map(|epoch| trust.view_of(epoch)) {
+            // The next epoch is known before it begins. Pending mails would otherwise wait for the store's creation.
+            self.store_or_create()?;
             self.record_erasures(view)?;
             if let Some(local) = self.engine(view.epoch()) {
                 local.end_if_overdue(self.state(view.epoch()).erased.len(), now)?;
