@@ -59,15 +59,15 @@ def section(sweeps: dict[str, Report], recipes: list[Report]) -> str:
     return f"""## Overload
 
 All four servers share one core, and the load comes from another. In the scenario *starved*, 16 CPU-bound processes compete with the servers and leave them a fifth of one core. The scenario *slow disk* adds 100 ms to each sync of the leader. Each measurement uses a new
-cluster and lasts {SECONDS} s. Under CPU starvation, each measurement lasts {SECONDS * STARVED_FACTOR} s and is made {STARVED_ROUNDS} times, and the run with the median throughput is shown. The peak is the highest rate at any load.
+cluster and lasts {SECONDS} s. Under CPU starvation, each measurement lasts {SECONDS * STARVED_FACTOR} s and is made {STARVED_ROUNDS} times, and the run with the median throughput is shown. The peak is the best throughput at any load.
 
 ![Goodput and p99 by offered load](overload.svg)
 
-The plot shows an open loop (`fairpostctl bench --rate`), in which requests are sent at a fixed rate and never retried. In the runs with a fixed number of clients (closed loop), a client retries a rejected request after the delay that the server asks for. The table gives no p99 latency for clients that retry, because many are still waiting when the measurement ends. etcd queues the requests that it can't serve.
+The plot shows an open loop (`fairpostctl bench --rate`), in which requests are sent at a fixed rate and never retried. In the runs with a fixed number of clients (closed loop), a client retries a rejected request after the delay that the server asks for. No p99 latency is given for clients that retry, because many are still waiting when the measurement ends. etcd queues the requests that it can't serve.
 
 {table(["host", "load", "answered/s", "of the peak", "p99 (s)"], rows)}
 Across all these overload tests, Fairpost held {elections:.0f} leader elections and discarded its Raft log (began a new era) {eras:.0f} times.
 
-For the next table, clients send requests for {recipes[0]["seconds"]} s to servers that are starved of CPU or repeatedly paused. To simulate a host that keeps freezing (*frozen*), each server process alternately runs for 0.1 s and is suspended for 0.25 to 0.75 s. After the clients have stopped, the benchmark times the opening of one mail while the servers are still being slowed down.
+For the next table, clients send requests for {recipes[0]["seconds"]} s to servers that are starved of CPU or repeatedly paused. To simulate a host that keeps freezing (*frozen*), each server process alternately runs for 0.1 s and is suspended for 0.25 to 0.75 s. The benchmark then stops the clients, keeps the servers starved or frozen, and times one delivery.
 
 {table(["host", "version", "verdicts/s", "elections", "eras", "then a mail opens in (s)"], sudden)}"""

@@ -43,8 +43,9 @@ pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String
         "## History\n\n\
          In the test data, every mail has a threshold signature and a quorum's votes. The test data has {BLOCK} mails \
          per log entry, and {PEOPLE} different users.\n\n\
-         The **bound** is the throughput that all cores reach if they do nothing but verify signatures. Each mail has \
-         Ed25519 signatures from its sender, its recipient and the voting servers, and one BLS threshold signature. \
+         The **bound** is the throughput that all cores would reach if they did nothing but verify signatures. \
+         Each mail has Ed25519 signatures from its sender, its recipient and the voting servers, and one BLS \
+         threshold signature. \
          Verifying a BLS signature takes a decompression, a subgroup check and a hash to the curve, plus one pairing \
          equation per batch of {BATCH}. Pure signature verification and `backup verify` are measured alternately, \
          {TURNS} times each, and the table shows the medians.\n\n\
