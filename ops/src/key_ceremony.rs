@@ -48,7 +48,7 @@ pub enum Error {
     #[error(transparent)]
     Operator(#[from] operator::Error),
     /// Whoever is to be left out is no member.
-    #[error("the proposal has no member {found:?}; its members are {}", members.join(", "))]
+    #[error("the proposed cluster has no member {found:?}; its members are {}", members.join(", "))]
     NoMember {
         /// The name.
         found: String,

@@ -60,7 +60,7 @@ pub const MAX_BYTES: usize = cluster_view::MAX_BYTES + 32 * 1024;
 #[non_exhaustive]
 pub enum Error {
     /// It is larger than any that is read.
-    #[error("the change file has {found} bytes, the limit is {MAX_BYTES}")]
+    #[error("the configuration change file has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
         found: usize,

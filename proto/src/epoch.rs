@@ -35,15 +35,15 @@ use crate::vote;
 #[non_exhaustive]
 pub enum Error {
     /// It is not the canonical CBOR that the format requires.
-    #[error("cannot decode the members' confirmations of when a new cluster configuration takes effect: {0}")]
+    #[error("cannot decode the members' confirmations of the new configuration's start time: {0}")]
     Cbor(#[from] cbor::Error),
     /// It is not well-formed, or its signature does not verify.
-    #[error("a member's confirmation of when a new cluster configuration takes effect is invalid: {0}")]
+    #[error("a member's confirmation of the new configuration's start time is invalid: {0}")]
     Cose(#[from] cose::Error),
     /// It is of another epoch, view or time.
     #[error(
-        "a member's confirmation of when a new cluster configuration takes effect names the wrong configuration or \
-         time: found {found:?}, expected {expected:?}"
+        "a member's confirmation of the new configuration's start time names the wrong configuration or time: found \
+         {found:?}, expected {expected:?}"
     )]
     Other {
         /// What it should be.
@@ -53,8 +53,8 @@ pub enum Error {
     },
     /// The signer was not a member of the previous epoch.
     #[error(
-        "key {found} may not confirm when the new cluster configuration takes effect: it belongs to no member of the \
-         previous configuration"
+        "key {found} may not confirm the new configuration's start time: it belongs to no member of the previous \
+         configuration"
     )]
     NoMember {
         /// The key.

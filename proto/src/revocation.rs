@@ -66,8 +66,8 @@ pub enum Error {
     },
     /// An approval is signed by an unauthorized key.
     #[error(
-        "key {found} belongs neither to the CA that issued the certificate nor to one of the {expected} signers who \
-         may revoke it"
+        "key {found} may not approve this revocation: it belongs neither to the CA that issued the certificate nor to \
+         one of the {expected} authorized signers"
     )]
     Stranger {
         /// How many others there are.

@@ -175,7 +175,7 @@ pub enum Error {
     /// Step 6: fraud is claimed, and the mail opens to what the sender signed.
     #[error(
         "mail content check failed: the proof accuses the sender of fraud, but the mail decrypts to the content that \
-         it signed, {found}"
+         the sender signed, with digest {found}"
     )]
     NoFraud {
         /// The content's digest.

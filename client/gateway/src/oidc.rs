@@ -228,7 +228,7 @@ async fn fetch<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, LoginE
     let mut response = request.send().await.map_err(unavailable)?;
     let (status, mut body) = (response.status(), Vec::new());
     if !status.is_success() {
-        let error = anyhow!("{} answered {status}", response.url());
+        let error = anyhow!("the request to {} failed with HTTP status {status}", response.url());
         return Err(if status.is_client_error() {
             LoginError::Invalid(error)
         } else {

@@ -35,8 +35,8 @@ pub enum ReadError {
     TooLarge,
     /// Parsing it takes far longer than a real certificate would.
     #[error(
-        "the PDF takes too long to parse for a delivery certificate. If it embeds a proof, extract the attachments \
-         with `pdfdetach -saveall`, then pass the proof file instead of the PDF, and the mail with --mail"
+        "parsing the PDF timed out. If it embeds a proof, extract the attachments with `pdfdetach -saveall`, then pass \
+         the proof file instead of the PDF, and the mail with --mail"
     )]
     TooSlow,
     /// The PDF is password-protected.

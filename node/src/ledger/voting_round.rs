@@ -50,7 +50,7 @@ use crate::messages::signer::{SignerError, signed_by};
 pub enum Error {
     #[error("the sender's signed statement (NRO) is invalid: {0}")]
     Nro(cose::Error),
-    #[error("cannot open a new voting round on mail {0}: the log has no first round for that mail")]
+    #[error("cannot open a new voting round on mail {0}: the log has no earlier round for that mail")]
     NoFirst(ExchangeId),
     #[error(
         "cannot restart the vote on the outcome of mail {0}: an earlier command in the same log entry has just started \

@@ -58,8 +58,8 @@ pub enum Error {
     Evidence { expected: (Digest, Option<Digest>), found: (Digest, Option<Digest>) },
     /// An acknowledgement is by nobody in the view, for something else, or there twice.
     #[error(
-        "member {0} acknowledged storing the quorum's votes on a mail, but the acknowledgement is a duplicate or names \
-         a different mail, round or outcome"
+        "member {0}'s acknowledgement of the quorum certificate is a duplicate or names a different mail, round or \
+         outcome"
     )]
     Acknowledgement(KeyId),
     #[error("a member's signed acknowledgement that it stored the quorum's votes on a mail is invalid: {0}")]

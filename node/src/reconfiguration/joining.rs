@@ -61,8 +61,8 @@ pub enum Error {
     #[error(transparent)]
     Share(#[from] keys::Error),
     #[error(
-        "refusing to sign the new cluster configuration: this server is still joining, and may sign only for a \
-         disaster recovery, which this reconfiguration is not"
+        "refusing to sign the new cluster configuration: this server is still joining, and this reconfiguration is not \
+         a disaster recovery"
     )]
     NoLoss,
     #[error("this server's previous key share is encrypted: unlock it with `fairpostctl share open`")]

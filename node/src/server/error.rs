@@ -16,8 +16,8 @@ pub enum Error {
     #[error("cannot use {what} {path}: {problem}")]
     File { what: &'static str, path: PathBuf, problem: String },
     #[error(
-        "there is neither a trust file at {trust} nor a proposal at {proposal}: put the approved proposal there, \
-         start all its servers, and run `fairpostctl key ceremony`"
+        "there is neither a trust file at {trust} nor a proposal at {proposal}: to create a cluster, install the \
+         approved proposal, start all its servers, and run `fairpostctl key ceremony`"
     )]
     NoCluster { trust: PathBuf, proposal: PathBuf },
     #[error("cannot bootstrap the cluster from the proposal file {path}: {problem}")]

@@ -554,8 +554,8 @@ pub fn announce(handle: &Handle) {
         Some(reason) if !handle.is_closed() => {
             info!(
                 reason,
-                "the key share is unlocked: this server will vote and sign once enough members have confirmed that it \
-                 was not rolled back"
+                "the key share is unlocked: this server will vote and sign once enough members have confirmed that its \
+                 data was not rolled back"
             );
         }
         Some(reason) => {

@@ -18,8 +18,7 @@ pub enum RefusalToSign {
     )]
     AlreadyVoted { round: VotingRound, held: Digest, asked: Digest },
     #[error(
-        "refusing to sign in round {asked} of the vote on a mail's outcome: this server has already promised to move \
-         on to round {promised}"
+        "refusing to sign in voting round {asked}: this server has already promised to move on to round {promised}"
     )]
     Promised { promised: VotingRound, asked: VotingRound },
     #[error("the log entry's timestamp is {time}, but the entry arrived at {seen}: more than {skew} apart")]
@@ -34,8 +33,8 @@ pub enum RefusalToSign {
     )]
     ReceiptSeen { seen: Timestamp },
     #[error(
-        "signing the evidence log at size {asked} with root {asked_root} could contradict this server's earlier \
-         signature, at size {held} with root {held_root}"
+        "refusing to sign the evidence log at size {asked} with root {asked_root}: it could contradict this server's \
+         earlier signature, at size {held} with root {held_root}"
     )]
     NotLonger { held: u64, held_root: Digest, asked: u64, asked_root: Digest },
     #[error("this server has no quorum certificate (a quorum's signed votes) for this mail")]
@@ -49,8 +48,7 @@ pub enum RefusalToSign {
     )]
     AlreadyAcknowledged { round: VotingRound, held: Digest, asked: Digest },
     #[error(
-        "invalid request for round {asked} of the vote on a mail's outcome: only later rounds need a round change or \
-         acknowledgements"
+        "invalid request: voting round {asked} is the first round, which needs no round change or acknowledgements"
     )]
     FirstRound { asked: VotingRound },
     #[error(
@@ -70,13 +68,13 @@ pub enum RefusalToSign {
     #[error("the mail's outcome is already decided: this server has the cluster's threshold signature on it")]
     Decided,
     #[error(
-        "this server cannot supply the quorum's votes from round {round} of the vote on a mail: the log has forked, \
-         and this server lacks the entry that they refer to"
+        "this server cannot supply the quorum certificate of voting round {round}: the log has forked, and this server \
+         lacks the entry that was voted on"
     )]
     Elsewhere { round: VotingRound },
     #[error(
-        "the mail's outcome cannot be decided yet: the mail has not expired, and there is no quorum of votes, timely \
-         receipt, withdrawal or refusal"
+        "the mail's outcome cannot be decided yet: the mail has not expired, and there is no timely receipt, \
+         withdrawal, refusal or quorum of votes"
     )]
     NothingYet,
     #[error(

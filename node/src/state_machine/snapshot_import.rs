@@ -94,10 +94,10 @@ pub enum Error {
         "the snapshot's last block is from entry {found}, but the snapshot claims to end at entry {expected}"
     )]
     Beyond { expected: u64, found: u64 },
-    #[error("invalid snapshot: the vote on the outcome of mail {exchange} has round {found} out of sequence, after \
+    #[error("invalid snapshot: the voting rounds of mail {exchange} are out of sequence: round {found} follows \
         round {}", last.map_or(0, VotingRound::get))]
     Round { exchange: ExchangeId, last: Option<VotingRound>, found: VotingRound },
-    #[error("fork detected: the snapshot has the log {found:?}, but this server has {expected:?}")]
+    #[error("fork detected: the snapshot's log head is {found:?}, but this server has {expected:?}")]
     Fork { expected: MerkleRootAtEntry, found: MerkleRootAtEntry },
     #[error(
         "the snapshot resumes after {found:?}, but this server is at {expected:?}: the transfer must restart"

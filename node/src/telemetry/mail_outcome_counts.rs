@@ -101,7 +101,7 @@ impl Service {
     pub async fn run(self) {
         let mut sequence = self.ledger.watch();
         if let Err(error) = self.count(&mut sequence).await {
-            warn!(%error, "stopped counting decided mails: the totals on the status page will be too low");
+            warn!(%error, "stopped counting mail outcomes: the totals on the status page will be too low");
         }
     }
 

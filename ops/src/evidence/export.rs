@@ -77,7 +77,7 @@ pub enum Error {
         reason: String,
     },
     /// The node answers, and has another log or none.
-    #[error("{node} does not have this log: {reason}")]
+    #[error("{node} does not have the requested evidence log: {reason}")]
     Lacks {
         node: String,
         /// What it has.

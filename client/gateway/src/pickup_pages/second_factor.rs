@@ -88,7 +88,9 @@ async fn send_sms(
     let text = texts.format("factor-sms-text", &[("code", &code), ("sender", delivery.sender.as_str())]);
     let sent = match &gateway.sms {
         Some(service) => service.send(number, &text).await,
-        None => Err(anyhow::anyhow!("the configuration has no table [sms] any more")),
+        None => Err(anyhow::anyhow!(
+            "cannot send the code by SMS: the [sms] section is missing from the configuration"
+        )),
     };
     metrics::factor_service_called("sms", sent.is_ok());
     if let Err(error) = sent {

@@ -20,7 +20,7 @@ pub async fn work(gateway: &Gateway) -> Infallible {
         }
         match gateway.store.encrypt_old().await {
             Ok(0) => {}
-            Ok(_) => tracing::info!("all mails stored by the earlier gateway version are encrypted"),
+            Ok(_) => tracing::info!("finished encrypting the mails stored by an earlier gateway version"),
             Err(error) => {
                 tracing::warn!(
                     "some mails stored by the earlier gateway version can't be encrypted now: {error:#}"

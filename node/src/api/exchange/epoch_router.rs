@@ -254,8 +254,9 @@ impl Service for RequestRouter {
 
     async fn confirm_posting(&self, request: Request<PartyRequest>) -> GrpcResult<PostingParts> {
         let current = self.engines.get(self.history.trust().view().epoch());
-        let current =
-            current.ok_or_else(|| error::unavailable("this server is not a member of the newest epoch"))?;
+        let current = current.ok_or_else(|| {
+            error::unavailable("this server is not a member of the newest cluster configuration")
+        })?;
         current.exchange.confirm_posting(request).await
     }
 

@@ -98,7 +98,7 @@ impl RequestForwarder {
             key != own && engine.contact.view.member_by_key(key).is_some()
         });
         let otherwise =
-            error::unavailable("too few members confirm that this mail has no outcome yet: retry");
+            error::unavailable("cannot confirm with enough members that this mail is still pending: retry");
         (!is_enough).then_some(Self { peers, from, tally, otherwise })
     }
 
@@ -170,7 +170,7 @@ pub(super) fn watched(
 ) -> impl Stream<Item = Result<Outcome, Status>> {
     outcomes.map_err(|status| {
         debug!(%status, "a forwarded watch failed");
-        error::unavailable("the member to which this watch was forwarded has ended it: retry")
+        error::unavailable("the watch request was forwarded to another member, and that stream failed: retry")
     })
 }
 

@@ -44,7 +44,7 @@ impl<F: Storage> Engine<F> {
             self.state = begin(SigningState::Open, self.past.member.view.quorum());
             metrics::share_usable(self.may_sign());
             info!(
-                "the key share was unlocked: checking with the other members for a rollback before signing"
+                "the key share was unlocked: checking with the other members for a disk rollback before signing"
             );
         }
     }
@@ -92,8 +92,8 @@ impl<F: Storage> Engine<F> {
         match checked.and_then(|object| object.check(view, own)) {
             Ok(number) => number,
             Err(problem) => {
-                warn!(member, %problem, "disk rollback check: ignoring a member's reply, which should contain the last \
-                    message that this server signed, but has no valid signature by this server");
+                warn!(member, %problem, "disk rollback check: ignoring a member's reply, because the message in it is \
+                    not validly signed by this server");
                 0
             }
         }

@@ -22,7 +22,7 @@ use crate::signing::vote_tally::CountedVote;
 
 /// This server signs nothing now, and why.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this server does not sign: {0}")]
+#[error("signing is disabled on this server: {0}")]
 pub(crate) struct SigningDisabled(pub(crate) String);
 
 /// What an engine asks of what is around it. Asking changes nothing.

@@ -81,7 +81,7 @@ impl OutputDestination {
         not_in_place(path, inputs)?;
         if path.is_file() {
             bail!(
-                "refusing to overwrite the file {}: it may hold the proof of an earlier mail's content, which can't be \
+                "refusing to overwrite {}: it may be needed to prove an earlier mail's content, and can't be \
                  recreated. Choose another name for --opening",
                 path.display()
             );
