@@ -40,14 +40,17 @@ use rcgen::{
 use zeroize::Zeroizing;
 
 pub use install_certificate::{CertifyError, InstallResult};
-pub use validity::{Problem, Summary, Validity};
+pub use validity::{CertificateSummary, Validity, ValidityProblem};
 
 use crate::certificates::{self, CertificateBundle};
 use crate::{pem, secret_file, x509};
 
 // The released names, which programs may use.
 #[doc(hidden)]
-pub use self::{InstallResult as Certified, Validity as Standing};
+pub use self::{
+    CertificateSummary as Summary, InstallResult as Certified, Validity as Standing,
+    ValidityProblem as Problem,
+};
 
 /// The label of the sealing key.
 const SEALING_KEY: &str = "FAIRPOST SEALING KEY";

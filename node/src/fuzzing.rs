@@ -20,7 +20,7 @@ use crate::keys::KeyShareFile;
 use crate::ledger::tests::Memory as LedgerMemory;
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState, VoteIndexFile};
 use crate::signing;
-use crate::signing::misbehavior::{ClearedByOperator, Kind, Record};
+use crate::signing::misbehavior::{ClearedByOperator, Kind, MisbehaviorRecord};
 use crate::signing::store::{
     Error as StoreError, SeenRecipientReceipt, Store as WitnessStore, StoredPriorVoteReport, stored_number,
 };
@@ -273,7 +273,7 @@ fn values_in_the_witnesss_database() {
     let mut targets: Vec<Target> = targets.collect();
 
     let member = world.key(2);
-    let blame = Record {
+    let blame = MisbehaviorRecord {
         member,
         kind: Kind::Share,
         first: after(3),
@@ -286,7 +286,7 @@ fn values_in_the_witnesss_database() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     targets.extend([
         Target::one_encoding("witness-db-blame", move |bytes| {
-            let record = Record::parse(member, Kind::Share, bytes).map_err(StoreError::from)?;
+            let record = MisbehaviorRecord::parse(member, Kind::Share, bytes).map_err(StoreError::from)?;
             Ok::<_, StoreError>(record.to_bytes())
         })
         .seed(blame.to_bytes())

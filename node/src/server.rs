@@ -12,7 +12,7 @@ mod databases;
 mod epoch_retirement;
 mod epoch_runtime;
 mod error;
-mod files;
+mod identity_files;
 mod key_ceremony;
 mod listeners;
 mod options;

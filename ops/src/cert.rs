@@ -20,7 +20,7 @@ use serde::Serialize;
 
 use crate::cluster::admin;
 use crate::key_share::at_home;
-use crate::operator::{self, Operator};
+use crate::operator::{self, OperatorCredentials};
 use crate::settings;
 use crate::status::{StatusQuery, explain};
 
@@ -51,7 +51,7 @@ pub enum Error {
 
 /// Serialised, the JSON form of `fairpostctl cert expiry`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Report {
+pub struct ExpiryReport {
     /// Version of this form: 1.
     pub version: u32,
     /// The cluster's id.
@@ -84,7 +84,7 @@ impl Certificate {
     }
 }
 
-impl Report {
+impl ExpiryReport {
     /// What ends when; `soon` is how much time is too little.
     pub fn new(view: &View, probes: &[StatusQuery], now: Timestamp, soon: Duration) -> Self {
         let certificate = |kind, of: String, end: Timestamp| {
@@ -178,7 +178,7 @@ pub async fn renew(config: &Path, now: Timestamp, patience: Duration) -> Result<
         chown(&config.tls, Some(user), Some(group))
             .map_err(|source| keys::Error::Io { path: config.tls.clone(), source })?;
     }
-    let operator = Operator::open(&config.identity)?;
+    let operator = OperatorCredentials::open(&config.identity)?;
     let telling = async {
         for server in &servers {
             let mut client = admin(&operator, &at_home(server, member), patience)?;

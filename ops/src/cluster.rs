@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::operator::Operator;
+use crate::operator::OperatorCredentials;
 use crate::settings;
 use crate::status::explain;
 
@@ -32,7 +32,7 @@ pub struct Cluster {
     /// What is known of it.
     pub trust: Trust,
     /// Who asks.
-    pub operator: Operator,
+    pub operator: OperatorCredentials,
     /// How long one member may take for an answer.
     pub patience: Duration,
 }
@@ -64,7 +64,11 @@ impl Cluster {
     ///
     /// If one of the files can't be used.
     pub fn open(trust: &Path, operator: &Path, patience: Duration) -> Result<Self, settings::Error> {
-        Ok(Self { trust: settings::read_trust(trust)?, operator: Operator::open(operator)?, patience })
+        Ok(Self {
+            trust: settings::read_trust(trust)?,
+            operator: OperatorCredentials::open(operator)?,
+            patience,
+        })
     }
 
     /// The newest view in the trust file.
@@ -235,7 +239,7 @@ fn stranger<T>(said: &[(String, Result<T, Failure>)], faults: usize) -> Option<O
 
 /// The operators' service of a member. It connects when it is first used.
 pub(crate) fn admin(
-    operator: &Operator,
+    operator: &OperatorCredentials,
     member: &Member,
     patience: Duration,
 ) -> Result<AdminClient<Channel>, String> {

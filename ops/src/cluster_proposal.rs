@@ -8,7 +8,7 @@ use ed25519_dalek::pkcs8::DecodePublicKey as _;
 use ed25519_dalek::{SigningKey, VerifyingKey};
 use fairpost::certificates::CertificateBundle;
 use fairpost::file_import;
-use fairpost_node::keys::non_secret_file;
+use fairpost_node::keys::atomic_file;
 use fairpost_proto::armor;
 use fairpost_proto::cert_chain::{Anchor, key_id};
 use fairpost_proto::cluster_proposal::{self, Proposal, ProposedClusterConfig};
@@ -118,7 +118,7 @@ pub fn approve(path: &Path, operator: &SigningKey) -> Result<ApprovedProposal, E
     let mut approved = read(path)?;
     approved.approve(operator)?;
     let io = |source| Error::Io { path: path.to_owned(), source };
-    non_secret_file::write(path, text(&approved).as_bytes()).map_err(io)?;
+    atomic_file::write(path, text(&approved).as_bytes()).map_err(io)?;
     Ok(approved)
 }
 

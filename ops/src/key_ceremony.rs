@@ -29,7 +29,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use crate::misbehavior::printable;
-use crate::operator::{self, Operator};
+use crate::operator::{self, OperatorCredentials};
 use crate::status::explain;
 
 /// How often the nodes are asked how far they are.
@@ -195,7 +195,7 @@ struct Found {
 /// Why there is no key, or none yet. The ceremony goes on all the same where it can.
 pub async fn run(
     proposal: &Proposal,
-    operator: &Operator,
+    operator: &OperatorCredentials,
     key: &SigningKey,
     options: &Options,
     mut tell: impl FnMut(&ProgressLine),
@@ -292,7 +292,11 @@ fn participants(proposal: &Proposal, without: &[String]) -> Result<Vec<u16>, Err
     Ok(taking_part.map(|(index, _)| index).collect())
 }
 
-fn connect(proposal: &Proposal, operator: &Operator, patience: Duration) -> Result<Vec<Node>, Error> {
+fn connect(
+    proposal: &Proposal,
+    operator: &OperatorCredentials,
+    patience: Duration,
+) -> Result<Vec<Node>, Error> {
     let options = ChannelOptions {
         connect_timeout: patience,
         request_timeout: Some(patience),

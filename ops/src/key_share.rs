@@ -30,7 +30,7 @@ use tonic::transport::Channel;
 use zeroize::Zeroizing;
 
 use crate::cluster::{admin, in_epoch};
-use crate::operator::{self, Operator};
+use crate::operator::{self, OperatorCredentials};
 use crate::settings;
 use crate::status::explain;
 
@@ -80,7 +80,7 @@ pub struct AdminTarget {
     /// Whose share is meant; none: that of the current epoch.
     epoch: Option<u32>,
     member: Member,
-    operator: Operator,
+    operator: OperatorCredentials,
     patience: Duration,
 }
 
@@ -96,7 +96,7 @@ pub struct LocalServerKeyShare {
 
 impl AdminTarget {
     /// A member of the cluster, told by an operator.
-    pub fn new(member: &Member, operator: Operator, patience: Duration) -> Self {
+    pub fn new(member: &Member, operator: OperatorCredentials, patience: Duration) -> Self {
         Self { member: member.clone(), operator, patience, epoch: None }
     }
 
@@ -164,7 +164,7 @@ impl LocalServerKeyShare {
         let (member, _) = settings::identify(&config, &members, &config.trust)?;
         let door = AdminTarget {
             member: at_home(&config, member),
-            operator: Operator::open(&config.identity)?,
+            operator: OperatorCredentials::open(&config.identity)?,
             patience,
             epoch: Some(trust.view().epoch()),
         };

@@ -15,7 +15,7 @@ const VERBS: &[Entry] = &[
     verb::<commands::node::Node>("node"),
     verb::<commands::operator::Operator>("operator"),
     verb::<commands::proposal::ClusterProposalCommand>("proposal"),
-    verb::<commands::key::Key>("key"),
+    verb::<commands::key::ClusterKeyCommand>("key"),
     verb::<commands::ca::Ca>("ca"),
     verb::<commands::status::Status>("status"),
     verb::<commands::health::Health>("health"),

@@ -43,11 +43,11 @@ pub enum Error {
 
 /// Who asks: TLS credentials that speak for an operator's key.
 #[derive(Clone)]
-pub struct Operator {
+pub struct OperatorCredentials {
     credentials: Credentials,
 }
 
-impl Operator {
+impl OperatorCredentials {
     /// The operator whose key lies in the file `key`.
     pub fn open(key: &Path) -> Result<Self, Error> {
         let identity = read_key(key)?;

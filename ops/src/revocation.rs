@@ -11,7 +11,7 @@ use fairpost_proto::revocation::{self, ApprovedRevocation};
 use tonic::Code;
 
 use crate::cluster::{admin, in_epoch};
-use crate::operator::Operator;
+use crate::operator::OperatorCredentials;
 use crate::status::explain;
 
 /// What stands in the first line of a file with approvals.
@@ -111,7 +111,11 @@ pub fn text(approved: &ApprovedRevocation) -> String {
 /// # Errors
 ///
 /// If too few have approved it, or no member does it.
-pub async fn revoke(view: &View, operator: &Operator, approved: &ApprovedRevocation) -> Result<(), Error> {
+pub async fn revoke(
+    view: &View,
+    operator: &OperatorCredentials,
+    approved: &ApprovedRevocation,
+) -> Result<(), Error> {
     approved.agreed(view)?;
     let mut problems = Vec::new();
     for member in view.members() {
@@ -138,7 +142,7 @@ pub async fn revoke(view: &View, operator: &Operator, approved: &ApprovedRevocat
 /// # Errors
 ///
 /// If no member answers.
-pub async fn list(view: &View, operator: &Operator) -> Result<Vec<ApprovedRevocation>, Error> {
+pub async fn list(view: &View, operator: &OperatorCredentials) -> Result<Vec<ApprovedRevocation>, Error> {
     let mut problems = Vec::new();
     for member in view.members() {
         let request = in_epoch(Some(view.epoch()), ListRevocationsRequest {});
@@ -171,7 +175,7 @@ pub(crate) async fn carry_over(
     revocations: Vec<ApprovedRevocation>,
     before: &View,
     next: &View,
-    operator: &Operator,
+    operator: &OperatorCredentials,
     mut tell: impl FnMut(&str),
 ) {
     let staying = next.members().iter().filter(|member| before.member_by_key(member.key_id()).is_some());

@@ -124,7 +124,7 @@ pub async fn make(
         let view = cluster.view();
         let probes = probe(cluster).await?;
         archive.json("status.json", &status::Report::of_cluster(&cluster.trust, &probes, &[], now))?;
-        archive.json("certificates.json", &cert::Report::new(view, &probes, now, Duration::ZERO))?;
+        archive.json("certificates.json", &cert::ExpiryReport::new(view, &probes, now, Duration::ZERO))?;
         let blames = misbehavior::ask(cluster, None).await?;
         archive.json("blames.json", &misbehavior::Report::new(view, &blames))?;
         let refusals = misbehavior::refusals(cluster).await?;

@@ -79,12 +79,12 @@ pub struct Report {
     /// The highest level that the programs of all who answered know.
     pub known: Option<u16>,
     /// Its servers.
-    pub members: Vec<Member>,
+    pub members: Vec<MemberVersion>,
 }
 
 /// A server, by what it says of itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Member {
+pub struct MemberVersion {
     pub name: String,
     /// Its program's version.
     pub version: Option<String>,
@@ -119,12 +119,16 @@ impl Report {
 
     fn new(view: &View, said: Vec<MemberResponse<(String, u16, u16)>>) -> Self {
         let members = said.into_iter().map(|(name, answer)| match answer {
-            Ok((version, known, level)) => {
-                Member { name, version: Some(version), known: Some(known), level: Some(level), error: None }
-            }
-            Err(error) => Member { name, version: None, known: None, level: None, error: Some(error) },
+            Ok((version, known, level)) => MemberVersion {
+                name,
+                version: Some(version),
+                known: Some(known),
+                level: Some(level),
+                error: None,
+            },
+            Err(error) => MemberVersion { name, version: None, known: None, level: None, error: Some(error) },
         });
-        let members: Vec<Member> = members.collect();
+        let members: Vec<MemberVersion> = members.collect();
         let (level, known) = (
             members.iter().filter_map(|member| member.level).max(),
             members.iter().filter_map(|member| member.known).min(),

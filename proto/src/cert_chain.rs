@@ -81,7 +81,7 @@ use crate::feature_level::FeatureLevel;
 use crate::ids::{Digest, Timestamp};
 use crate::verify_cache::{self, VerifiedCertificatePath, VerifyCache};
 use certificate::{Certificate, Role};
-use fields::Fields;
+use fields::CertificateFields;
 
 // The released names, which programs may use.
 #[doc(hidden)]
@@ -145,7 +145,7 @@ impl Chain {
         }
         let leaf = certificates.first().ok_or(Error::Empty)?;
         let malformed = |problem: der::Error| Error::Der { place: 0, problem: problem.to_string() };
-        let key = Ed25519PublicKey::from_spki(Fields::read(leaf).map_err(malformed)?.spki)?;
+        let key = Ed25519PublicKey::from_spki(CertificateFields::read(leaf).map_err(malformed)?.spki)?;
         let digest = digest(&certificates);
         Ok(Self(Arc::new(Parsed { certificates, digest, key, parsed, first: OnceLock::new() })))
     }

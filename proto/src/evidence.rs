@@ -34,7 +34,10 @@ use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Span, Timestamp, Verdict}
 
 // The released names, which programs may use.
 #[doc(hidden)]
-pub use self::{MailReference as Answer, MailReference as ExchangeReference, VerifiedEvidence as Checked};
+pub use self::{
+    EvidenceKind as Kind, MailReference as Answer, MailReference as ExchangeReference,
+    VerifiedEvidence as Checked,
+};
 
 /// Why evidence is rejected.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +46,7 @@ pub enum Error {
     #[error("{what}: {source}")]
     Cose {
         /// Which evidence.
-        what: Kind,
+        what: EvidenceKind,
         /// What is wrong with it.
         source: cose::Error,
     },
@@ -51,7 +54,7 @@ pub enum Error {
     #[error("{what}: the certificate of {address} is not valid: {source}")]
     Certificate {
         /// Which evidence.
-        what: Kind,
+        what: EvidenceKind,
         /// Whose certificate it should be.
         address: Address,
         /// What is wrong with it.
@@ -61,7 +64,7 @@ pub enum Error {
     #[error("{what}: signed by key {found}, but the mail's signed metadata (terms) names key {expected}")]
     ForeignKey {
         /// Which evidence.
-        what: Kind,
+        what: EvidenceKind,
         /// The key in the terms.
         expected: KeyId,
         /// The key that signed.
@@ -71,7 +74,7 @@ pub enum Error {
     #[error("the {what} was signed for the mail with exchange ID {found}, not for {expected}")]
     ForeignExchange {
         /// Which evidence.
-        what: Kind,
+        what: EvidenceKind,
         /// The exchange of the NRO.
         expected: ExchangeId,
         /// The exchange in the evidence.
@@ -84,7 +87,7 @@ pub enum Error {
     )]
     ForeignNro {
         /// Which evidence.
-        what: Kind,
+        what: EvidenceKind,
         /// The NRO's digest.
         expected: Digest,
         /// The digest in the evidence.
@@ -132,7 +135,7 @@ pub enum Error {
     #[error("a request to record the {what} of a mail is invalid {found} signed evidence")]
     Presence {
         /// The command's kind.
-        what: Kind,
+        what: EvidenceKind,
         /// "with" or "without".
         found: &'static str,
     },
@@ -140,7 +143,7 @@ pub enum Error {
 
 /// What a piece of evidence is, and so what a command asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Kind {
+pub enum EvidenceKind {
     /// The sender's NRO.
     Nro,
     /// The recipient's receipt, NRR.
@@ -153,7 +156,7 @@ pub enum Kind {
     Expiry,
 }
 
-impl Kind {
+impl EvidenceKind {
     /// The evidence that a verdict rests on.
     pub const fn of(verdict: Verdict) -> Self {
         match verdict {
@@ -165,7 +168,7 @@ impl Kind {
     }
 }
 
-impl core::fmt::Display for Kind {
+impl core::fmt::Display for EvidenceKind {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.write_str(match self {
             Self::Nro => "NRO",
@@ -340,7 +343,7 @@ pub fn check_evidence_at(
     evidence: Option<&[u8]>,
     at: Timestamp,
 ) -> Result<Option<Digest>, Error> {
-    let what = Kind::of(verdict);
+    let what = EvidenceKind::of(verdict);
     match (verdict, evidence) {
         (Verdict::Released, Some(bytes)) => check_answer::<Nrr>(level, view, what, nro, bytes, at).map(Some),
         (Verdict::Withdrawn, Some(bytes)) => {
@@ -370,7 +373,7 @@ pub fn check_nro_at(
     bytes: &[u8],
     at: Timestamp,
 ) -> Result<Signed<Nro>, Error> {
-    let what = Kind::Nro;
+    let what = EvidenceKind::Nro;
     let nro: Signed<Nro> = parse(level, what, bytes)?;
     let terms = &nro.payload().terms;
     if terms.cluster != view.cluster() {
@@ -411,7 +414,7 @@ pub fn check_nro_at(
 fn check_answer<P: Payload<Signer = Chain> + AsRef<MailReference>>(
     level: FeatureLevel,
     view: &View,
-    what: Kind,
+    what: EvidenceKind,
     nro: &Signed<Nro>,
     bytes: &[u8],
     at: Timestamp,
@@ -426,7 +429,7 @@ fn check_answer<P: Payload<Signer = Chain> + AsRef<MailReference>>(
     }
     let terms = &nro.payload().terms;
     let (address, key) = match what {
-        Kind::Withdrawal => (&terms.sender.address, Some(terms.sender.key)),
+        EvidenceKind::Withdrawal => (&terms.sender.address, Some(terms.sender.key)),
         _ => (&terms.recipient.address, terms.recipient.key),
     };
     let found = answer.signer().leaf_key().key_id();
@@ -444,7 +447,7 @@ fn check_answer<P: Payload<Signer = Chain> + AsRef<MailReference>>(
 /// Parses what a person signed, whose certificates a cluster of this level can read.
 fn parse<P: Payload<Signer = Chain>>(
     level: FeatureLevel,
-    what: Kind,
+    what: EvidenceKind,
     bytes: &[u8],
 ) -> Result<Signed<P>, Error> {
     let signed = Signed::<P>::parse(bytes).and_then(|signed| {

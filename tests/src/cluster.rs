@@ -18,7 +18,7 @@ use fairpost_api::tls::{ChannelOptions, ExpectedPeer, Target, channel, client_co
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::{GetNodeStatusRequest, NodeStatus};
 use fairpost_node::config::{Config, Limits};
-use fairpost_ops::operator::Operator;
+use fairpost_ops::operator::OperatorCredentials;
 use fairpost_proto::trust::Trust;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -153,7 +153,7 @@ pub struct Cluster {
     pub trust: Trust,
     /// The nodes, by the member's index.
     pub nodes: Vec<Node>,
-    operator: Operator,
+    operator: OperatorCredentials,
     folder: TempDir,
     /// Keeps the ports of nodes that are down from other tests.
     _ports: TcpListener,
@@ -215,7 +215,7 @@ impl Cluster {
             .output()?;
         ensure!(made.status.success(), "fairpostctl init: {}", String::from_utf8_lossy(&made.stderr));
         let (trust, _) = dealer::key(&path)?;
-        let operator = Operator::open(&path.join("operator/operator.key"))?;
+        let operator = OperatorCredentials::open(&path.join("operator/operator.key"))?;
         let nodes = trust.view().members().iter().map(|member| Node {
             name: member.name.clone(),
             config: path.join(&member.name).join("fairpostd.toml"),

@@ -6,9 +6,9 @@
 //! - No name escapes the directory or the bucket's prefix (test `names_stay_inside`).
 //! - Memory does not grow with a file: it is streamed.
 
-mod bucket;
 mod directory;
 mod encrypted;
+mod s3;
 mod spooled_buffer;
 #[cfg(test)]
 mod tests;
@@ -19,9 +19,9 @@ use anyhow::{Context as _, ensure};
 use fairpost::spool::Spool;
 use tokio::task::spawn_blocking;
 
-use bucket::{Bucket, Keys};
 use directory::LocalDirectory;
 pub use encrypted::EncryptedFiles;
+use s3::{Bucket, Keys};
 pub use spooled_buffer::SpooledBuffer;
 
 /// The longest part of a name between slashes, in bytes: file systems take 255.

@@ -1,7 +1,7 @@
 //! The provider's PAdES seal on certificates.
 
 use anyhow::{Context as _, bail};
-use fairpost::pades::{Key, PdfSigner};
+use fairpost::pades::{PdfSigner, PdfSigningKey};
 use fairpost::{Timestamp, armor, secret_file};
 
 use crate::circuit_breaker::CircuitBreaker;
@@ -23,11 +23,11 @@ impl PdfSealer {
         let key = match (&settings.key, &settings.pkcs11) {
             (Some(path), None) => {
                 let text = secret_file::read(path).context("key")?;
-                Key::from_pem(&text).with_context(|| format!("key: {}", path.display()))?
+                PdfSigningKey::from_pem(&text).with_context(|| format!("key: {}", path.display()))?
             }
             (None, Some(hsm)) => {
                 let pin = secret_file::read(&hsm.pin_file).context("pkcs11.pin_file")?;
-                Key::pkcs11(&hsm.module, &hsm.token, &hsm.key, pin.trim())
+                PdfSigningKey::pkcs11(&hsm.module, &hsm.token, &hsm.key, pin.trim())
             }
             _ => bail!("configure exactly one key for signing PDFs: either `key` or the table [seal.pkcs11]"),
         };

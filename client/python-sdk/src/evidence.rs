@@ -5,7 +5,7 @@ use std::io::{self, BufReader, BufWriter, Read as _, Seek as _};
 use std::path::PathBuf;
 
 use fairpost::delivery_certificate::{self, Brand, Certificate, Language, TimeZone};
-use fairpost::file_import::{self, Kind};
+use fairpost::file_import::{self, FileType};
 use fairpost::pades::{self, Status, TrustedCas};
 use fairpost::secret_file::OutputPath;
 use fairpost::spool::Spool;
@@ -34,7 +34,7 @@ impl Evidence {
         let (mut input, mut head) = (source.open_until(cancel)?, Vec::new());
         input.by_ref().take(proof::MAX_BYTES as u64 + 1).read_to_end(&mut head)?;
         let untagged = head.strip_prefix(delivery_certificate::SELF_DESCRIBED).unwrap_or(&head);
-        if Kind::of(untagged) == Some(Kind::Proof) {
+        if FileType::of(untagged) == Some(FileType::Proof) {
             return Ok(Self { proof: untagged.to_vec(), ..Self::default() });
         }
         let mut file = Spool::of(head.as_slice().chain(input.take(file_import::MAX_MAIL)))?;
@@ -42,7 +42,9 @@ impl Evidence {
         // Its other errors mean that this is no mail, and it may still be a PDF.
         if let Err(file_import::Error::Io(error)) =
             file_import::pieces(CancellableReader(&mut file, cancel), |piece| {
-                attached.extend((Kind::of(&piece.bytes) == Some(Kind::Proof)).then(|| piece.bytes.clone()));
+                attached.extend(
+                    (FileType::of(&piece.bytes) == Some(FileType::Proof)).then(|| piece.bytes.clone()),
+                );
             })
         {
             return Err(error.into());
@@ -56,7 +58,7 @@ impl Evidence {
         file.rewind()?;
         let Some((contents, pdf)) = delivery_certificate::read_with_pdf(CancellableReader(file, cancel))?
         else {
-            let found = Kind::of(&head).map(|kind| format!(", and this is {kind}")).unwrap_or_default();
+            let found = FileType::of(&head).map(|kind| format!(", and this is {kind}")).unwrap_or_default();
             return Err(Error::invalid(
                 "PROOF",
                 format!("expected a proof or a delivery certificate{found}"),

@@ -4,7 +4,7 @@ use std::io::{BufReader, BufWriter, Seek as _};
 use std::path::PathBuf;
 
 use fairpost::draft::{Draft, Warning};
-use fairpost::mail::{self, Cover};
+use fairpost::mail::{self, CoverMail};
 use fairpost::seal::cover_text::CoverText;
 use fairpost::secret_file::OutputPath;
 use fairpost::spool::Spool;
@@ -118,7 +118,7 @@ fn pack(
     let domain = terms.sender.address.as_str().rsplit_once('@').map(|(_, domain)| domain);
     // A Message-ID has at most 250 characters.
     let domain = domain.filter(|domain| domain.len() <= 250 - 33).unwrap_or("invalid");
-    let cover = Cover {
+    let cover = CoverMail {
         from: &terms.sender.address,
         to: &terms.recipient.address,
         expires: terms.expires,

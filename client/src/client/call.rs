@@ -27,7 +27,7 @@ use super::nodes::Node;
 use super::rejection_reason::Reason;
 use super::response::CheckedResponse;
 use super::response_quorum::{AgreedResponse, ResponseTally, UnverifiableResponse};
-use super::signature_shares::FromCombinedSignature;
+use super::signature_shares::ResponseFromShares;
 use super::{Client, FRESH, collect_signature_shares};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
@@ -74,7 +74,7 @@ enum Happened<R> {
 impl Client {
     /// Asks the newest members until one gives an answer that `judge` finds proven, their shares make one, or enough
     /// say undecided (none). All that is in progress lives in the future: when it is dropped, nothing continues.
-    pub(super) async fn ask<R: FromCombinedSignature, T>(
+    pub(super) async fn ask<R: ResponseFromShares, T>(
         &self,
         method: Method,
         identity: &Identity,
@@ -97,7 +97,7 @@ impl Client {
         self.following(FRESH, end, ask, |result| matches!(result, Ok(Some(_)))).await
     }
 
-    async fn ask_members<R: FromCombinedSignature, T>(
+    async fn ask_members<R: ResponseFromShares, T>(
         &self,
         question: &Question<'_, R>,
         mut tally: ResponseTally,

@@ -83,7 +83,7 @@ pub use call::retry_delay;
 pub use error::{Error, Failure, FailureKind, Fraud, Party, Rejection};
 pub(crate) use membership_refresh::FRESH;
 pub use rejection_reason::Reason;
-pub use revocation::Revoked;
+pub use revocation::CertificateRevocation;
 pub use watch::{Event, Watch};
 
 use crate::identity::Identity;

@@ -19,12 +19,12 @@ use crate::sealed_mail::SealedMail;
 /// The revocation of a user's certificate, or of a CA certificate in its chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Revoked {
+pub struct CertificateRevocation {
     /// When the current members recorded it; `None` if too few of them know.
     pub recorded: Option<Timestamp>,
 }
 
-impl fmt::Display for Revoked {
+impl fmt::Display for CertificateRevocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("was revoked")?;
         self.recorded.map_or(Ok(()), |time| write!(f, " (on record since {time})"))
@@ -40,7 +40,7 @@ impl Client {
     ///
     /// [`Error::Identity`] if it has no certificate; a [retryable](Error::is_retryable) one if too few members answer.
     /// Servers before version 0.2.0 don't support this call.
-    pub async fn revocation(&self, identity: &Identity) -> Result<Option<Revoked>, Error> {
+    pub async fn revocation(&self, identity: &Identity) -> Result<Option<CertificateRevocation>, Error> {
         self.revocation_of(identity.chain()?).await
     }
 
@@ -69,7 +69,7 @@ impl Client {
         Rejection { message, ..rejection }
     }
 
-    async fn revocation_of(&self, chain: &Chain) -> Result<Option<Revoked>, Error> {
+    async fn revocation_of(&self, chain: &Chain) -> Result<Option<CertificateRevocation>, Error> {
         let digests =
             chain.certificates().iter().map(|certificate| Digest::of(certificate).as_bytes().to_vec());
         let request = &GetRevokedRequest { certificates: digests.collect() };
@@ -77,7 +77,10 @@ impl Client {
         self.following(FRESH, Instant::now() + self.options.deadline, ask, |_| false).await
     }
 
-    async fn ask_for_revocation(&self, request: &GetRevokedRequest) -> Result<Option<Revoked>, Error> {
+    async fn ask_for_revocation(
+        &self,
+        request: &GetRevokedRequest,
+    ) -> Result<Option<CertificateRevocation>, Error> {
         let limit = self.options.attempt.min(self.options.deadline);
         let ask = |(place, channel)| async move {
             (place, timeout(limit, RevocationsClient::new(channel).get_revoked(request.clone())).await)
@@ -96,7 +99,7 @@ impl Client {
             }
             let is_agreed = |time: &&u64| times.iter().filter(|other| other == time).count() > self.faults();
             if let Some(millis) = times.iter().find(is_agreed) {
-                return Ok(Some(Revoked {
+                return Ok(Some(CertificateRevocation {
                     recorded: Timestamp::from_millis(*millis).filter(|_| *millis > 0),
                 }));
             }
@@ -105,7 +108,7 @@ impl Client {
             }
         }
         if times.len() > self.faults() {
-            return Ok(Some(Revoked { recorded: None }));
+            return Ok(Some(CertificateRevocation { recorded: None }));
         }
         let names: Vec<&str> = self.roster.nodes.iter().map(|node| node.name.as_str()).collect();
         Err(tally.give_up(&names))

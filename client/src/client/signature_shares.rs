@@ -26,12 +26,12 @@ use fairpost_proto::vote::QuorumCertificate;
 use super::response;
 
 /// An answer that servers give with a token, and that a token and what it rests on make as well.
-pub(super) trait FromCombinedSignature {
+pub(super) trait ResponseFromShares {
     /// The answer.
     fn of(parts: ShareParts, token: &Token) -> Self;
 }
 
-impl FromCombinedSignature for v1::Outcome {
+impl ResponseFromShares for v1::Outcome {
     fn of(parts: ShareParts, token: &Token) -> Self {
         Self {
             state: parts.state,
@@ -42,7 +42,7 @@ impl FromCombinedSignature for v1::Outcome {
     }
 }
 
-impl FromCombinedSignature for ProofParts {
+impl ResponseFromShares for ProofParts {
     fn of(ShareParts { state, nro, evidence, certificate, .. }: ShareParts, token: &Token) -> Self {
         Self { state, nro, evidence, certificate, token: token.to_bytes().to_vec() }
     }

@@ -61,7 +61,7 @@ use super::hedging_schedule::HedgingSchedule;
 use super::membership_refresh::{self, POLL};
 use super::response::{self, CheckedResponse};
 use super::response_quorum::{AgreedResponse, ResponseTally, UnverifiableResponse};
-use super::signature_shares::FromCombinedSignature as _;
+use super::signature_shares::ResponseFromShares as _;
 use super::{Client, FRESH, Outcome, Party, check_party};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;

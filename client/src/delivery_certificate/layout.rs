@@ -6,7 +6,7 @@ use krilla::image::Image;
 use qrcodegen::{QrCode, QrCodeEcc};
 
 use super::fonts::Fonts;
-use super::page::{Block, Row};
+use super::page::{LayoutBlock, Row};
 
 /// A4, in points.
 pub(super) const PAGE: (f32, f32) = (595.28, 841.89);
@@ -79,7 +79,7 @@ pub(super) struct Layout {
     pub(super) last_page: usize,
 }
 
-pub(super) fn lay_out(blocks: &[Block], fonts: &Fonts) -> Layout {
+pub(super) fn lay_out(blocks: &[LayoutBlock], fonts: &Fonts) -> Layout {
     let set = |scale| {
         let mut pen = Pen::new(fonts, scale);
         blocks.iter().for_each(|block| pen.set(block));
@@ -128,36 +128,36 @@ impl<'f> Pen<'f> {
         Self { fonts, scale, y: MARGIN, right: RIGHT, letterhead: MARGIN, layout: Layout::default() }
     }
 
-    fn set(&mut self, block: &Block) {
+    fn set(&mut self, block: &LayoutBlock) {
         let part = match block {
-            Block::Logo(logo, name) => AccessibilityTag::Figure(self.logo(&logo.image), name.clone()),
-            Block::Issuer(text) => AccessibilityTag::Paragraph(self.write(text, HEADING, MARGIN, 0.0)),
-            Block::Title(text) => AccessibilityTag::Title(self.write(text, TITLE, MARGIN, 0.0)),
-            Block::Verdict(text) => {
+            LayoutBlock::Logo(logo, name) => AccessibilityTag::Figure(self.logo(&logo.image), name.clone()),
+            LayoutBlock::Issuer(text) => AccessibilityTag::Paragraph(self.write(text, HEADING, MARGIN, 0.0)),
+            LayoutBlock::Title(text) => AccessibilityTag::Title(self.write(text, TITLE, MARGIN, 0.0)),
+            LayoutBlock::Verdict(text) => {
                 (self.y, self.right) = (self.y.max(self.letterhead), RIGHT);
                 self.layout.verdict.0 = self.y + 14.0 * self.scale;
                 AccessibilityTag::Heading(self.write(text, VERDICT, MARGIN + 14.0, 10.0))
             }
-            Block::Lead(text) => {
+            LayoutBlock::Lead(text) => {
                 let lines = self.write(text, LEAD, MARGIN + 14.0, 2.0);
                 self.layout.verdict.1 = self.y;
                 AccessibilityTag::Paragraph(lines)
             }
-            Block::Heading(text) => {
+            LayoutBlock::Heading(text) => {
                 // A heading is not the last line of a page.
                 self.make_room(60.0);
                 AccessibilityTag::Heading(self.write(text, HEADING, MARGIN, 12.0))
             }
-            Block::Text(text) => AccessibilityTag::Paragraph(self.write(text, BODY, MARGIN, 3.0)),
-            Block::Note(text) => AccessibilityTag::Paragraph(self.write(text, NAME, MARGIN, 7.0)),
-            Block::Command(text) => AccessibilityTag::Code(self.write(text, CODE, MARGIN + 14.0, 4.0)),
-            Block::Rows(rows) => self.table(rows, NAME, VALUES),
-            Block::TimeLine(rows) => self.table(rows, TIME, EVENTS),
-            Block::Points(points) => AccessibilityTag::List(
+            LayoutBlock::Text(text) => AccessibilityTag::Paragraph(self.write(text, BODY, MARGIN, 3.0)),
+            LayoutBlock::Note(text) => AccessibilityTag::Paragraph(self.write(text, NAME, MARGIN, 7.0)),
+            LayoutBlock::Command(text) => AccessibilityTag::Code(self.write(text, CODE, MARGIN + 14.0, 4.0)),
+            LayoutBlock::Rows(rows) => self.table(rows, NAME, VALUES),
+            LayoutBlock::TimeLine(rows) => self.table(rows, TIME, EVENTS),
+            LayoutBlock::Points(points) => AccessibilityTag::List(
                 points.iter().map(|text| self.pair(("–", BODY), (text, MARGIN + 12.0))).collect(),
             ),
-            Block::Tinted(blocks) => return self.tinted(blocks),
-            Block::Together(url, blocks) => return self.together(url.as_deref(), blocks),
+            LayoutBlock::Tinted(blocks) => return self.tinted(blocks),
+            LayoutBlock::Together(url, blocks) => return self.together(url.as_deref(), blocks),
         };
         self.layout.parts.push(part);
     }
@@ -184,11 +184,12 @@ impl<'f> Pen<'f> {
         self.place(x, MARGIN, Shape::Image { image: image.clone(), width, height })
     }
 
-    fn tinted(&mut self, blocks: &[Block]) {
+    fn tinted(&mut self, blocks: &[LayoutBlock]) {
         self.y += 10.0 * self.scale;
         self.make_room(80.0);
         let (first, top) = (self.layout.last_page, self.y);
-        self.y += self.scale * if matches!(blocks.first(), Some(Block::Heading(_))) { -5.0 } else { 4.0 };
+        self.y +=
+            self.scale * if matches!(blocks.first(), Some(LayoutBlock::Heading(_))) { -5.0 } else { 4.0 };
         blocks.iter().for_each(|block| self.set(block));
         self.y += 7.0 * self.scale;
         let last = self.layout.last_page;
@@ -198,7 +199,7 @@ impl<'f> Pen<'f> {
         }
     }
 
-    fn together(&mut self, url: Option<&str>, blocks: &[Block]) {
+    fn together(&mut self, url: Option<&str>, blocks: &[LayoutBlock]) {
         // A URL too long for a QR code is still printed.
         let code = url.and_then(|url| Some((QrCode::encode_text(url, QrCodeEcc::Medium).ok()?, url)));
         self.right = if code.is_some() { RIGHT - QR_SIDE - 14.0 } else { RIGHT };

@@ -53,7 +53,7 @@ pub use timeline::{Event, EventKind};
 
 use crate::authentication::Method;
 use crate::content_proof;
-use verified_facts::Facts;
+use verified_facts::VerifiedFacts;
 
 /// The maximum combined size of the sealed part and the opening in a certificate, in bytes.
 pub const MAX_SEALED: usize = 64 << 20;
@@ -278,7 +278,7 @@ impl<'c> Certificate<'c> {
     ///
     /// If a proof or the opening is not valid; [`Error::Fraud`]; [`Error::TooLong`] for the opening.
     pub fn write(&self) -> Result<Vec<u8>, Error> {
-        write::document(self, Facts::gather(self, None)?)
+        write::document(self, VerifiedFacts::gather(self, None)?)
     }
 
     /// Like [`Certificate::write`], and embeds `sealed`, the mail's complete sealed part
@@ -291,6 +291,6 @@ impl<'c> Certificate<'c> {
     pub fn write_with_mail(&self, mut sealed: impl Read + Seek) -> Result<Vec<u8>, Error> {
         let mut part = Vec::new();
         (&mut sealed).take(MAX_SEALED as u64 + 1).read_to_end(&mut part)?;
-        write::document(self, Facts::gather(self, Some(part))?)
+        write::document(self, VerifiedFacts::gather(self, Some(part))?)
     }
 }

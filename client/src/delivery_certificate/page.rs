@@ -3,7 +3,7 @@
 use fairpost_proto::ids::{Timestamp, Verdict};
 
 use super::summary::Summary;
-use super::verified_facts::{EmbeddedMailKind, Facts};
+use super::verified_facts::{EmbeddedMailKind, VerifiedFacts};
 use super::{Brand, Certificate, Logo, Texts, TimeZone};
 
 /// How a certificate is checked. It is the same in every language.
@@ -12,7 +12,7 @@ const COMMAND: &str = "fairpost verify certificate.pdf --cluster cluster.trust";
 const MAX_EVENTS: usize = 60;
 
 /// Something on the page.
-pub(super) enum Block {
+pub(super) enum LayoutBlock {
     /// A logo at the top right, and whose it is.
     Logo(Logo, String),
     /// Who issued the document.
@@ -35,9 +35,9 @@ pub(super) enum Block {
     Command(String),
     Points(Vec<String>),
     /// Blocks on a tinted background: what is only the provider's word.
-    Tinted(Vec<Block>),
+    Tinted(Vec<LayoutBlock>),
     /// Blocks that stay on one page, with the QR code of a URL beside them.
-    Together(Option<String>, Vec<Block>),
+    Together(Option<String>, Vec<LayoutBlock>),
 }
 
 /// A name and its value.
@@ -48,37 +48,40 @@ pub(super) struct Row {
 
 /// Turns facts into words.
 pub(super) struct PageContentBuilder<'p> {
-    pub(super) facts: &'p Facts,
+    pub(super) facts: &'p VerifiedFacts,
     pub(super) options: &'p Certificate<'p>,
     pub(super) texts: &'p Texts,
     pub(super) zone: TimeZone,
 }
 
 impl PageContentBuilder<'_> {
-    pub(super) fn blocks(&self) -> Vec<Block> {
+    pub(super) fn blocks(&self) -> Vec<LayoutBlock> {
         let (facts, texts) = (self.facts, self.texts);
         let mut blocks = self.letterhead();
         blocks.extend([
-            Block::Verdict(self.heading()),
-            Block::Lead(texts.with(self.outcome(), &[("from", &facts.from), ("to", &facts.to)])),
-            Block::Heading(texts.get("proved")),
-            Block::Rows(self.proved()),
-            Block::Note(match self.zone.name() {
+            LayoutBlock::Verdict(self.heading()),
+            LayoutBlock::Lead(texts.with(self.outcome(), &[("from", &facts.from), ("to", &facts.to)])),
+            LayoutBlock::Heading(texts.get("proved")),
+            LayoutBlock::Rows(self.proved()),
+            LayoutBlock::Note(match self.zone.name() {
                 "UTC" => texts.get("times-utc"),
                 zone => texts.with("times-local", &[("zone", zone)]),
             }),
         ]);
         if let Some(summary) = &facts.summary {
-            blocks.extend([Block::Heading(texts.get("content")), Block::Rows(self.content(summary))]);
+            blocks.extend([
+                LayoutBlock::Heading(texts.get("content")),
+                LayoutBlock::Rows(self.content(summary)),
+            ]);
         }
         blocks.extend(self.stated());
         blocks.extend([
-            Block::Together(
+            LayoutBlock::Together(
                 None,
-                vec![Block::Heading(texts.get("not-proved")), Block::Points(self.not_proved())],
+                vec![LayoutBlock::Heading(texts.get("not-proved")), LayoutBlock::Points(self.not_proved())],
             ),
-            Block::Heading(texts.get("inside")),
-            Block::Text(self.inside()),
+            LayoutBlock::Heading(texts.get("inside")),
+            LayoutBlock::Text(self.inside()),
             self.verification(),
         ]);
         blocks.extend(
@@ -106,23 +109,23 @@ impl PageContentBuilder<'_> {
         }
     }
 
-    fn letterhead(&self) -> Vec<Block> {
+    fn letterhead(&self) -> Vec<LayoutBlock> {
         let Certificate { provider, customer, is_for_recipient, .. } = *self.options;
-        let logo = |brand: &Brand| Some(Block::Logo(brand.logo.clone()?, brand.name.clone()));
+        let logo = |brand: &Brand| Some(LayoutBlock::Logo(brand.logo.clone()?, brand.name.clone()));
         let mut blocks: Vec<_> = [provider, customer].into_iter().flatten().filter_map(logo).collect();
         blocks.extend(match (provider, customer) {
             (Some(provider), Some(customer)) if provider.name != customer.name => {
                 let names = [("provider", provider.name.as_str()), ("customer", &customer.name)];
-                Some(Block::Issuer(self.texts.with("issued-for", &names)))
+                Some(LayoutBlock::Issuer(self.texts.with("issued-for", &names)))
             }
-            _ => provider.or(customer).map(|brand| Block::Issuer(brand.name.clone())),
+            _ => provider.or(customer).map(|brand| LayoutBlock::Issuer(brand.name.clone())),
         });
         let copy = if is_for_recipient {
             format!(" · {}", self.texts.get("recipient-copy"))
         } else {
             String::new()
         };
-        blocks.push(Block::Title(self.texts.get("title") + &copy));
+        blocks.push(LayoutBlock::Title(self.texts.get("title") + &copy));
         blocks
     }
 
@@ -194,7 +197,7 @@ impl PageContentBuilder<'_> {
     }
 
     /// What only the provider says; none if it says nothing.
-    fn stated(&self) -> Option<Block> {
+    fn stated(&self) -> Option<LayoutBlock> {
         let (facts, texts) = (self.facts, self.texts);
         let mut rows = Vec::new();
         // The note comes first: a subject may be longer than its room.
@@ -210,14 +213,14 @@ impl PageContentBuilder<'_> {
         // A subject alone is the sender's statement, and says so itself.
         let has_provider = facts.authentication.is_some() || !self.options.events.is_empty();
         let mut blocks: Vec<_> =
-            has_provider.then(|| Block::Heading(texts.get("stated"))).into_iter().collect();
+            has_provider.then(|| LayoutBlock::Heading(texts.get("stated"))).into_iter().collect();
         if !self.options.events.is_empty() {
-            blocks.push(Block::TimeLine(self.time_line()));
+            blocks.push(LayoutBlock::TimeLine(self.time_line()));
         }
         if !rows.is_empty() {
-            blocks.push(Block::Rows(rows));
+            blocks.push(LayoutBlock::Rows(rows));
         }
-        (!blocks.is_empty()).then_some(Block::Tinted(blocks))
+        (!blocks.is_empty()).then_some(LayoutBlock::Tinted(blocks))
     }
 
     fn time_line(&self) -> Vec<Row> {
@@ -281,28 +284,29 @@ impl PageContentBuilder<'_> {
         sentences.join(" ")
     }
 
-    fn verification(&self) -> Block {
+    fn verification(&self) -> LayoutBlock {
         let (texts, url) = (self.texts, self.options.verification_page);
         let mut blocks = vec![
-            Block::Heading(texts.get("check")),
-            Block::Text(texts.get(if self.options.is_to_be_sealed { "sealed" } else { "unsealed" })),
+            LayoutBlock::Heading(texts.get("check")),
+            LayoutBlock::Text(texts.get(if self.options.is_to_be_sealed { "sealed" } else { "unsealed" })),
         ];
         if let Some(url) = url {
-            blocks.extend([Block::Text(texts.get("check-page")), Block::Command(url.to_owned())]);
+            blocks.extend([LayoutBlock::Text(texts.get("check-page")), LayoutBlock::Command(url.to_owned())]);
         }
         blocks.extend([
-            Block::Text(texts.get("check-command")),
-            Block::Command(COMMAND.to_owned()),
-            Block::Text(texts.get("check-trust")),
+            LayoutBlock::Text(texts.get("check-command")),
+            LayoutBlock::Command(COMMAND.to_owned()),
+            LayoutBlock::Text(texts.get("check-trust")),
         ]);
-        Block::Together(url.map(str::to_owned), blocks)
+        LayoutBlock::Together(url.map(str::to_owned), blocks)
     }
 
-    fn contacts(&self, brand: &Brand) -> Option<Block> {
+    fn contacts(&self, brand: &Brand) -> Option<LayoutBlock> {
         let help = brand.help.iter().map(|contact| format!("{}: {contact}", self.texts.get("help")));
         let links = brand.links.iter().map(|(label, url)| format!("{label}: {url}"));
         let contacts: Vec<_> = help.chain(links).collect();
-        (!contacts.is_empty()).then(|| Block::Note(format!("{} · {}", brand.name, contacts.join(" · "))))
+        (!contacts.is_empty())
+            .then(|| LayoutBlock::Note(format!("{} · {}", brand.name, contacts.join(" · "))))
     }
 }
 

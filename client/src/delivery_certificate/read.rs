@@ -12,7 +12,7 @@ use lopdf::{Dictionary, Document, Object, ObjectId, Stream};
 use super::SELF_DESCRIBED;
 use super::pdf_loader::{CpuTimeBudget, MAX_BYTES, MAX_OBJECTS, is_too_large};
 use crate::content_proof;
-use crate::file_import::Kind;
+use crate::file_import::FileType;
 use crate::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
 use crate::mail::{self, MAGIC};
 
@@ -118,7 +118,7 @@ pub fn read_with_pdf(mut input: impl Read) -> Result<Option<(Contents, Vec<u8>)>
 }
 
 fn is_pdf(head: &[u8]) -> bool {
-    Kind::of(head.trim_ascii_start()) == Some(Kind::Pdf)
+    FileType::of(head.trim_ascii_start()) == Some(FileType::Pdf)
 }
 
 /// Looks for certificates among a mail's attachments.
@@ -178,7 +178,7 @@ fn take_out_of(document: &Document) -> Result<Contents, ReadError> {
         };
         room -= content.len();
         let is_proof =
-            |bytes: &&[u8]| bytes.len() <= proof::MAX_BYTES && Kind::of(bytes) == Some(Kind::Proof);
+            |bytes: &&[u8]| bytes.len() <= proof::MAX_BYTES && FileType::of(bytes) == Some(FileType::Proof);
         if is_proof(&content.as_slice()) {
             proofs.insert(content);
         } else if let Some(posting) = content.strip_prefix(SELF_DESCRIBED).filter(is_proof) {

@@ -20,7 +20,7 @@ use crate::certificates::path;
 use crate::{content_proof, mail};
 
 /// All that is verified for a certificate, in no language yet.
-pub(super) struct Facts {
+pub(super) struct VerifiedFacts {
     /// With the time at which it was recorded; none in a certificate of posting.
     pub(super) verdict: Option<(Verdict, Timestamp)>,
     pub(super) posted: Option<Timestamp>,
@@ -72,7 +72,7 @@ pub(super) struct EmbeddedFile {
 /// The media type of proofs.
 pub(super) const CBOR: &str = "application/cbor";
 
-impl Facts {
+impl VerifiedFacts {
     pub(super) fn gather(options: &Certificate<'_>, sealed: Option<Vec<u8>>) -> Result<Self, Error> {
         let (mut facts, terms) = match options.basis {
             Basis::Verdict(proof) => Self::of_verdict(options, proof)?,

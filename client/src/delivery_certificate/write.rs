@@ -25,7 +25,7 @@ use super::layout::{
     self, AccessibilityTag, DrawItem, DrawItemRange, Layout, MARGIN, PAGE, Shape, TextStyle,
 };
 use super::page::PageContentBuilder;
-use super::verified_facts::{CBOR, Facts};
+use super::verified_facts::{CBOR, VerifiedFacts};
 use super::{Certificate, Error, Texts};
 use crate::sanitize::printable;
 
@@ -33,7 +33,7 @@ use crate::sanitize::printable;
 const TINT: [u8; 3] = [0xf3, 0xf0, 0xe8];
 
 /// The document, with the files of `facts` inside.
-pub(super) fn document(options: &Certificate<'_>, facts: Facts) -> Result<Vec<u8>, Error> {
+pub(super) fn document(options: &Certificate<'_>, facts: VerifiedFacts) -> Result<Vec<u8>, Error> {
     let texts = options.texts.unwrap_or_else(|| Texts::builtin(options.language));
     let words = PageContentBuilder {
         facts: &facts,

@@ -10,7 +10,7 @@
 //! - What is longer than [`MAX_MAIL`], or longer than [`MAX_PIECE`] and not a mail, is refused and not read to its end
 //!   ([`pieces`]; test `what_is_too_long_is_refused`).
 
-mod kind;
+mod file_type;
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
@@ -22,11 +22,11 @@ use mail_parser::decoders::html::html_to_text;
 use crate::mail;
 use crate::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
 
-pub use kind::Kind;
+pub use file_type::FileType;
 
-// The released name, which programs may use.
+// The released names, which programs may use.
 #[doc(hidden)]
-pub use self::DecodedPart as Piece;
+pub use self::{DecodedPart as Piece, FileType as Kind};
 
 /// The maximum size of a piece, in bytes. Everything that [`pieces`] is meant to find fits.
 pub const MAX_PIECE: usize = armor::MAX_BYTES;
@@ -55,7 +55,7 @@ pub enum Error {
     },
     /// The file's format can't be searched.
     #[error("unsupported file format: this is {0}")]
-    Closed(Kind),
+    Closed(FileType),
 }
 
 impl From<mail::Error> for Error {
@@ -102,7 +102,7 @@ impl DecodedPart {
 pub fn pieces(mut input: impl Read, take: impl FnMut(&DecodedPart)) -> Result<(), Error> {
     let mut bytes = Vec::new();
     input.by_ref().take(MAX_PIECE as u64 + 1).read_to_end(&mut bytes)?;
-    if let Some(kind) = Kind::of(&bytes).filter(Kind::is_closed) {
+    if let Some(kind) = FileType::of(&bytes).filter(FileType::is_closed) {
         return Err(Error::Closed(kind));
     }
     let mut pieces = Pieces { take };
@@ -137,8 +137,9 @@ pub fn text(input: impl Read) -> Result<String, Error> {
                 blocks.push_str(&armor::encode(&label, &bytes));
             }
         }
-        closed = closed
-            .or_else(|| Kind::closed_in(piece.media_type.as_deref(), piece.name.as_deref(), &piece.bytes));
+        closed = closed.or_else(|| {
+            FileType::closed_in(piece.media_type.as_deref(), piece.name.as_deref(), &piece.bytes)
+        });
         if closest.is_none() || text.contains("BEGIN ") {
             closest = Some(text);
         }

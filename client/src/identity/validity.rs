@@ -13,11 +13,11 @@ use crate::certificates::{is_signed_with_rsa, path};
 #[non_exhaustive]
 pub struct Validity {
     /// Its certificate; `None` if it has none yet.
-    pub certificate: Option<Summary>,
+    pub certificate: Option<CertificateSummary>,
     /// Whether the cluster trusts it; `None` if no cluster was given.
     pub believed: Option<bool>,
     /// The problem, if there is one.
-    pub problem: Option<Problem>,
+    pub problem: Option<ValidityProblem>,
     /// Why clusters of level 1 reject it, although it is valid under the current rules; `None` if they accept it too.
     pub refused_at_level_1: Option<String>,
 }
@@ -25,7 +25,7 @@ pub struct Validity {
 /// The main fields of a person's certificate.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Summary {
+pub struct CertificateSummary {
     /// The issuer's name (RFC 4514).
     pub issuer: String,
     /// The start of the period in which the whole chain is valid.
@@ -37,7 +37,7 @@ pub struct Summary {
 /// What is wrong, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Problem {
+pub struct ValidityProblem {
     /// What is wrong.
     pub found: String,
     /// What the identity's owner can do.
@@ -48,7 +48,7 @@ impl Identity {
     /// Checks whether this identity is valid at `now`, and whether `cluster` trusts it, if one is given.
     pub fn standing(&self, cluster: Option<&Trust>, now: Timestamp) -> Validity {
         let Some(chain) = &self.chain else {
-            let problem = Problem {
+            let problem = ValidityProblem {
                 found: "the identity has no certificate yet".to_owned(),
                 advice: "Send a CA the request from `fairpost identity request`, and install the certificate with \
                          `fairpost identity install`"
@@ -77,13 +77,13 @@ impl Identity {
             _ => None,
         };
         let issuer = own(chain).and_then(|own| path::issuer(&own, address, own.not_before()));
-        let certificate = Summary {
+        let certificate = CertificateSummary {
             issuer: issuer.unwrap_or_default(),
             not_before: chain.not_before(),
             not_after: chain.not_after(),
         };
         let believed = cluster.map(|_| judged.is_ok());
-        let problem = judged.err().map(|problem| Problem {
+        let problem = judged.err().map(|problem| ValidityProblem {
             found: problem.to_string(),
             advice: untrusted_cert_advice::for_problem(&problem).to_owned(),
         });

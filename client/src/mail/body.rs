@@ -5,7 +5,7 @@
 
 use std::io::{self, Read};
 
-use super::lines::{Lines, MimePartTerminator};
+use super::line_reader::{Lines, MimePartTerminator};
 
 /// How much is decoded at a time, at least.
 const CHUNK: usize = 8192;

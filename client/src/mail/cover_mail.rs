@@ -29,7 +29,7 @@ const LINES: usize = 512;
 
 /// What the cover mail around a sealed part says. It deliberately has no field for the sealed mail's subject.
 #[derive(Clone, Copy, Debug)]
-pub struct Cover<'a> {
+pub struct CoverMail<'a> {
     /// The sender.
     pub from: &'a Address,
     /// The recipient.
@@ -54,12 +54,12 @@ pub struct Cover<'a> {
 /// # Errors
 ///
 /// [`Error::MessageId`] and [`Error::Date`] before anything is written; [`Error::Io`] when reading or writing fails.
-pub fn pack(cover: &Cover<'_>, sealed: impl Read, out: impl Write) -> Result<(), Error> {
+pub fn pack(cover: &CoverMail<'_>, sealed: impl Read, out: impl Write) -> Result<(), Error> {
     let subject = format!("Certified mail from\r\n {}\r\n", cover.from);
     cover.write(subject.as_bytes(), crlf(&english(cover)?).as_bytes(), sealed, out)
 }
 
-impl Cover<'_> {
+impl CoverMail<'_> {
     /// Writes the mail with this subject, encoded and with its line end, and these texts, which are a part with a
     /// header of its own.
     pub(crate) fn write(
@@ -105,7 +105,7 @@ Content-Disposition: attachment; filename=\"{FILE_NAME}\"
         Ok(out.flush()?)
     }
 
-    /// A text and the same in HTML, in any language, as [`Cover::write`] takes them.
+    /// A text and the same in HTML, in any language, as [`CoverMail::write`] takes them.
     pub(crate) fn alternatives(&self, text: String, html: String) -> Vec<u8> {
         let Boundaries { alternative, .. } = Boundaries::of(self.exchange);
         let parts = vec![MimePart::new("text/plain", text), MimePart::new("text/html", html)];
@@ -135,8 +135,8 @@ impl Boundaries {
     }
 }
 
-/// The texts in English, as [`Cover::write`] takes them, in lines that end with LF.
-fn english(cover: &Cover<'_>) -> Result<String, Error> {
+/// The texts in English, as [`CoverMail::write`] takes them, in lines that end with LF.
+fn english(cover: &CoverMail<'_>) -> Result<String, Error> {
     let Boundaries { alternative, .. } = Boundaries::of(cover.exchange);
     let (text, html) = (text(cover)?, html(cover)?);
     Ok(format!(
@@ -160,7 +160,7 @@ Content-Transfer-Encoding: 7bit
 }
 
 /// The facts of the cover, in the order in which they are shown.
-fn facts(cover: &Cover<'_>) -> Result<[(&'static str, String); 5], Error> {
+fn facts(cover: &CoverMail<'_>) -> Result<[(&'static str, String); 5], Error> {
     Ok([
         ("From", cover.from.to_string()),
         ("To", cover.to.to_string()),
@@ -190,7 +190,7 @@ const WHICH: &[&str] = &[
 ];
 const TRUST: &str = "This cover is not signed. Rely on what fairpost show says instead.";
 
-fn text(cover: &Cover<'_>) -> Result<String, Error> {
+fn text(cover: &CoverMail<'_>) -> Result<String, Error> {
     let mut text = format!("{WHAT}\n{}\n\n", readers(cover.protocol));
     for (name, value) in facts(cover)? {
         let _ = writeln!(text, "  {:<10}{value}", format!("{name}:"));
@@ -199,7 +199,7 @@ fn text(cover: &Cover<'_>) -> Result<String, Error> {
     Ok(text)
 }
 
-fn html(cover: &Cover<'_>) -> Result<String, Error> {
+fn html(cover: &CoverMail<'_>) -> Result<String, Error> {
     let mut html = format!(
         "<!DOCTYPE html>\n<html lang=\"en\">\n<head><meta charset=\"us-ascii\"><title>Certified mail</title></head>\n\
          <body>\n<p><strong>\n{}\n</strong><br>\n{}\n</p>\n<table>\n",

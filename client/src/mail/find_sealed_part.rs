@@ -9,7 +9,7 @@ use fairpost_proto::mail_sealing;
 use super::mime_walk::{MimeLeafPart, PartVisitResult, Visitor, walk};
 use super::normalize::peek;
 use super::{Error, MAGIC, MEDIA_TYPE};
-use crate::file_import::Kind;
+use crate::file_import::FileType;
 use crate::spool::Spool;
 
 /// How a sealed part was recognized. The first variant is the strongest.
@@ -61,8 +61,8 @@ pub fn find(mut input: impl Read, mut out: impl Write) -> Result<SealedPart, Err
             size,
         });
     }
-    let kind = Kind::of(&head);
-    if let Some(kind) = kind.filter(Kind::is_closed) {
+    let kind = FileType::of(&head);
+    if let Some(kind) = kind.filter(FileType::is_closed) {
         return Err(Error::NoSealedPart { seen: kind.to_string() });
     }
     let mut search = Search { spool: Spool::new()?, spooled: 0, claims: BTreeMap::new(), closed: None };
@@ -86,7 +86,7 @@ struct Search {
     /// By mark, and whether it begins with the magic: at most six.
     claims: BTreeMap<(DetectionMethod, bool), Claim>,
     /// The first thing in which a sealed part may be, and that can't be looked into.
-    closed: Option<Kind>,
+    closed: Option<FileType>,
 }
 
 impl Visitor for Search {
@@ -100,9 +100,9 @@ impl Visitor for Search {
         } else if has_magic {
             DetectionMethod::FirstBytes
         } else {
-            self.closed = self
-                .closed
-                .or_else(|| Kind::closed_in(leaf.media_type.as_deref(), leaf.name.as_deref(), &leaf.head));
+            self.closed = self.closed.or_else(|| {
+                FileType::closed_in(leaf.media_type.as_deref(), leaf.name.as_deref(), &leaf.head)
+            });
             return Ok(PartVisitResult::Nothing);
         };
         self.spool.seek(SeekFrom::Start(self.spooled))?;

@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::body::{Encoding, begins_run, decode_escapes};
-use super::lines::{Lines, MAX_BOUNDARY, MimePartTerminator};
+use super::line_reader::{Lines, MAX_BOUNDARY, MimePartTerminator};
 use super::{EXTENSION, Error, MAX_FIELD, MAX_HEADER, MEDIA_TYPE};
 
 /// What a part's header says about it.

@@ -5,7 +5,7 @@
 use std::io::{self, BufReader, Read};
 
 use super::body::{Body, Encoding, begins_run};
-use super::lines::{Lines, MimePartTerminator};
+use super::line_reader::{Lines, MimePartTerminator};
 use super::mime_headers::{self, MimePartKind, Part};
 use super::normalize::{peek, plain};
 use super::{Error, MAX_FORWARDED, MAX_NESTED, smime_opaque_signed, tnef};

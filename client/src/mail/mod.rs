@@ -18,8 +18,8 @@
 //! # Guarantees
 //!
 //! - The sealed bytes come out as they went in ([`pack()`], [`find`]; `a_mangled_mail_gives_back_the_same_bytes`).
-//! - Neither the sealed mail's subject nor anything else of its content gets into the cover: [`Cover`] has no place for
-//!   it. No value can add a header of its own ([`pack()`]; `a_message_id_cannot_add_a_header`).
+//! - Neither the sealed mail's subject nor anything else of its content gets into the cover: [`CoverMail`] has no place
+//!   for it. No value can add a header of its own ([`pack()`]; `a_message_id_cannot_add_a_header`).
 //! - Memory does not grow with the mail: both stream. [`find`] puts what may be the sealed part into a
 //!   [`Spool`](crate::spool::Spool) (`a_long_mail_is_never_held_in_memory`).
 //! - No input makes [`find`] panic or take more than its limits: [`MAX_FORWARDED`], [`MAX_NESTED`], [`MAX_HEADER`],
@@ -28,7 +28,7 @@
 mod body;
 mod cover_mail;
 mod find_sealed_part;
-mod lines;
+mod line_reader;
 mod mime_headers;
 pub(crate) mod mime_walk;
 mod normalize;
@@ -43,12 +43,12 @@ use std::io;
 
 use fairpost_proto::ids::Timestamp;
 
-pub use cover_mail::{Cover, pack};
+pub use cover_mail::{CoverMail, pack};
 pub use find_sealed_part::{DetectionMethod, SealedPart, find};
 
 // The released names, which programs may use.
 #[doc(hidden)]
-pub use self::{DetectionMethod as Mark, SealedPart as Found};
+pub use self::{CoverMail as Cover, DetectionMethod as Mark, SealedPart as Found};
 
 /// The media type of a sealed part.
 pub const MEDIA_TYPE: &str = "application/vnd.fairpost.sealed+cose";

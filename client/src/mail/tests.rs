@@ -15,7 +15,7 @@ use super::*;
 fn packed_as(message_id: &str, sealed: &[u8]) -> Result<Vec<u8>, Error> {
     let from = Address::parse("o'hara&sons@example.org").unwrap();
     let to = Address::parse("bob@example.net").unwrap();
-    let cover = Cover {
+    let cover = CoverMail {
         from: &from,
         to: &to,
         expires: Timestamp::from_seconds(1_795_478_399).unwrap(),

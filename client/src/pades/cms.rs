@@ -6,7 +6,7 @@ use x509_parser::error::X509Error;
 use x509_parser::prelude::AlgorithmIdentifier;
 
 use super::der::{self, Element, NULL, elements, oid, sequence};
-use super::key::Algorithm;
+use super::signing_key::Algorithm;
 use super::x509;
 
 /// The most certificates that are read from a signature.
@@ -14,7 +14,7 @@ const MAX_CERTIFICATES: usize = 16;
 
 /// What is signed.
 #[derive(Clone, Copy)]
-pub(super) enum Content<'c> {
+pub(super) enum SignedContent<'c> {
     /// A document with this SHA-256.
     Detached(&'c [u8]),
     /// This TSTInfo.
@@ -26,16 +26,16 @@ pub(super) struct SignedDataBuilder<'u> {
     /// The signer's certificate first.
     chain: &'u [Vec<u8>],
     algorithm: Vec<u8>,
-    content: Content<'u>,
+    content: SignedContent<'u>,
     attributes: Vec<u8>,
 }
 
 impl<'u> SignedDataBuilder<'u> {
-    pub(super) fn new(chain: &'u [Vec<u8>], algorithm: Algorithm, content: Content<'u>) -> Self {
+    pub(super) fn new(chain: &'u [Vec<u8>], algorithm: Algorithm, content: SignedContent<'u>) -> Self {
         let sha256 = |bytes| der::octets(digest::digest(&SHA256, bytes).as_ref());
         let (kind, digest) = match content {
-            Content::Detached(digest) => (oid::DATA, der::octets(digest)),
-            Content::Timestamp(info) => (oid::TST_INFO, sha256(info)),
+            SignedContent::Detached(digest) => (oid::DATA, der::octets(digest)),
+            SignedContent::Timestamp(info) => (oid::TST_INFO, sha256(info)),
         };
         let own = sha256(chain.first().map_or(&[], Vec::as_slice));
         // PAdES has the time in the PDF, not in a signing-time attribute.
@@ -83,8 +83,8 @@ impl<'u> SignedDataBuilder<'u> {
                 .unwrap_or_default(),
         ]);
         let (version, content) = match self.content {
-            Content::Detached(_) => (1, sequence(&[oid::DATA])),
-            Content::Timestamp(info) => {
+            SignedContent::Detached(_) => (1, sequence(&[oid::DATA])),
+            SignedContent::Timestamp(info) => {
                 (3, sequence(&[oid::TST_INFO, &der::value(0xA0, &[&der::octets(info)])]))
             }
         };

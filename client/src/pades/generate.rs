@@ -14,7 +14,7 @@ const DAY: u64 = 86_400;
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct TestCertificate {
-    /// For [`Key::from_pem`](super::Key::from_pem).
+    /// For [`PdfSigningKey::from_pem`](super::PdfSigningKey::from_pem).
     pub key_pem: String,
     /// For [`PdfSigner::new`](super::PdfSigner::new).
     pub chain_pem: String,

@@ -18,10 +18,10 @@ mod cms;
 mod der;
 mod generate;
 mod http;
-mod key;
 mod pdf;
 mod pkcs11;
 mod revocation;
+mod signing_key;
 pub mod testing;
 mod timestamp;
 mod verify;
@@ -35,12 +35,12 @@ use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
 pub use generate::{TestCertificate, generate};
-pub use key::Key;
+pub use signing_key::PdfSigningKey;
 pub use verify::{Report, Status, TrustedCas, verify};
 
 use http::HttpClient;
-use key::Algorithm;
 use revocation::ValidationData;
+use signing_key::Algorithm;
 
 /// Room for a time stamp with its certificates, in bytes.
 const TIMESTAMP_ROOM: usize = 16 << 10;
@@ -74,7 +74,7 @@ impl Error {
 /// Seals PDFs with one key. Clones share the HSM session and cached revocation data.
 #[derive(Clone)]
 pub struct PdfSigner {
-    key: Key,
+    key: PdfSigningKey,
     algorithm: Algorithm,
     /// In DER, the seal certificate first.
     chain: Arc<[Vec<u8>]>,
@@ -102,7 +102,7 @@ impl PdfSigner {
     /// # Errors
     ///
     /// [`Error::Configuration`] if the certificate is unusable, or is not that of a key from a file.
-    pub fn new(key: Key, chain_pem: &str) -> Result<Self, Error> {
+    pub fn new(key: PdfSigningKey, chain_pem: &str) -> Result<Self, Error> {
         let mut chain = x509::read_pem(chain_pem).map_err(|cause| {
             Error::Configuration(format!("cannot read the certificate for signing PDFs: {cause}"))
         })?;
@@ -207,7 +207,7 @@ impl PdfSigner {
     /// The CMS signature of a document with this digest.
     async fn sign(&self, digest: &[u8]) -> Result<Vec<u8>, Error> {
         let unsigned =
-            cms::SignedDataBuilder::new(&self.chain, self.algorithm, cms::Content::Detached(digest));
+            cms::SignedDataBuilder::new(&self.chain, self.algorithm, cms::SignedContent::Detached(digest));
         let signature = self.key.sign(self.algorithm, unsigned.attributes()).await?;
         if !unsigned.is_signed_by_own_key(&signature) {
             return Err(Error::Configuration(

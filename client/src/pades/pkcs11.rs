@@ -10,7 +10,7 @@ use cryptoki::session::{Session, UserType};
 use cryptoki::types::AuthPin;
 use ring::digest::{SHA256, digest};
 
-use super::key::Algorithm;
+use super::signing_key::Algorithm;
 use super::{Error, der};
 
 /// A key on a token, and the session to it if there is one.

@@ -10,10 +10,10 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-use super::cms::{Content, SignedDataBuilder};
+use super::cms::{SignedContent, SignedDataBuilder};
 use super::der::{self, elements, oid, sequence};
-use super::key::Algorithm;
-use super::{Key, generate, x509};
+use super::signing_key::Algorithm;
+use super::{PdfSigningKey, generate, x509};
 
 /// The longest HTTP request that is read.
 const MAX_REQUEST: u64 = 16 << 10;
@@ -27,7 +27,7 @@ pub struct TimestampServer {
 }
 
 struct State {
-    key: Key,
+    key: PdfSigningKey,
     chain: Vec<Vec<u8>>,
     is_down: AtomicBool,
     clock_offset: AtomicI64,
@@ -52,7 +52,7 @@ impl TimestampServer {
     pub async fn try_start() -> io::Result<Self> {
         let generated = generate::for_timestamps("Demo time-stamp service").map_err(io::Error::other)?;
         let state = Arc::new(State {
-            key: Key::from_pem(&generated.key_pem).map_err(io::Error::other)?,
+            key: PdfSigningKey::from_pem(&generated.key_pem).map_err(io::Error::other)?,
             chain: x509::read_pem(&generated.chain_pem).map_err(io::Error::other)?,
             is_down: AtomicBool::new(false),
             clock_offset: AtomicI64::new(0),
@@ -129,7 +129,7 @@ impl State {
             &der::value(0x18, &[der::digits(time).as_bytes(), b"Z"]),
             nonce.unwrap_or_default(),
         ]);
-        let unsigned = SignedDataBuilder::new(&self.chain, Algorithm::P256, Content::Timestamp(&info));
+        let unsigned = SignedDataBuilder::new(&self.chain, Algorithm::P256, SignedContent::Timestamp(&info));
         let signature = self.key.sign(Algorithm::P256, unsigned.attributes()).await.ok()?;
         Some(sequence(&[&sequence(&[&der::integer(&[0])]), &unsigned.finish(&signature, None)]))
     }

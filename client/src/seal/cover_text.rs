@@ -1,10 +1,10 @@
 //! A custom text for the cover mail around a sealed part, in any language.
 //!
 //! ```
-//! use fairpost::mail::Cover;
+//! use fairpost::mail::CoverMail;
 //! use fairpost::seal::cover_text::CoverText;
 //!
-//! # fn pack(cover: &Cover<'_>, sealed: &[u8]) -> Result<Vec<u8>, fairpost::mail::Error> {
+//! # fn pack(cover: &CoverMail<'_>, sealed: &[u8]) -> Result<Vec<u8>, fairpost::mail::Error> {
 //! let wording = CoverText::new(
 //!     "Einschreiben von {from}",
 //!     "Sie haben ein Einschreiben. Es öffnet sich, wenn Sie den Empfang bestätigen,\n\
@@ -27,7 +27,7 @@ use std::io::{Read, Write};
 use mail_builder::headers::Header as _;
 use mail_builder::headers::text::Text;
 
-use crate::mail::{self, Cover};
+use crate::mail::{self, CoverMail};
 
 // The released name, which programs may use.
 #[doc(hidden)]
@@ -36,7 +36,7 @@ pub use self::CoverText as Wording;
 /// A custom text for the cover mail, which replaces the English text of [`mail::pack()`].
 ///
 /// The placeholders `{from}`, `{to}`, `{expires}` and `{exchange}` are replaced everywhere with the values in the
-/// [`Cover`].
+/// [`CoverMail`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CoverText {
     subject: String,
@@ -62,14 +62,14 @@ impl CoverText {
     /// # Errors
     ///
     /// Those of [`mail::pack()`].
-    pub fn pack(&self, cover: &Cover<'_>, sealed: impl Read, out: impl Write) -> Result<(), mail::Error> {
+    pub fn pack(&self, cover: &CoverMail<'_>, sealed: impl Read, out: impl Write) -> Result<(), mail::Error> {
         let facts = facts(cover);
         let text = fill(&with_facts(&self.text, "\n", str::to_owned), &facts, str::to_owned);
         let html = match &self.html {
             Some(html) => with_facts(html, "<br>\n", |facts| format!("<p>{facts}</p>\n")),
             None => document(&with_facts(&self.text, "\n", str::to_owned)),
         };
-        let html = fill(&html, &facts, Cover::escape);
+        let html = fill(&html, &facts, CoverMail::escape);
         let mut subject = Vec::new();
         Text::new(fill(&self.subject, &facts, str::to_owned)).write_header(&mut subject, "Subject: ".len());
         cover.write(&subject, &cover.alternatives(text, html), sealed, out)
@@ -79,7 +79,7 @@ impl CoverText {
 /// The places in a text, and what goes there.
 type Facts = [(&'static str, String); 4];
 
-fn facts(cover: &Cover<'_>) -> Facts {
+fn facts(cover: &CoverMail<'_>) -> Facts {
     // The same in every language.
     let expires = cover.expires.to_string().replace('T', " ").replace('Z', " UTC");
     [
@@ -130,7 +130,7 @@ fn fill(text: &str, facts: &Facts, written: impl Fn(&str) -> String) -> String {
 
 /// A text as an HTML document.
 fn document(text: &str) -> String {
-    let text = Cover::escape(text).replace("\r\n", "\n").replace('\n', "<br>\n");
+    let text = CoverMail::escape(text).replace("\r\n", "\n").replace('\n', "<br>\n");
     format!(
         "<!DOCTYPE html>\n<html>\n<head><meta charset=\"utf-8\"></head>\n<body>\n<p>{text}</p>\n</body>\n</html>\n"
     )
@@ -147,7 +147,7 @@ mod tests {
     const SEALED: &[u8] = b"FPSEAL1\nsealed bytes";
 
     fn packed(wording: &CoverText) -> Vec<u8> {
-        let cover = Cover {
+        let cover = CoverMail {
             from: &Address::parse("o'neil&co@example.org").unwrap(),
             to: &Address::parse("ben@example.net").unwrap(),
             expires: Timestamp::from_seconds(1_795_478_399).unwrap(),

@@ -9,7 +9,7 @@ use std::io::{self, Cursor};
 use std::process::{Command, Output, Stdio};
 
 use fairpost::client::{Client, ContentDisclosure, Error, Event, Options};
-use fairpost::mail::{self, Cover};
+use fairpost::mail::{self, CoverMail};
 use fairpost::sealed_mail::{self, SealedMail};
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::verify::{self, ContentCheck};
@@ -119,7 +119,7 @@ async fn commands_take_a_mail_cut_behind_its_header() {
     let part = sealed(&world, Protocol::Cmp2);
     let whole = SealedMail::read(part.as_slice()).unwrap();
     let terms = whole.terms();
-    let cover = Cover {
+    let cover = CoverMail {
         from: &terms.sender.address,
         to: &terms.recipient.address,
         expires: terms.expires,

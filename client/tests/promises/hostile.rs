@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use fairpost::mail::{self, Cover, MAGIC};
+use fairpost::mail::{self, CoverMail, MAGIC};
 use fairpost::{Card, Identity, SealedMail, ca, trust};
 use fairpost_hostile::{Target, run};
 use fairpost_proto::exchange_terms::Address;
@@ -15,7 +15,7 @@ use crate::support::World;
 
 fn packed(sealed: &[u8]) -> Vec<u8> {
     let (from, to) = (Address::parse("a@example.org").unwrap(), Address::parse("b@example.net").unwrap());
-    let cover = Cover {
+    let cover = CoverMail {
         from: &from,
         to: &to,
         expires: Timestamp::from_seconds(1_795_478_399).unwrap(),

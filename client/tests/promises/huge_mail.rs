@@ -85,7 +85,7 @@ fn a_gibibyte_is_sealed_mailed_read_and_opened_in_64_mib() {
             seal::seal(&world.sender, &world.card(), &world.trust, options, Pattern::new(), out).unwrap();
         assert!(sealed.length > MAIL);
         part.rewind().unwrap();
-        let cover = mail::Cover {
+        let cover = mail::CoverMail {
             from: &sealed.terms.sender.address,
             to: &sealed.terms.recipient.address,
             expires: sealed.terms.expires,

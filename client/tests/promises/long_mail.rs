@@ -3,7 +3,7 @@
 
 use std::io::{self, BufReader, Read, Write};
 
-use fairpost::mail::{self, Cover, MAGIC};
+use fairpost::mail::{self, CoverMail, MAGIC};
 use fairpost_proto::exchange_terms::Address;
 use fairpost_proto::ids::{ExchangeId, Protocol, Timestamp};
 
@@ -64,7 +64,7 @@ fn a_long_mail_is_never_held_in_memory() {
         let size = MAIL / 78 * 57;
         let from = Address::parse("alice@example.org").unwrap();
         let to = Address::parse("bob@example.net").unwrap();
-        let cover = Cover {
+        let cover = CoverMail {
             from: &from,
             to: &to,
             expires: Timestamp::from_seconds(1_795_478_399).unwrap(),

@@ -117,7 +117,7 @@ fn trust_files_are_found_however_saved() {
 /// The mail that a sealed part travels in.
 fn packed(world: &World) -> (String, Vec<u8>) {
     let (sealed, part) = world.seal(Protocol::Cmp2);
-    let cover = mail::Cover {
+    let cover = mail::CoverMail {
         from: &sealed.terms.sender.address,
         to: &sealed.terms.recipient.address,
         expires: sealed.terms.expires,

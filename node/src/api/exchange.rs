@@ -29,7 +29,7 @@ use tonic::{Request, Response, Status};
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
-use super::admission::concurrency_window::{AdmissionPermit, OverloadResponse};
+use super::admission::concurrency_limit::{AdmissionPermit, OverloadResponse};
 use super::admission::layer::InFlightRequestPermit;
 use super::admission::{Admission, Client, ClientId, WorkPermit};
 use super::coordinator::{RequestCoordinator, VerifiedRequest};

@@ -52,7 +52,7 @@ const REASONS: [&str; 32] = [
 /// Describes them to the exporter, and has those begin whose labels are known.
 pub fn describe() {
     super::call_metrics::describe();
-    super::admission::concurrency_window::describe();
+    super::admission::concurrency_limit::describe();
     crate::coordinator::metrics::describe();
     for reason in REASONS {
         counter!("fairpost_rejections_total", "reason" => reason).absolute(0);

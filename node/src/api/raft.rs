@@ -40,7 +40,7 @@ use crate::consensus::transport::{Error, Transport};
 use crate::consensus::{self, Member};
 use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::host::shutdown::halted;
-use crate::members::calls::{self, connect, consensus_client};
+use crate::members::grpc_clients::{self, connect, consensus_client};
 use crate::telemetry::cluster_health::explain;
 
 /// Whose messages were refused, and by which rule.
@@ -296,7 +296,7 @@ impl Transport for RaftTransport {
 pub fn connections(
     members: &[cluster_view::Member],
     credentials: &Credentials,
-) -> Result<Vec<ConsensusClient<Channel>>, calls::Error> {
+) -> Result<Vec<ConsensusClient<Channel>>, grpc_clients::Error> {
     members.iter().map(|member| Ok(consensus_client(connect(member, credentials)?))).collect()
 }
 

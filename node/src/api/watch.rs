@@ -43,7 +43,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep, sle
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use super::admission::concurrency_window::ConcurrencyWindow;
+use super::admission::concurrency_limit::ConcurrencyWindow;
 use super::admission::layer::InFlightRequestPermit;
 use super::admission::{Admission, ClientQuotaKey};
 use super::coordinator::{RequestCoordinator, VerifiedRequest};

@@ -21,7 +21,7 @@ use super::clock_skew::{CannotLeadReason, ClockSkewTracker};
 use super::codec::{self, Encode};
 use super::equivocation::EquivocationCallback;
 use super::failure_detector::FailureDetector;
-use super::leader_transfer::{TransferTransport, Transfers};
+use super::leader_transfer::{TransferTracker, TransferTransport};
 use super::log_store::{self, LogStore};
 use super::message::{self, MessageHeader};
 use super::message_filter::Violation;
@@ -131,7 +131,7 @@ pub(super) struct HandleState {
     pub(super) resting: watch::Sender<Option<Option<Instant>>>,
     /// Held while the lead is handed over.
     pub(super) handing: tokio::sync::Mutex<()>,
-    pub(super) transfers: Transfers,
+    pub(super) transfers: TransferTracker,
     pub(super) offer: TransferTransport,
     /// Whether the leader's log contradicts what is committed here.
     pub(super) contradicted: watch::Sender<bool>,

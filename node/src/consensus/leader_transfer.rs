@@ -66,7 +66,7 @@ pub(super) type TransferTransport =
 
 /// Transfers that this node was given, or has heard of. Clones know the same.
 #[derive(Clone)]
-pub(super) struct Transfers(Arc<Inner>);
+pub(super) struct TransferTracker(Arc<Inner>);
 
 struct Inner {
     /// The one that names this node, and the term that it may be elected in.
@@ -74,7 +74,7 @@ struct Inner {
     passed: Mutex<Passed>,
 }
 
-impl Transfers {
+impl TransferTracker {
     /// Where so many members may be compromised.
     pub(super) fn new(faulty: usize) -> Self {
         Self(Arc::new(Inner { own: Mutex::default(), passed: Mutex::new(Passed::new(faulty)) }))

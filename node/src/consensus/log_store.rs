@@ -55,7 +55,7 @@ use super::codec::{self, Encode, Reader};
 use super::log_size::{LogRetention, LogSize};
 use super::signed_election_votes::SignedVotesOfTerm;
 use super::types::{Entry, LogId, StorageError, StorageIOError, TypeConfig, Vote};
-use crate::store::{self, ColumnFamilySpec, Database, Durability, Handle, Order, WriteOps};
+use crate::store::{self, ColumnFamilySpec, Database, Durability, Handle, ScanOrder, WriteOps};
 
 const ENTRIES: ColumnFamilySpec = ColumnFamilySpec::unfiltered("entries");
 /// Heads of entries that were cut off, by index and digest.
@@ -130,7 +130,7 @@ impl LogStore {
     /// If the log cannot be read.
     pub fn open(db: Database, writer: Handle, clock: Clock, keep: LogRetention) -> Result<Self, Error> {
         let mut extent = LogSize::new(keep);
-        for stored in db.range(ENTRIES, &[], None, Order::Ascending)? {
+        for stored in db.range(ENTRIES, &[], None, ScanOrder::Ascending)? {
             let (key, value) = stored?;
             let bytes = value.len() as u64;
             let index = u64::decode(key).map_err(|source| damaged("an index", source))?;
@@ -308,7 +308,7 @@ impl LogStore {
         let to = to.as_ref().map(|key| &key[..]);
         let (mut entries, mut bytes) = (Vec::new(), 0_usize);
         let mut next = None;
-        for stored in self.db.range(ENTRIES, &from.to_be_bytes(), to, Order::Ascending)? {
+        for stored in self.db.range(ENTRIES, &from.to_be_bytes(), to, ScanOrder::Ascending)? {
             let (key, value) = stored?;
             let index = u64::decode(key).map_err(|source| damaged("an index", source))?;
             bytes = bytes.saturating_add(value.len());

@@ -30,7 +30,7 @@ use super::clock_skew::ClockSkewTracker;
 use super::codec::{self, Encode};
 use super::failure_detector::FailureDetector;
 use super::follower_acks::FollowerAcks;
-use super::leader_transfer::{TransferTransport, Transfers};
+use super::leader_transfer::{TransferTracker, TransferTransport};
 use super::message::{
     self, AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, InstallRequest, InstallResponse,
     MessageHeader,
@@ -92,7 +92,7 @@ pub(super) struct PeerState {
     pub(super) grants: ElectionVoteTracker,
     pub(super) doubts: FailureDetector,
     pub(super) failures: PeerErrors,
-    pub(super) transfers: Transfers,
+    pub(super) transfers: TransferTracker,
     pub(super) confirmed: FollowerAcks,
     /// Whether this node gives no sign of life as leader, so that another is elected.
     pub(super) silent: Arc<AtomicBool>,

@@ -14,7 +14,7 @@ use super::clock_skew::{ClockSkewTracker, SkewPolicy};
 use super::failure_detector::FailureDetector;
 use super::follower_acks::FollowerAcks;
 use super::handle::{self, Error, Handle};
-use super::leader_transfer::Transfers;
+use super::leader_transfer::TransferTracker;
 use super::log_store::LogStore;
 use super::network::{self, Network, OutgoingSnapshots, PeerErrors};
 use super::signed_election_votes::{ElectionVoteTracker, VoterSet};
@@ -119,7 +119,7 @@ pub async fn start<M: ReplicatedStateMachine, T: Transport>(
         grants: grants.clone(),
         doubts: doubts.clone(),
         failures: Arc::clone(&failures),
-        transfers: Transfers::new(electorate.faulty()),
+        transfers: TransferTracker::new(electorate.faulty()),
         confirmed: FollowerAcks::new(electorate.members().len()),
         silent: Arc::default(),
     };

@@ -8,7 +8,7 @@
 //! The log is purged when it exceeds its size or age limit ([`LogRetention`](super::LogRetention)), but never beyond
 //!
 //! - what the state machine has applied and synced;
-//! - what another component of this server still needs ([`PurgeBlockingLogReaders`]);
+//! - what another component of this server still needs ([`PurgeLimit`]);
 //! - a snapshot that is being sent, because its receiver continues from the next entry;
 //! - a delivered snapshot, until its receiver has caught up or stalls (`STILL`); otherwise it would need another
 //!   (`what_comes_while_a_snapshot_is_sent_stays_until_its_receiver_has_it`).
@@ -44,7 +44,7 @@ const STILL: Duration = Duration::from_secs(120);
 const RAFT_STEP_TIME: Duration = Duration::from_secs(60);
 
 /// Who else reads the log on this node.
-pub trait PurgeBlockingLogReaders: Send + Sync + 'static {
+pub trait PurgeLimit: Send + Sync + 'static {
     /// The first entry, by index, that is still needed.
     ///
     /// # Errors
@@ -55,7 +55,7 @@ pub trait PurgeBlockingLogReaders: Send + Sync + 'static {
 
 pub struct Options {
     pub consensus: Handle,
-    pub needed: Arc<dyn PurgeBlockingLogReaders>,
+    pub needed: Arc<dyn PurgeLimit>,
 }
 
 pub struct Service {

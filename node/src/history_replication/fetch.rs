@@ -20,7 +20,7 @@ use tonic::transport::Channel;
 use super::fetch_plan::{self, DownloadSourceMember};
 use super::{Error, Handle, Peer};
 use crate::host::{background_work, clock};
-use crate::members::calls::within;
+use crate::members::grpc_clients::within;
 use crate::store::{self, ArchivedLogEntry, EpochImportStatus, LogExtensionPolicy};
 
 /// How long a source may take to answer, and how many bytes a second it must send beyond that.

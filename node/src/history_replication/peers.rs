@@ -14,7 +14,7 @@ use futures::future::join_all;
 use tonic::transport::Channel;
 
 use super::Handle;
-use crate::members::calls::{answered, connect};
+use crate::members::grpc_clients::{answered, connect};
 use crate::store::{self, EpochImportStatus};
 
 const TIMEOUT: Duration = Duration::from_secs(3);

@@ -14,7 +14,7 @@ use tracing::{info, warn};
 use super::fetch::PastEpochDownload;
 use super::{DAMAGE_MARKER, DAMAGED_STORE, Error, Handle, Peer, Progress, fetch_plan, remove};
 use crate::host::background_work;
-use crate::keys::non_secret_file;
+use crate::keys::atomic_file;
 use crate::store::{DiskSpace, EpochImportStatus};
 
 /// Members are asked after a fiftieth of the time since the last news, within these bounds.
@@ -75,7 +75,7 @@ impl Handle {
                 news = Instant::now();
             }
             if self.0.is_damaged.load(Ordering::Relaxed) && self.others_hold_everything() {
-                match non_secret_file::write(&self.0.options.data.join(DAMAGE_MARKER), b"") {
+                match atomic_file::write(&self.0.options.data.join(DAMAGE_MARKER), b"") {
                     Ok(()) => return,
                     Err(error) => warn!(%error, "failed to move the damaged history database aside"),
                 }

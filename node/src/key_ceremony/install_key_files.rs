@@ -18,7 +18,7 @@ use tracing::{info, warn};
 use super::state_machine::State;
 use super::{CeremonyFilePaths, Error, state_file};
 use crate::config::Config;
-use crate::keys::{KeyShareFile, non_secret_file, read_passphrase};
+use crate::keys::{KeyShareFile, atomic_file, read_passphrase};
 use crate::store::DatabaseKind;
 
 /// Writes it all, and gives the trust. Fails if the ceremony of this state is not finished, or another cluster's trust file is in
@@ -94,7 +94,7 @@ pub fn remove_log(paths: &CeremonyFilePaths) -> Result<(), Error> {
 }
 
 fn write(path: &Path, bytes: &[u8]) -> Result<(), Error> {
-    non_secret_file::write(path, bytes).map_err(|source| Error::Io { path: path.to_owned(), source })
+    atomic_file::write(path, bytes).map_err(|source| Error::Io { path: path.to_owned(), source })
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use tonic::transport::Channel;
 use tracing::debug;
 
 use super::service::PeerTransport;
-use crate::members::calls::{Error, answered, connect, describe, timed, within};
+use crate::members::grpc_clients::{Error, answered, connect, describe, timed, within};
 
 /// How long a call may take: an order waits for a majority's disks.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -3,10 +3,10 @@
 //! The first share comes from a key [`key_ceremony`](crate::key_ceremony), later ones from resharing. Other modules see
 //! only a [`KeyShareProvider`].
 
+pub mod atomic_file;
 pub mod key_share_backup;
 mod key_share_file;
 mod missing_database_check;
-pub mod non_secret_file;
 mod passphrase;
 pub(crate) mod secret_file;
 mod tls_file;

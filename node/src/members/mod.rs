@@ -1,13 +1,13 @@
 //! All calls from this server to the other members.
 //!
 //! Callers depend on the trait [`Members`], of which tests implement only what they need. A new call needs a method
-//! here, a client in `calls`, and a handler in [`crate::api::peer`] or [`crate::api::verdict_signatures`]. Both sides
-//! convert messages with `wire`.
+//! here, a client in `grpc_clients`, and a handler in [`crate::api::peer`] or [`crate::api::verdict_signatures`]. Both
+//! sides convert messages with `wire`.
 
 pub mod auth;
-pub(crate) mod calls;
 pub mod error;
-mod queues;
+pub(crate) mod grpc_clients;
+mod send_queues;
 pub(crate) mod wire;
 
 use std::future::ready;
@@ -19,7 +19,7 @@ use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 use futures::future::BoxFuture;
 
-pub use self::calls::{EpochChannel, Error, MemberClients, for_epoch};
+pub use self::grpc_clients::{EpochChannel, Error, MemberClients, for_epoch};
 use crate::ledger::ClaimedLedgerPosition;
 use crate::messages::{
     NewVotingRoundReply, QuorumCertificateBundle, ReceivedVote, ReplicatedVerdictSignature,

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::gradual_file_deletion;
-use crate::keys::non_secret_file;
+use crate::keys::atomic_file;
 
 pub(super) const EPOCHS: &str = "epochs";
 /// An epoch's directory counts only while it has this file.
@@ -87,7 +87,7 @@ pub fn former_ports(data: &Path) -> BTreeSet<u16> {
 pub fn add_former_port(data: &Path, port: u16) -> io::Result<()> {
     let ports: BTreeSet<u16> = former_ports(data).into_iter().chain([port]).collect();
     let lines: Vec<String> = ports.iter().map(|port| format!("{port}\n")).collect();
-    non_secret_file::write(&data.join(FORMER_PORTS), lines.concat().as_bytes())
+    atomic_file::write(&data.join(FORMER_PORTS), lines.concat().as_bytes())
 }
 
 /// Removes a file or a directory, if it is there.

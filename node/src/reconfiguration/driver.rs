@@ -39,7 +39,7 @@ use crate::host::shutdown::halted;
 use crate::host::{background_work, clock};
 use crate::ledger::{EpochEndTime, EpochHandoverStage, EpochTimeRange, VoteIndexFile};
 use crate::members;
-use crate::members::calls::connect;
+use crate::members::grpc_clients::connect;
 
 /// How long another server may take for its answer.
 const ANSWER: Duration = Duration::from_secs(5);

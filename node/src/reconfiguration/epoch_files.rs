@@ -14,7 +14,7 @@ use fairpost_proto::threshold_signing::SignatureShare;
 use fairpost_proto::trust::{self, Trust};
 use prost::Message as _;
 
-use crate::keys::non_secret_file;
+use crate::keys::atomic_file;
 use crate::ledger::VoteIndexFile;
 use crate::ledger::voted_mail_index::SortedIds;
 
@@ -192,7 +192,7 @@ impl EpochFilePaths {
     /// Keeps, synced, what this server claims.
     pub fn put_claims(&self, since: Timestamp, exchanges: SortedIds<'_>) -> Result<VoteIndexFile, Error> {
         let written =
-            non_secret_file::write_with(&self.claims, |file| VoteIndexFile::write(file, since, exchanges));
+            atomic_file::write_with(&self.claims, |file| VoteIndexFile::write(file, since, exchanges));
         written
             .and_then(|()| VoteIndexFile::open(&self.claims))
             .map_err(|source| Error::Io { path: self.claims.clone(), source })
@@ -349,5 +349,5 @@ fn write(path: &Path, one: &[u8], two: &[u8]) -> Result<(), Error> {
 }
 
 fn put(path: &Path, bytes: &[u8]) -> Result<(), Error> {
-    non_secret_file::write(path, bytes).map_err(|source| Error::Io { path: path.to_owned(), source })
+    atomic_file::write(path, bytes).map_err(|source| Error::Io { path: path.to_owned(), source })
 }

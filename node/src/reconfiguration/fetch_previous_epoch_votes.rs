@@ -33,7 +33,7 @@ use super::driver::timed;
 use super::epoch_files::EpochFilePaths;
 use crate::keys::secret_file::sync_names;
 use crate::ledger::{EpochTimeRange, VoteIndexFile};
-use crate::members::calls::connect;
+use crate::members::grpc_clients::connect;
 
 /// How many bytes of a member's claims come with one call.
 pub const PIECE: u64 = 1 << 20;

@@ -32,8 +32,7 @@ use crate::host::clock;
 use crate::key_ceremony::{self, state_file};
 use crate::keys::secret_file::destroy;
 use crate::keys::{
-    self, KeyShareAvailability, KeyShareFile, KeyShareProvider as _, Passphrase, non_secret_file,
-    read_passphrase,
+    self, KeyShareAvailability, KeyShareFile, KeyShareProvider as _, Passphrase, atomic_file, read_passphrase,
 };
 
 /// Why a server can't join.
@@ -165,8 +164,8 @@ pub fn take_change(
     let write = || {
         std::fs::create_dir_all(&config.data)?;
         let before = armor::encode(armor::TRUST, &before.to_bytes());
-        non_secret_file::write(&path.with_file_name(FETCHED_TRUST), before.as_bytes())?;
-        non_secret_file::write(&path, text.as_bytes())
+        atomic_file::write(&path.with_file_name(FETCHED_TRUST), before.as_bytes())?;
+        atomic_file::write(&path, text.as_bytes())
     };
     write().map_err(|source| Error::Io { path: path.clone(), source })
 }
@@ -425,7 +424,7 @@ impl JoiningServer {
             }
         }
         let text = armor::encode(armor::TRUST, &begun.trust.to_bytes());
-        non_secret_file::write(&config.trust, text.as_bytes())
+        atomic_file::write(&config.trust, text.as_bytes())
             .map_err(|source| Error::Io { path: config.trust.clone(), source })?;
         key_resharing_state_files::erase(&config.data)?;
         *kept = None;

@@ -39,7 +39,7 @@ use super::directory_layout::{self, CONFIG, EPOCHS};
 use super::epoch_files::{self, EpochFilePaths};
 use super::joining::JoiningServer;
 use crate::config::{ClusterJoinFiles, Config};
-use crate::keys::non_secret_file;
+use crate::keys::atomic_file;
 
 /// Below level 3 a port is chosen that differs from the member's in the last digit but one, so that several members
 /// on one machine do not collide.
@@ -318,7 +318,7 @@ fn text(directory: &Path, config: &Config) -> Result<String, Error> {
 
 fn write(directory: &Path, name: &str, text: &str) -> Result<(), Error> {
     let path = directory.join(name);
-    let written = fs::create_dir_all(directory).and_then(|()| non_secret_file::write(&path, text.as_bytes()));
+    let written = fs::create_dir_all(directory).and_then(|()| atomic_file::write(&path, text.as_bytes()));
     written.map_err(|source| Error::Io { path, source })
 }
 

@@ -16,7 +16,7 @@ use tracing::{debug, warn};
 use super::backoff::{Backoff, persist};
 use super::driver::timed;
 use crate::ledger::MailOutcomeLookup as _;
-use crate::members::calls::{connect, for_epoch};
+use crate::members::grpc_clients::{connect, for_epoch};
 use crate::store::{self, Ledger};
 
 /// How often the ledger is looked at for new ones, at most.

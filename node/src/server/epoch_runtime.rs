@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tracing::{error, warn};
 
 use super::databases::Databases;
-use super::files::{load_identity, load_share, load_trust};
+use super::identity_files::{load_identity, load_share, load_trust};
 use super::shared_resources::SharedServerResources;
 use super::{Error, RAFT_STOPPED, StopReason, describe_metrics};
 use crate::api::epoch_routing::RunningEpochServices;

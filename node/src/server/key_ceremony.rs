@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use super::files::load_identity;
+use super::identity_files::load_identity;
 use super::options::{incoming, raft_options, server};
 use super::{DRAIN, Error};
 use crate::api::admission::Admission;
@@ -29,7 +29,7 @@ use crate::key_ceremony::state_machine::KeyCeremonyStateMachine;
 use crate::key_ceremony::{CeremonyFilePaths, read_proposal, state_file};
 use crate::keys;
 use crate::keys::load_credentials;
-use crate::members::calls::{connect, consensus_client};
+use crate::members::grpc_clients::{connect, consensus_client};
 use crate::store::{self, DataDir, DatabaseKind, MemoryBudget, Writer};
 
 /// Takes part until the ceremony is done; gives `false` if `stop` came first.

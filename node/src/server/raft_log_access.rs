@@ -14,7 +14,7 @@ pub(super) struct SignerRaftLogReader {
     pub(super) ledger: Ledger,
 }
 
-impl purge::PurgeBlockingLogReaders for SignerRaftLogReader {
+impl purge::PurgeLimit for SignerRaftLogReader {
     fn needed(&self) -> Result<u64, String> {
         let last = self.witness.done_with().map_err(|error| error.to_string())?;
         // What is done with goes as far as the block's own entry.
@@ -23,7 +23,7 @@ impl purge::PurgeBlockingLogReaders for SignerRaftLogReader {
     }
 }
 
-impl signing::RaftLogAccess for consensus::LogStore {
+impl signing::LocalRaftLog for consensus::LogStore {
     fn first_seen(&self, index: u64) -> Option<Timestamp> {
         match Self::first_seen(self, index) {
             Ok(seen) => seen,

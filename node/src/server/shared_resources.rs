@@ -28,7 +28,7 @@ use tonic::service::Routes;
 use tonic_health::server::HealthReporter;
 
 use super::Error;
-use super::files::{load_identity, load_trust, read_identity};
+use super::identity_files::{load_identity, load_trust, read_identity};
 use super::listeners::bind;
 use super::options::{incoming, server};
 use crate::api::admission::Admission;

@@ -25,7 +25,7 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{self, sleep_until, timeout};
 use tracing::{debug, error, info, warn};
 
-use super::disk_storage::{DiskStorage, Error, RaftLogAccess};
+use super::disk_storage::{DiskStorage, Error, LocalRaftLog};
 use super::engine::{
     AddVoteResult, ClockReading, DurableWrite, Engine, MemberIdentity, OutgoingMessage, OwnSignedMessages,
     PARTED_TIME, ROUND_TIME, ThrottledLogEvent, VOTED_TOGETHER,
@@ -33,9 +33,9 @@ use super::engine::{
 use super::handle::Handle;
 use super::inbox::{Inbox, InboxSender, inbox};
 use super::log_divergence::LogDivergenceSignals;
+use super::persistent_state::SigningState;
 use super::quorum_certificate::QuorumCertificateBundle;
 use super::quorum_waiters::QuorumCertificateWaiters;
-use super::records::SigningState;
 use super::refusals::{RecentRefusalsToSign, RefusedSignatureKind};
 use super::store::Store;
 use super::vote_tally::ReceivedVote;
@@ -68,7 +68,7 @@ pub struct Options {
     pub identity: Arc<SigningKey>,
     pub share: Box<dyn KeyShareProvider + Sync>,
     pub ledger: Ledger,
-    pub log: Arc<dyn RaftLogAccess>,
+    pub log: Arc<dyn LocalRaftLog>,
     pub members: Arc<dyn Members>,
     pub blame: misbehavior::Handle,
     /// Tells of entries that do not follow what is here.
@@ -95,7 +95,7 @@ type RollbackReply = (u16, Option<Vec<u8>>);
 type Parted = (u16, u64, bool);
 
 /// What the task and the handles share: the engine behind its one lock, and whom its messages are for.
-pub(super) struct SharedState {
+pub(super) struct SharedEngine {
     engine: Mutex<Engine<DiskStorage>>,
     /// The same that the engine reads: for who needs no more than that.
     pub(super) past: OwnSignedMessages<DiskStorage>,
@@ -123,7 +123,7 @@ pub(super) struct SharedState {
     reported: LogThrottle<(u16, &'static str)>,
 }
 
-impl SharedState {
+impl SharedEngine {
     /// Hands an event to the engine, and sends what that says right away. What it wants written waits for the task.
     pub(super) fn engine<T>(&self, event: impl FnOnce(&mut Engine<DiskStorage>) -> T) -> T {
         let (outcome, messages, has_writes) = {
@@ -210,7 +210,7 @@ impl SharedState {
 }
 
 pub struct Actor {
-    pub(super) shared: Arc<SharedState>,
+    pub(super) shared: Arc<SharedEngine>,
     received: Inbox<ReceivedVote>,
     acknowledged: Inbox<Cose<QuorumCertificateAck>>,
     asked: mpsc::Receiver<NewVotingRoundRequest>,
@@ -246,7 +246,7 @@ impl Actor {
             DiskStorage { store, ledger, log, signs, waiting: Arc::<QuorumCertificateWaiters>::default() };
         let past = OwnSignedMessages { member: MemberIdentity { view, index, identity }, facts: disk };
         let now = ClockReading { instant: Instant::now(), clock: clock() };
-        let shared = Arc::new(SharedState {
+        let shared = Arc::new(SharedEngine {
             engine: Mutex::new(Engine::new(past.clone(), state, incomplete, now)),
             past,
             share: options.share,

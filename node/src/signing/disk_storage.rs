@@ -15,11 +15,11 @@ use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use super::engine::{SigningDisabled, Storage};
 use super::log_divergence::LogDivergenceSignals;
-use super::quorum_waiters::QuorumCertificateWaiters;
-use super::records::{
+use super::persistent_state::{
     PersistedVoteBatch, PreviousEpochMailState, QuorumCertificateLocation, SeenRecipientReceipt,
     StoredPriorVoteReport,
 };
+use super::quorum_waiters::QuorumCertificateWaiters;
 use super::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
 use super::store::{self, Store};
 use super::vote_tally::CountedVote;
@@ -50,7 +50,7 @@ impl From<SigningDisabled> for Error {
 }
 
 /// What there is between the witness and this node's log: when it first saw an entry, and what that says.
-pub trait RaftLogAccess: Send + Sync + 'static {
+pub trait LocalRaftLog: Send + Sync + 'static {
     /// The time at which the entry at this index was first in this node's log; none if that is not known.
     fn first_seen(&self, index: u64) -> Option<Timestamp>;
 
@@ -66,7 +66,7 @@ pub trait RaftLogAccess: Send + Sync + 'static {
 pub(super) struct DiskStorage {
     pub(super) store: Store,
     pub(super) ledger: Ledger,
-    pub(super) log: Arc<dyn RaftLogAccess>,
+    pub(super) log: Arc<dyn LocalRaftLog>,
     /// Tells of entries that do not follow what is here.
     pub(super) signs: LogDivergenceSignals,
     /// Who waits for an exchange's certificate.

@@ -19,12 +19,12 @@ use tokio::sync::{MutexGuard, oneshot, watch};
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::actor::{NewVotingRoundRequest, SharedState};
+use super::actor::{NewVotingRoundRequest, SharedEngine};
 use super::disk_storage::Error;
 use super::engine::{DisputedMailSortKey, MemberIdentity, Storage as _};
 use super::misbehavior;
+use super::persistent_state::{SeenRecipientReceipt, SigningState, UndecidedMailState};
 use super::quorum_certificate::{OWN, QuorumCertificateBundle};
-use super::records::{SeenRecipientReceipt, SigningState, UndecidedMailState};
 use super::refusals::RefusalRecord;
 use super::safety_rules::{self, MerkleTreeHead};
 use super::store::MailIndex;
@@ -51,10 +51,10 @@ pub struct LocalMailState {
 }
 
 #[derive(Clone)]
-pub struct Handle(pub(super) Arc<SharedState>);
+pub struct Handle(pub(super) Arc<SharedEngine>);
 
 impl Handle {
-    pub(super) const fn new(shared: Arc<SharedState>) -> Self {
+    pub(super) const fn new(shared: Arc<SharedEngine>) -> Self {
         Self(shared)
     }
 

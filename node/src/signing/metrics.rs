@@ -3,7 +3,7 @@
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 
 use super::handle::Handle;
-use super::records::SigningState;
+use super::persistent_state::SigningState;
 use super::safety_rules::RefusalToSign;
 
 /// What may be the matter with this node's share: the values of the label `state`.

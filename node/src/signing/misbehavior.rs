@@ -46,7 +46,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::sleep_until;
 use tracing::{debug, warn};
 
-pub use record::{ClearedByOperator, Kind, Record};
+pub use record::{ClearedByOperator, Kind, MisbehaviorRecord};
 
 use super::metrics;
 use super::store::misbehavior::MisbehaviorRecordUpdate;
@@ -77,7 +77,7 @@ pub struct Options {
 /// What is known, and what of it is not on disk yet.
 #[derive(Default)]
 struct State {
-    records: BTreeMap<(KeyId, Kind), Record>,
+    records: BTreeMap<(KeyId, Kind), MisbehaviorRecord>,
     cleared: BTreeMap<KeyId, ClearedByOperator>,
     places: Places,
     changed: BTreeSet<(KeyId, Kind)>,
@@ -211,7 +211,7 @@ impl Handle {
         self.0.convicted.subscribe()
     }
 
-    pub fn records(&self) -> Vec<Record> {
+    pub fn records(&self) -> Vec<MisbehaviorRecord> {
         self.0.state.lock().records.values().cloned().collect()
     }
 
@@ -442,7 +442,7 @@ impl Inner {
             let record = state.records.entry((member, kind)).or_insert_with(|| {
                 first = true;
                 let subject = short(subject);
-                Record { member, kind, first: now, last: now, count: 0, subject, evidence }
+                MisbehaviorRecord { member, kind, first: now, last: now, count: 0, subject, evidence }
             });
             (record.last, record.count) = (now, record.count.saturating_add(1));
             state.changed.insert((member, kind));

@@ -64,8 +64,8 @@ pub mod log_checkpoint;
 mod log_divergence;
 pub mod metrics;
 pub mod misbehavior;
+pub mod persistent_state;
 mod quorum_waiters;
-pub mod records;
 pub mod refusals;
 pub mod rollback_detection;
 pub mod safety_rules;
@@ -79,7 +79,7 @@ pub mod vote_tally;
 mod voting_round_validation;
 pub mod voting_rounds;
 
-pub use disk_storage::{Error, RaftLogAccess};
+pub use disk_storage::{Error, LocalRaftLog};
 pub use engine::DisputedMailSortKey;
 pub use handle::Handle;
 pub use log_divergence::LogDivergenceSignals;

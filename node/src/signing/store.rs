@@ -49,7 +49,7 @@ use fairpost_proto::voting_round::QuorumCertificateAck;
 use parking_lot::Mutex;
 use rand::RngCore as _;
 
-pub use super::records::{
+pub use super::persistent_state::{
     PersistedVoteBatch, QuorumCertificateLocation, SeenRecipientReceipt, SigningState, StoredPriorVoteReport,
     name,
 };
@@ -63,7 +63,7 @@ use crate::store::stored_votes::{
     ACKNOWLEDGEMENTS, CERTIFICATES, MalformedVoteRecord, certificate_key, parse_acknowledgements,
     parse_votes, round_key,
 };
-use crate::store::{self, ColumnFamilySpec, Database, Durability, Handle, Order, StoredVotes, WriteOps};
+use crate::store::{self, ColumnFamilySpec, Database, Durability, Handle, ScanOrder, StoredVotes, WriteOps};
 pub use previous_epoch::MailIndex;
 pub use truncated_entries::TruncatedEntry;
 
@@ -252,7 +252,7 @@ impl Store {
 
     fn restore_newest(&self) -> Result<(), Error> {
         let mut newest = self.newest.lock();
-        for entry in self.database.range(NEWEST, &[], None, Order::Ascending)? {
+        for entry in self.database.range(NEWEST, &[], None, ScanOrder::Ascending)? {
             let (key, value) = entry?;
             let member = KeyId::from_slice(&key).ok_or_else(|| damaged("a member's key"))?;
             newest.restore(member, stored_number(&value)?, value.to_vec());
@@ -347,13 +347,14 @@ impl Store {
 
     /// The highest round in which this server has voted on an exchange, in this epoch.
     pub fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<VotingRound>, Error> {
-        let last = self.database.prefix(VOTED, exchange.as_bytes(), Order::Descending)?.next().transpose()?;
+        let last =
+            self.database.prefix(VOTED, exchange.as_bytes(), ScanOrder::Descending)?.next().transpose()?;
         Ok(last.map(|(key, _)| key.get(32..).and_then(parse_round).unwrap_or(VotingRound::FIRST)))
     }
 
     /// All exchanges of which this server has promised a round.
     pub fn all_promised(&self) -> Result<Vec<ExchangeId>, Error> {
-        let promised = self.database.range(PROMISED, &[], None, Order::Ascending)?;
+        let promised = self.database.range(PROMISED, &[], None, ScanOrder::Ascending)?;
         promised
             .map(|entry| {
                 ExchangeId::from_slice(&entry?.0)
@@ -402,7 +403,7 @@ impl Store {
         from: &[u8],
         most: usize,
     ) -> Result<PaginatedMailDeadlines, Error> {
-        let mut records = self.database.range(column, from, None, Order::Ascending)?;
+        let mut records = self.database.range(column, from, None, ScanOrder::Ascending)?;
         let mut found = Vec::new();
         for record in records.by_ref().take(most) {
             let (_, value) = record?;
@@ -432,7 +433,7 @@ impl Store {
                 put_receipt(&mut ops, exchange, &SeenRecipientReceipt { seen, signed: None });
             }
             for column in [LEFT, LEFT_OPENINGS, HANDED_EVIDENCE] {
-                for stored in self.database.prefix(column, exchange.as_bytes(), Order::Ascending)? {
+                for stored in self.database.prefix(column, exchange.as_bytes(), ScanOrder::Ascending)? {
                     ops.delete(column, stored?.0);
                 }
             }
@@ -551,7 +552,7 @@ impl Store {
 
     /// The certificate of the highest round that is stored for an exchange, whatever log it belongs to.
     pub fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, Error> {
-        let mut held = self.database.prefix(HELD, exchange.as_bytes(), Order::Descending)?;
+        let mut held = self.database.prefix(HELD, exchange.as_bytes(), ScanOrder::Descending)?;
         let Some((key, value)) = held.next().transpose()? else { return Ok(None) };
         let round = key
             .get(32..)

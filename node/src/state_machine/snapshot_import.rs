@@ -269,7 +269,7 @@ async fn committed(
 }
 
 /// A record that holds, by all that came before it.
-pub(crate) enum VerifiedRecord {
+pub(crate) enum VerifiedSnapshotRecord {
     Block(VerifiedEntryRecord),
     Exchange(DecidedMailRecord),
 }
@@ -290,14 +290,14 @@ impl SnapshotReader {
         Ok(Self { rebuild: rebuild.map_err(|problem| problem.in_record(1))?, records: 1 })
     }
 
-    pub(crate) fn next(&mut self, record: &[u8]) -> Result<VerifiedRecord, Error> {
+    pub(crate) fn next(&mut self, record: &[u8]) -> Result<VerifiedSnapshotRecord, Error> {
         self.records = self.records.saturating_add(1);
         let step = match record.split_first() {
             Some((&BLOCK, bytes)) => {
-                self.rebuild.block(bytes).map(VerifiedRecord::Block).map_err(Error::Record)
+                self.rebuild.block(bytes).map(VerifiedSnapshotRecord::Block).map_err(Error::Record)
             }
             Some((&EXCHANGE, bytes)) => {
-                self.rebuild.exchange(bytes).map(VerifiedRecord::Exchange).map_err(Error::Record)
+                self.rebuild.exchange(bytes).map(VerifiedSnapshotRecord::Exchange).map_err(Error::Record)
             }
             other => Err(Error::Kind {
                 expected: "a block of the log or a mail's record",
@@ -347,7 +347,7 @@ impl Intake {
 
     async fn record(&mut self, record: &Bytes) -> Result<(), Error> {
         match self.reading.next(record)? {
-            VerifiedRecord::Block(verified) => {
+            VerifiedSnapshotRecord::Block(verified) => {
                 let found = MerkleRootAtEntry::from(&verified.block);
                 if found.sequence <= self.own
                     && let Some(own) = self.ledger.block(found.sequence)?
@@ -359,7 +359,7 @@ impl Intake {
                 self.last = Some(verified.block);
                 Ok(())
             }
-            VerifiedRecord::Exchange(exchange) => {
+            VerifiedSnapshotRecord::Exchange(exchange) => {
                 let Leaf { exchange: id, round: found, .. } = exchange.leaf;
                 let last = self.staging.round(&id)?;
                 if last.map_or(Some(VotingRound::FIRST), VotingRound::next) != Some(found) {

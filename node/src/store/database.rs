@@ -50,7 +50,7 @@ impl ColumnFamilySpec {
 
 /// In which order entries are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum ScanOrder {
     /// From the smallest key on.
     Ascending,
     /// From the largest key on.
@@ -212,7 +212,7 @@ impl Database {
         column: ColumnFamilySpec,
         from: &[u8],
         to: Option<&[u8]>,
-        order: Order,
+        order: ScanOrder,
     ) -> Result<KeyValueIterator<'_>, Error> {
         let db = &self.0;
         let read = bounded(from, to);
@@ -238,7 +238,7 @@ impl Database {
         &self,
         column: ColumnFamilySpec,
         prefix: &[u8],
-        order: Order,
+        order: ScanOrder,
     ) -> Result<KeyValueIterator<'_>, Error> {
         let db = &self.0;
         Ok(KeyValueIterator {
@@ -253,7 +253,7 @@ impl Database {
     ///
     /// If there is no such column, or the disk fails.
     pub fn last(&self, column: ColumnFamilySpec) -> Result<Option<KeyValue>, Error> {
-        self.range(column, &[], None, Order::Descending)?.next().transpose()
+        self.range(column, &[], None, ScanOrder::Descending)?.next().transpose()
     }
 
     /// Gives the space of deleted entries with keys up to `last`, inclusive, back to the file system: all of them must be deleted. It
@@ -400,7 +400,7 @@ impl ReadSnapshot<'_> {
         column: ColumnFamilySpec,
         from: &[u8],
         to: Option<&[u8]>,
-        order: Order,
+        order: ScanOrder,
     ) -> Result<KeyValueIterator<'_>, Error> {
         let column = self.db.column(column)?;
         let inner = self.snapshot.iterator_cf_opt(column, bounded(from, to), mode(order));
@@ -416,7 +416,7 @@ impl ReadSnapshot<'_> {
         &self,
         column: ColumnFamilySpec,
         prefix: &[u8],
-        order: Order,
+        order: ScanOrder,
     ) -> Result<KeyValueIterator<'_>, Error> {
         let column = self.db.column(column)?;
         let inner = self.snapshot.iterator_cf_opt(column, begins(prefix), mode(order));
@@ -513,10 +513,10 @@ fn begins(prefix: &[u8]) -> ReadOptions {
     read
 }
 
-const fn mode(order: Order) -> IteratorMode<'static> {
+const fn mode(order: ScanOrder) -> IteratorMode<'static> {
     match order {
-        Order::Ascending => IteratorMode::Start,
-        Order::Descending => IteratorMode::End,
+        ScanOrder::Ascending => IteratorMode::Start,
+        ScanOrder::Descending => IteratorMode::End,
     }
 }
 
@@ -555,11 +555,11 @@ mod tests {
             ops.put(B, b"zz", vec![2]);
         })
         .unwrap();
-        let ascending = keys(db.range(A, b"a2", Some(b"b2"), Order::Ascending).unwrap());
+        let ascending = keys(db.range(A, b"a2", Some(b"b2"), ScanOrder::Ascending).unwrap());
         assert_eq!(ascending, [b"a2", b"b1"]);
-        let descending = keys(db.range(A, b"a2", None, Order::Descending).unwrap());
+        let descending = keys(db.range(A, b"a2", None, ScanOrder::Descending).unwrap());
         assert_eq!(descending, [b"b2", b"b1", b"a2"]);
-        assert_eq!(keys(db.prefix(A, b"a", Order::Descending).unwrap()), [b"a2", b"a1"]);
+        assert_eq!(keys(db.prefix(A, b"a", ScanOrder::Descending).unwrap()), [b"a2", b"a1"]);
         assert_eq!(db.last(A).unwrap().unwrap().0.as_ref(), b"b2");
         assert_eq!(db.get(A, b"zz").unwrap(), None);
     }
@@ -573,7 +573,7 @@ mod tests {
             ops.delete_range(A, [1], [3]).put(A, [2], vec![9]).delete(A, [3]);
         })
         .unwrap();
-        let all: Vec<_> = db.range(A, &[], None, Order::Ascending).unwrap().map(Result::unwrap).collect();
+        let all: Vec<_> = db.range(A, &[], None, ScanOrder::Ascending).unwrap().map(Result::unwrap).collect();
         assert_eq!(all, [(Box::from([2]), Box::from([9]))]);
     }
 
@@ -585,8 +585,8 @@ mod tests {
         let view = db.view();
         write(&db, |ops| _ = ops.put(A, b"k", vec![2]).put(A, b"l", vec![2])).unwrap();
         assert_eq!(view.get(A, b"k").unwrap(), Some(vec![1]));
-        assert_eq!(keys(view.range(A, &[], None, Order::Ascending).unwrap()), [b"k"]);
-        assert_eq!(keys(view.prefix(A, b"l", Order::Ascending).unwrap()), Vec::<Vec<u8>>::new());
+        assert_eq!(keys(view.range(A, &[], None, ScanOrder::Ascending).unwrap()), [b"k"]);
+        assert_eq!(keys(view.prefix(A, b"l", ScanOrder::Ascending).unwrap()), Vec::<Vec<u8>>::new());
         assert_eq!(db.get(A, b"k").unwrap(), Some(vec![2]));
     }
 
@@ -721,7 +721,7 @@ mod tests {
             let mut bytes = fs::read(&log).unwrap();
             cut(&mut bytes);
             fs::write(&log, bytes).unwrap();
-            assert_eq!(keys(open(&path).unwrap().range(A, &[], None, Order::Ascending).unwrap()), [[1]]);
+            assert_eq!(keys(open(&path).unwrap().range(A, &[], None, ScanOrder::Ascending).unwrap()), [[1]]);
         }
     }
 

@@ -46,8 +46,8 @@ use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ColumnFamilySpec, Database, Durability, Error, IdPage, Ledger, MemoryBudget, Order, WriteBatchSink as _,
-    WriteOps, without_caching,
+    ColumnFamilySpec, Database, Durability, Error, IdPage, Ledger, MemoryBudget, ScanOrder,
+    WriteBatchSink as _, WriteOps, without_caching,
 };
 pub use import::LogExtensionPolicy;
 pub use linked_ledgers::{LinkedLedger, MAX_LINKED_LEDGERS};
@@ -274,7 +274,7 @@ impl PastEpochStore {
             (RwLock::default(), Mutex::default(), Mutex::new(MerkleFrontier::new()));
         let (linked, memory) = (Mutex::default(), memory.clone());
         let store = Self(Arc::new(Inner { database, epochs, writing, last_frontier, linked, memory }));
-        for stored in store.0.database.range(EPOCHS, &[], None, Order::Ascending)? {
+        for stored in store.0.database.range(EPOCHS, &[], None, ScanOrder::Ascending)? {
             let (epoch, state) = stored?;
             let epoch = <[u8; 4]>::try_from(&*epoch).map_err(|error| store.corrupt(error))?;
             let state = serde_json::from_slice(&state).map_err(|error| store.corrupt(error))?;
@@ -394,7 +394,7 @@ impl PastEpochStore {
     pub fn records(&self, epoch: u32, cursor: &[u8], bytes: usize) -> Result<(Vec<Vec<u8>>, Vec<u8>), Error> {
         let (from, to) = ([&epoch.to_be_bytes()[..], cursor].concat(), key(epoch, u64::MAX));
         let (mut records, mut size) = (Vec::new(), 0);
-        for stored in self.0.database.range(RECORDS, &from, Some(&to), Order::Ascending)? {
+        for stored in self.0.database.range(RECORDS, &from, Some(&to), ScanOrder::Ascending)? {
             let (key, record) = stored?;
             if size >= bytes {
                 return Ok((records, key.get(4..).unwrap_or_default().to_vec()));

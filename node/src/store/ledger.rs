@@ -40,8 +40,8 @@ pub use self::retention::RetentionProgress;
 use super::ledger_replacement::LedgerDatabaseInstance;
 use super::revocations::{self, RevokedCertificates};
 use super::{
-    ColumnFamilySpec, Durability, Error, LedgerOpenOptions, LowDiskWritePolicy, Order, PartlyRestoredLedger,
-    WriteOps,
+    ColumnFamilySpec, Durability, Error, LedgerOpenOptions, LowDiskWritePolicy, PartlyRestoredLedger,
+    ScanOrder, WriteOps,
 };
 use crate::host::background_work::BackgroundThrottle;
 use crate::ledger::{
@@ -295,7 +295,7 @@ impl Ledger {
         let Some(last) = exchange(&current.database, id)? else { return Ok(Vec::new()) };
         let mut rounds = Vec::new();
         if last.leaf.round > VotingRound::FIRST {
-            for stored in current.database.prefix(EARLIER, id.as_bytes(), Order::Ascending)? {
+            for stored in current.database.prefix(EARLIER, id.as_bytes(), ScanOrder::Ascending)? {
                 rounds.extend(read(&current.database, EARLIER, &stored?.0, id)?);
             }
         }

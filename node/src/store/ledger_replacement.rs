@@ -35,7 +35,7 @@ use super::ledger::records::{
 };
 use super::{
     ColumnFamilySpec, DataDir, Database, DatabaseKind, Durability, Error, Handle, Ledger, MemoryBudget,
-    Order, WriteOps, Writer,
+    ScanOrder, WriteOps, Writer,
 };
 use crate::ledger::{DecidedMailRecord, LedgerState, Progress, VerifiedEntryRecord};
 
@@ -244,7 +244,7 @@ impl PartlyRestoredLedger {
         column: ColumnFamilySpec,
         start: &[u8],
     ) -> Result<Option<Vec<u8>>, Error> {
-        for entry in from.range(column, start, None, Order::Ascending)? {
+        for entry in from.range(column, start, None, ScanOrder::Ascending)? {
             let (key, value) = entry?;
             if self.ops.size() >= BATCH_BYTES {
                 return Ok(Some(key.into_vec()));

@@ -9,7 +9,7 @@ use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::threshold_signing::Token;
 
 use super::ledger::records::{CERTIFICATES, EXCHANGES, exchange};
-use super::{ColumnFamilySpec, Database, Error, MemoryBudget, Order};
+use super::{ColumnFamilySpec, Database, Error, MemoryBudget, ScanOrder};
 use crate::ledger::DecidedMailRecord;
 
 /// By exchange: its epoch, its quorum certificate and its token.
@@ -54,7 +54,7 @@ impl LegacyArchive {
     /// The epochs in it, each with the size of the log that was archived.
     pub fn epochs(&self) -> Result<Vec<(u32, u64)>, Error> {
         let mut epochs = Vec::new();
-        for stored in self.0.range(EPOCHS, &[], None, Order::Ascending)? {
+        for stored in self.0.range(EPOCHS, &[], None, ScanOrder::Ascending)? {
             let (epoch, size) = stored?;
             let numbers = <[u8; 4]>::try_from(&*epoch).ok().zip(<[u8; 8]>::try_from(&*size).ok());
             epochs.extend(numbers.map(|(epoch, size)| (u32::from_be_bytes(epoch), u64::from_be_bytes(size))));
@@ -68,7 +68,8 @@ impl LegacyArchive {
         cursor: &[u8],
         most: usize,
     ) -> Result<(Vec<VerdictRecord>, Option<Vec<u8>>), Error> {
-        let (mut records, mut proofs) = (Vec::new(), self.0.range(PROOFS, cursor, None, Order::Ascending)?);
+        let (mut records, mut proofs) =
+            (Vec::new(), self.0.range(PROOFS, cursor, None, ScanOrder::Ascending)?);
         for proof in proofs.by_ref().take(most) {
             let id = ExchangeId::from_slice(&proof?.0);
             records.extend(id.map(|id| self.get(&id)).transpose()?.flatten());

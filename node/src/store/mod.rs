@@ -40,6 +40,7 @@ mod compatibility;
 mod data_dir;
 mod database;
 mod disk_reserve;
+mod entry_search;
 mod error;
 mod history;
 mod id_pagination;
@@ -51,7 +52,6 @@ mod options;
 mod proof_summary;
 mod proof_watermark;
 mod revocations;
-mod search;
 mod secure_deletion;
 pub(crate) mod stored_votes;
 mod torn_writes;
@@ -63,7 +63,7 @@ pub use block_cache_bypass::without_caching;
 #[cfg(test)]
 pub(crate) use compact_mail_record::pack;
 pub use data_dir::{DataDir, DataDirOwner};
-pub use database::{ColumnFamilySpec, Database, KeyValue, KeyValueIterator, Order, ReadSnapshot};
+pub use database::{ColumnFamilySpec, Database, KeyValue, KeyValueIterator, ReadSnapshot, ScanOrder};
 pub use disk_reserve::{DiskReserve, DiskSpace, LowDiskWritePolicy};
 pub use error::Error;
 pub use history::{

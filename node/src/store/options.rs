@@ -111,7 +111,7 @@ mod tests {
 
     use super::*;
     use crate::store::{
-        ColumnFamilySpec, Database, Durability, Order, WriteBatchSink as _, WriteOps, without_caching,
+        ColumnFamilySpec, Database, Durability, ScanOrder, WriteBatchSink as _, WriteOps, without_caching,
     };
 
     const A: ColumnFamilySpec = ColumnFamilySpec::new("a");
@@ -163,7 +163,8 @@ mod tests {
         };
         let once = grown(&|key| db.get_once(A, key.to_be_bytes()).unwrap());
         let scanned = grown(&|key| {
-            let mut entries = without_caching(|| db.prefix(A, &key.to_be_bytes(), Order::Ascending)).unwrap();
+            let mut entries =
+                without_caching(|| db.prefix(A, &key.to_be_bytes(), ScanOrder::Ascending)).unwrap();
             entries.next().map(|entry| entry.unwrap().1.into_vec())
         });
         assert!(scanned < 1 << 20, "{scanned} bytes");

@@ -12,7 +12,7 @@
 use fairpost_proto::verdict_leaf::VotingRound;
 
 use super::ledger::records::{META, TOKENS, block, token_key};
-use super::{Database, Durability, Error, Ledger, LowDiskWritePolicy, Order, StoredVotes, WriteOps};
+use super::{Database, Durability, Error, Ledger, LowDiskWritePolicy, ScanOrder, StoredVotes, WriteOps};
 use crate::host::background_work;
 
 const SUMMARY: &[u8] = b"proof summary";
@@ -79,7 +79,8 @@ impl ProofSummary {
 /// The first entry from this one on that the summary lists as irregular.
 pub(super) fn next_irregular(ledger: &Database, from: u64) -> Result<Option<u64>, Error> {
     let end = irregular_key(u64::MAX);
-    let found = ledger.range(META, &irregular_key(from), Some(&end), Order::Ascending)?.next().transpose()?;
+    let found =
+        ledger.range(META, &irregular_key(from), Some(&end), ScanOrder::Ascending)?.next().transpose()?;
     Ok(found.and_then(|(key, _)| key.last_chunk().copied().map(u64::from_be_bytes)))
 }
 

@@ -7,7 +7,7 @@ use fairpost_proto::revocation::ApprovedRevocation;
 use parking_lot::RwLock;
 
 use super::ledger::records::META;
-use super::{Database, Error, Order, WriteOps};
+use super::{Database, Error, ScanOrder, WriteOps};
 
 /// Before the SHA-256 of a certificate: how it was revoked.
 const REVOKED: &[u8] = b"revoked ";
@@ -49,14 +49,14 @@ impl RevokedCertificates {
 }
 
 fn certificates(database: &Database) -> Result<HashSet<Digest>, Error> {
-    let all = database.prefix(META, REVOKED, Order::Ascending)?;
+    let all = database.prefix(META, REVOKED, ScanOrder::Ascending)?;
     let of = |key: &[u8]| Digest::from_slice(key.get(REVOKED.len()..)?);
     all.filter_map(|revocation| revocation.map(|(key, _)| of(&key)).transpose()).collect()
 }
 
 /// All revocations, as they came.
 pub(super) fn all(database: &Database) -> Result<Vec<Vec<u8>>, Error> {
-    let all = database.prefix(META, REVOKED, Order::Ascending)?;
+    let all = database.prefix(META, REVOKED, ScanOrder::Ascending)?;
     all.map(|revocation| Ok(revocation?.1.into_vec())).collect()
 }
 

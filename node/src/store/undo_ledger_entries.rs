@@ -9,7 +9,7 @@ use fairpost_proto::verdict_leaf::VotingRound;
 use super::ledger::records::{
     BLOCKS, DROPPED, EARLIER, EXCHANGES, MEMBERSHIP, META, POSITION, STATE, TAKEN, VOUCHERS, state_at,
 };
-use super::{Durability, Error, Ledger, Order, WriteOps, proof_watermark, revocations};
+use super::{Durability, Error, Ledger, ScanOrder, WriteOps, proof_watermark, revocations};
 use crate::consensus::log_ids_after_reset::PositionAfterLogReset;
 use crate::ledger::AppliedEntryRecord;
 
@@ -60,7 +60,7 @@ impl Ledger {
         }
         for (exchange, round) in undone {
             let mut stands = None;
-            for earlier in database.prefix(EARLIER, exchange.as_bytes(), Order::Ascending)? {
+            for earlier in database.prefix(EARLIER, exchange.as_bytes(), ScanOrder::Ascending)? {
                 let (key, record) = earlier?;
                 let held = key.get(32..).and_then(|round| round.try_into().ok()).map(u32::from_be_bytes);
                 if held.is_some_and(|held| held < round.get()) {

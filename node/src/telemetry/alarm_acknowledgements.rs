@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
 use super::cluster_health::{Kind, MOST_ACKNOWLEDGED};
-use crate::keys::non_secret_file;
+use crate::keys::atomic_file;
 
 const FILE: &str = "acknowledged.json";
 const VERSION: u32 = 1;
@@ -78,7 +78,7 @@ impl Acknowledgements {
     pub fn inherit(before: &Path, data: &Path) {
         if !data.join(FILE).exists()
             && let Ok(text) = std::fs::read(before.join(FILE))
-            && let Err(error) = non_secret_file::write(&data.join(FILE), &text)
+            && let Err(error) = atomic_file::write(&data.join(FILE), &text)
         {
             warn!(%error, "failed to store the alarm acknowledgements: acknowledge the alarms again");
         }
@@ -95,7 +95,7 @@ impl Acknowledgements {
             all.push(new);
         }
         let form = Form { version: VERSION, acknowledged: all };
-        non_secret_file::write(&self.0.path, &serde_json::to_vec_pretty(&form)?)?;
+        atomic_file::write(&self.0.path, &serde_json::to_vec_pretty(&form)?)?;
         *kept = form.acknowledged;
         show(&member, &alarm, until);
         info!(member, alarm, until, by, "an operator changed the acknowledgement of an alarm");

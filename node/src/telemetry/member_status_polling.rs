@@ -60,7 +60,7 @@ impl MemberStatusCache {
 
 /// How a member is, in its own words; it is given so much time.
 pub(super) async fn ask(
-    client: Option<AdminClient<crate::members::calls::EpochChannel>>,
+    client: Option<AdminClient<crate::members::grpc_clients::EpochChannel>>,
     patience: Duration,
 ) -> Result<StatusResponse, String> {
     let mut client = client.ok_or("there is no such member")?;

@@ -135,8 +135,8 @@ impl<'t> LogReader<'t> {
     pub(super) fn finish(self, trust: &Trust) -> AuditedLog {
         let Self { source, reading, problem, .. } = self;
         let report = match reading {
-            Some((_, verifier)) => evidence::Report::new(trust, &verifier.finish(now()), problem),
-            None => evidence::Report::unreadable(trust, problem.unwrap_or_default()),
+            Some((_, verifier)) => evidence::VerificationReport::new(trust, &verifier.finish(now()), problem),
+            None => evidence::VerificationReport::unreadable(trust, problem.unwrap_or_default()),
         };
         AuditedLog::new(source.name, report)
     }

@@ -108,7 +108,7 @@ pub struct AuditedLog {
     /// Since when it was in the folder already, so that it was not fetched; null if it was.
     pub kept_since: Option<String>,
     /// What `fairpostctl evidence verify` says of it.
-    pub verification: evidence::Report,
+    pub verification: evidence::VerificationReport,
 }
 
 /// A server whose log could not be fetched.
@@ -119,7 +119,7 @@ pub struct MissingLog {
 }
 
 impl AuditedLog {
-    pub(super) const fn new(name: String, verification: evidence::Report) -> Self {
+    pub(super) const fn new(name: String, verification: evidence::VerificationReport) -> Self {
         Self { name, behind: 0, apart: false, kept_since: None, verification }
     }
 

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use fairpost_api::v1::Holding;
-use fairpost_node::keys::non_secret_file;
+use fairpost_node::keys::atomic_file;
 use serde::{Deserialize, Serialize};
 
 use super::Error;
@@ -80,8 +80,6 @@ impl Summary {
         }
         let path = path(folder, epoch);
         let bytes = serde_json::to_vec_pretty(self).map_err(std::io::Error::from);
-        bytes
-            .and_then(|bytes| non_secret_file::write(&path, &bytes))
-            .map_err(|source| Error::Io { path, source })
+        bytes.and_then(|bytes| atomic_file::write(&path, &bytes)).map_err(|source| Error::Io { path, source })
     }
 }

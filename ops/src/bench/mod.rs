@@ -30,7 +30,7 @@ mod render;
 pub mod report;
 mod sampler;
 mod users;
-mod verify;
+mod verify_results;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -106,7 +106,7 @@ pub enum Error {
     Disk(#[from] disk::Error),
     /// What the nodes gave does not hold.
     #[error("a response from the cluster failed verification: {0}")]
-    Check(#[from] verify::Error),
+    Check(#[from] verify_results::Error),
     /// Nothing was measured.
     #[error("the cluster answered no test mail within {0:?}; run the benchmark for longer")]
     Nothing(Duration),
@@ -408,7 +408,7 @@ impl<'a> CryptoBenchmark<'a> {
         let mut checked = report::VerifiedProofCounts::default();
         for run in runs {
             (self.progress)("verifying tokens", 0, run.done.len());
-            checked.tokens += verify::tokens(&self.trust, &run.exchanges, &run.done)?;
+            checked.tokens += verify_results::tokens(&self.trust, &run.exchanges, &run.done)?;
         }
         let Some(Run { exchanges, done, .. }) = runs.last() else { return Ok(checked) };
         let sample = done.iter().filter_map(|done| {
@@ -420,7 +420,7 @@ impl<'a> CryptoBenchmark<'a> {
             (self.progress)("verifying proofs", checked.proofs, 0);
             let Some((sender, _)) = self.people.pair(prepared.number) else { continue };
             let parts = nodes.proof(&work, sender, prepared, &mut prepared.number.clone()).await?;
-            verify::proof(&self.trust, prepared, mail, parts)?;
+            verify_results::proof(&self.trust, prepared, mail, parts)?;
             checked.proofs += 1;
         }
         Ok(checked)

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Parser;
 use fairpost_ops::cert::{self, ShowError};
 use fairpost_ops::cluster::{Cluster, newest_trust};
-use fairpost_ops::operator::Operator;
+use fairpost_ops::operator::OperatorCredentials;
 use fairpost_ops::{operator, revocation, settings, status};
 use fairpost_proto::cluster_view::View;
 
@@ -97,8 +97,8 @@ impl RunCommand for Cert {
                 let cluster = cluster.open()?;
                 let probes = block_on(status::probe(&cluster))??;
                 let soon = Duration::from_secs(within.saturating_mul(86_400));
-                let report = cert::Report::new(cluster.view(), &probes, operator::now(), soon);
-                output.show(&report, cert::Report::table)?;
+                let report = cert::ExpiryReport::new(cluster.view(), &probes, operator::now(), soon);
+                output.show(&report, cert::ExpiryReport::table)?;
                 let fine = !report.is_urgent() && report.unreached.is_empty();
                 Ok(if fine { ExitCode::SUCCESS } else { DEGRADED.into() })
             }
@@ -147,7 +147,7 @@ fn revoke(files: &ClusterFileArgs, only_approve: bool, parts: &[PathBuf]) -> any
         if only_approve { settings::read_trust(&files.trust()?)? } else { files.newest_trust()? },
         files.operator()?,
     );
-    let (key, operator) = (operator::read_key(&key)?, Operator::open(&key)?);
+    let (key, operator) = (operator::read_key(&key)?, OperatorCredentials::open(&key)?);
     let read = revocation::read_all(parts, trust.cluster())?;
     let mut approved = read.ok_or_else(|| ExitError::usage("specify a certificate"))?;
     if !approved.has_crl() {

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use clap::{Args, Parser};
-use fairpost_node::keys::non_secret_file;
-use fairpost_ops::operator::{self, Operator};
+use fairpost_node::keys::atomic_file;
+use fairpost_ops::operator::{self, OperatorCredentials};
 use fairpost_ops::reconfiguration::{
-    self, ApplyError, ConfigEdit, FaultAndApprovalThresholds, Options, Plan, Summary,
+    self, ApplyError, ConfigEdit, FaultAndApprovalThresholds, Options, Plan, ReconfigurationSummary,
 };
 use fairpost_ops::{cluster, evidence, settings};
 use fairpost_proto::armor;
@@ -165,12 +165,12 @@ impl ReconfigurationArgs {
     /// Writes the change that differs so.
     pub(crate) fn propose(&self, edit: &ConfigEdit) -> anyhow::Result<ExitCode> {
         let files = self.files.or_exported();
-        let (trust, operator) = (files.newest_trust()?, Operator::open(&files.operator()?)?);
+        let (trust, operator) = (files.newest_trust()?, OperatorCredentials::open(&files.operator()?)?);
         let until = operator::now().plus(Span::from_seconds(self.days * 86_400));
         let numbers = FaultAndApprovalThresholds { faults: self.faults, agreeing: self.agreeing };
         let made = block_on(Box::pin(reconfiguration::edit(&trust, &operator, edit, numbers, until)))?;
         let made = made.map_err(failure)?;
-        let _ = write!(io::stderr(), "{}", Summary::new(&made, &trust)?.table());
+        let _ = write!(io::stderr(), "{}", ReconfigurationSummary::new(&made, &trust)?.table());
         print(&reconfiguration::text(&made))?;
         Ok(ExitCode::SUCCESS)
     }
@@ -207,14 +207,14 @@ impl RunCommand for ReconfigurationCommand {
             }
             Self::Show { files, output, file } => {
                 let change = reconfiguration::read(&file)?;
-                let summary = Summary::new(&change, &trust_for(&files, &change)?)?;
-                output.show(&summary, Summary::table)?;
+                let summary = ReconfigurationSummary::new(&change, &trust_for(&files, &change)?)?;
+                output.show(&summary, ReconfigurationSummary::table)?;
                 return Ok(ExitCode::SUCCESS);
             }
             Self::Approve { files, file } => {
                 let key = operator::read_key(&files.or_exported().operator()?)?;
                 let trust = trust_for(&files, &reconfiguration::read(&file)?)?;
-                Summary::new(&reconfiguration::approve(&file, &trust, &key)?, &trust)?.table()
+                ReconfigurationSummary::new(&reconfiguration::approve(&file, &trust, &key)?, &trust)?.table()
             }
             Self::Merge { copies } => reconfiguration::text(&reconfiguration::merge(&copies)?),
             Self::Fetch { files } => fetch(&files.or_exported().trust()?)?,
@@ -256,12 +256,12 @@ fn fetch(path: &Path) -> anyhow::Result<String> {
 
 fn write_trust(path: &Path, trust: &Trust) -> anyhow::Result<()> {
     let text = armor::encode(armor::TRUST, &trust.to_bytes());
-    non_secret_file::write(path, text.as_bytes()).map_err(|error| anyhow!("{}: {error}", path.display()))
+    atomic_file::write(path, text.as_bytes()).map_err(|error| anyhow!("{}: {error}", path.display()))
 }
 
 fn cancel(files: &ClusterFileArgs, file: &Path) -> anyhow::Result<ExitCode> {
     let files = files.or_exported();
-    let (trust, operator) = (files.newest_trust()?, Operator::open(&files.operator()?)?);
+    let (trust, operator) = (files.newest_trust()?, OperatorCredentials::open(&files.operator()?)?);
     let change = reconfiguration::read(file)?;
     let said = block_on(Box::pin(reconfiguration::cancel(&trust, change.change(), &operator)))??;
     let (quorum, mut done, mut signed) = (trust.view().quorum(), 0, false);
@@ -293,7 +293,7 @@ fn cancel(files: &ClusterFileArgs, file: &Path) -> anyhow::Result<ExitCode> {
 /// Says who is there for a change.
 fn look(files: &ClusterFileArgs, timeout: Duration, force: bool, file: &Path) -> anyhow::Result<ExitCode> {
     let files = files.or_exported();
-    let (trust, operator) = (files.newest_trust()?, Operator::open(&files.operator()?)?);
+    let (trust, operator) = (files.newest_trust()?, OperatorCredentials::open(&files.operator()?)?);
     let (change, log) = (reconfiguration::read(file)?, file.with_extension("resharing"));
     let plan = Plan { trust: &trust, change: &change, log: &log, timeout, force };
     let (lines, is_ready) = block_on(Box::pin(reconfiguration::check(&plan, &operator)))??;
@@ -315,7 +315,7 @@ fn apply(
     let out = out.map_or_else(|| files.trust(), Ok)?;
     let (change, log) = (reconfiguration::read(file)?, file.with_extension("resharing"));
     let (trust, key) = (trust_for(&files, &change)?, files.operator()?);
-    let (key, operator) = (operator::read_key(&key)?, Operator::open(&key)?);
+    let (key, operator) = (operator::read_key(&key)?, OperatorCredentials::open(&key)?);
     let plan = Plan { trust: &trust, change: &change, log: &log, timeout, force };
     let tell = |line: &str| drop(writeln!(io::stderr(), "{line}"));
     let applied = block_on(Box::pin(reconfiguration::apply(&plan, &operator, &key, tell)))?;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use clap::{Args, Parser};
-use fairpost_node::keys::non_secret_file;
+use fairpost_node::keys::atomic_file;
 use fairpost_ops::key_ceremony::{self, Error, GeneratedKey, Options, ProgressLine};
-use fairpost_ops::operator::{Operator, read_key};
+use fairpost_ops::operator::{OperatorCredentials, read_key};
 use fairpost_ops::reconfiguration::ConfigEdit;
 use fairpost_ops::{cluster_proposal, settings};
 use fairpost_proto::armor;
@@ -25,7 +25,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Generate, verify or refresh the cluster's threshold key.
 #[derive(Debug, Parser)]
-pub(crate) enum Key {
+pub(crate) enum ClusterKeyCommand {
     /// Run distributed key generation (DKG) among the servers of an approved proposal, and write the trust file.
     #[command(
         after_help = "Example:\n  fairpostctl key ceremony --dir demo\n  \
@@ -87,7 +87,7 @@ pub(crate) struct ClusterProposalArgs {
     operator: Option<PathBuf>,
 }
 
-impl RunCommand for Key {
+impl RunCommand for ClusterKeyCommand {
     fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::Ceremony {
@@ -104,7 +104,7 @@ impl RunCommand for Key {
                 let out = files.file("--out", out.as_ref(), "cluster.trust")?;
                 let approved = cluster_proposal::read(&proposal)?;
                 let agreed = approved.agreed()?;
-                let (key, operator) = (read_key(&key)?, Operator::open(&key)?);
+                let (key, operator) = (read_key(&key)?, OperatorCredentials::open(&key)?);
                 let timeout = Duration::from_secs(timeout);
                 let options = Options { without, again, patience: DEFAULT_TIMEOUT, timeout };
                 let running = Box::pin(key_ceremony::run(agreed, &operator, &key, &options, tell));
@@ -154,7 +154,7 @@ fn write_trust(path: &Path, made: &GeneratedKey) -> anyhow::Result<()> {
         return Ok(());
     }
     let text = armor::encode(armor::TRUST, &made.trust.to_bytes());
-    non_secret_file::write(path, text.as_bytes()).map_err(|error| anyhow!("{}: {error}", path.display()))
+    atomic_file::write(path, text.as_bytes()).map_err(|error| anyhow!("{}: {error}", path.display()))
 }
 
 fn words(made: &GeneratedKey, trust: &Path) -> String {

@@ -24,7 +24,7 @@ pub use history_replicas::IncompleteEpoch;
 pub(crate) use history_replicas::{EpochReplicas, StoredEpochSize, is_archived};
 pub use render::table;
 pub(crate) use render::{findings_text, numbered};
-pub use report::{Checkpoint, PerCheckStatistics, Report, ReportedProblem, VerifiedLogSummary};
+pub use report::{Checkpoint, PerCheckStatistics, ReportedProblem, VerificationReport, VerifiedLogSummary};
 pub use time_args::parse_time;
 pub use trust_file::newer_trust;
 pub(crate) use trust_file::{TRUST, keep as keep_trust};

@@ -1,13 +1,13 @@
 //! Formats the verification report as text.
 
-use super::report::{Report, ReportedProblem, VerifiedLogSummary};
+use super::report::{ReportedProblem, VerificationReport, VerifiedLogSummary};
 use crate::table;
 
 /// How many findings a table shows.
 const SHOWN: usize = 20;
 
 /// The whole report.
-pub fn table(report: &Report) -> String {
+pub fn table(report: &VerificationReport) -> String {
     if let (Some(_), Some(problem)) = (report.needs_epoch, &report.problem) {
         return format!("not verified: {problem}\n");
     }
@@ -43,7 +43,7 @@ pub fn table(report: &Report) -> String {
     text
 }
 
-fn head(report: &Report, log: &VerifiedLogSummary) -> String {
+fn head(report: &VerificationReport, log: &VerifiedLogSummary) -> String {
     let vouched = match &log.vouched {
         Some(vouched) => format!("{} members signed size {}", vouched.members, vouched.size),
         None => "no root hash in the log is signed by a quorum".into(),

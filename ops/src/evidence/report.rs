@@ -10,7 +10,7 @@ const VERSION: u32 = 1;
 
 /// Serialised, the JSON form of `fairpostctl evidence verify`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Report {
+pub struct VerificationReport {
     /// Version of this form: 1.
     pub version: u32,
     /// Whether nothing in it is wrong.
@@ -121,7 +121,7 @@ pub(crate) fn findings(findings: &Findings) -> Vec<ReportedProblem> {
     findings.first.iter().map(line).collect()
 }
 
-impl Report {
+impl VerificationReport {
     /// Of a file that is no evidence log of this cluster.
     pub fn unreadable(trust: &Trust, problem: String) -> Self {
         Self {

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use fairpost_node::keys::non_secret_file;
+use fairpost_node::keys::atomic_file;
 use fairpost_proto::armor;
 use fairpost_proto::trust::Trust;
 
@@ -27,5 +27,5 @@ pub(crate) fn keep(trust: &Trust, directory: &Path) -> io::Result<()> {
     if settings::read_trust(&path).is_ok_and(|found| found.view().epoch() >= trust.view().epoch()) {
         return Ok(());
     }
-    non_secret_file::write(&path, armor::encode(armor::TRUST, &trust.to_bytes()).as_bytes())
+    atomic_file::write(&path, armor::encode(armor::TRUST, &trust.to_bytes()).as_bytes())
 }

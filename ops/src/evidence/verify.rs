@@ -13,7 +13,7 @@ use fairpost_proto::trust::Trust;
 use rand::rngs::OsRng;
 
 use super::parallel_jobs;
-use super::report::Report;
+use super::report::VerificationReport;
 use super::spill_to_disk::DiskSpillBuffer;
 use crate::operator::now;
 
@@ -52,7 +52,11 @@ pub fn open(path: &Path) -> io::Result<Box<dyn Read>> {
 /// # Errors
 ///
 /// If it can't be read. All that is wrong with what was read is in the report.
-pub fn verify(input: impl Read, trust: &Trust, progress: &dyn Fn(u64, u64)) -> io::Result<Report> {
+pub fn verify(
+    input: impl Read,
+    trust: &Trust,
+    progress: &dyn Fn(u64, u64),
+) -> io::Result<VerificationReport> {
     verify_observed(input, trust, MemoryLimits::DEFAULT, progress, &mut |_| ())
 }
 
@@ -63,12 +67,12 @@ pub(crate) fn verify_observed(
     limits: MemoryLimits,
     progress: &dyn Fn(u64, u64),
     observe: &mut dyn FnMut(&MerkleFrontier),
-) -> io::Result<Report> {
+) -> io::Result<VerificationReport> {
     let mut reader = Reader::new(input);
     let header = match reader.header() {
         Ok(header) => header,
         Err(Error::Io(error)) => return Err(error),
-        Err(other) => return Ok(Report::unreadable(trust, other.to_string())),
+        Err(other) => return Ok(VerificationReport::unreadable(trust, other.to_string())),
     };
     observe(&header.log);
     let all = header.size.saturating_sub(header.log.size());
@@ -77,7 +81,7 @@ pub(crate) fn verify_observed(
         Err(problem) => {
             let is_newer = header.cluster == trust.cluster() && header.epoch > trust.view().epoch();
             let needs_epoch = is_newer.then_some(header.epoch);
-            return Ok(Report { needs_epoch, ..Report::unreadable(trust, problem) });
+            return Ok(VerificationReport { needs_epoch, ..VerificationReport::unreadable(trust, problem) });
         }
     };
     let (time, bytes) = (Timestamp::EPOCH, limits.section);
@@ -103,7 +107,7 @@ pub(crate) fn verify_observed(
         }
     };
     spill.drain(|leaves| verifier.check_once(leaves))?;
-    Ok(Report::new(trust, &verifier.finish(now()), problem))
+    Ok(VerificationReport::new(trust, &verifier.finish(now()), problem))
 }
 
 /// Whole entries that follow one another.
@@ -206,7 +210,7 @@ pub(crate) mod tests {
     }
 
     /// What one verifier says that takes all records itself.
-    fn sequential(log: &[u8], trust: &Trust) -> Report {
+    fn sequential(log: &[u8], trust: &Trust) -> VerificationReport {
         let mut reader = Reader::new(log);
         let mut verifier = Verifier::new(reader.header().unwrap(), trust, 0).unwrap();
         let mut tokens = PendingSignatures::new(trust.cluster(), trust.public_key());
@@ -217,7 +221,7 @@ pub(crate) mod tests {
             }
         };
         tokens.verify(&mut OsRng).iter().for_each(|refused| verifier.refuse(refused));
-        Report::new(trust, &verifier.finish(now()), problem)
+        VerificationReport::new(trust, &verifier.finish(now()), problem)
     }
 
     /// The log with each record changed, under a new end.

@@ -35,7 +35,7 @@ use super::next_config_signing::{end, found, propose, signed};
 use super::replica_check;
 use super::servers::{CONNECT_TIMEOUT, RETRY_INTERVAL, Server, connect, prepare, statuses, timed};
 use crate::cluster;
-use crate::operator::{self, Operator};
+use crate::operator::{self, OperatorCredentials};
 use crate::revocation;
 use crate::status::explain;
 
@@ -110,7 +110,11 @@ pub struct ReconfigurationResult {
 }
 
 /// The members of the newest view, which know whether this change is past.
-fn connect_newest(trust: &Trust, change: &Change, operator: &Operator) -> Result<Vec<Server>, Error> {
+fn connect_newest(
+    trust: &Trust,
+    change: &Change,
+    operator: &OperatorCredentials,
+) -> Result<Vec<Server>, Error> {
     change.check(trust)?;
     connect(trust.view().members(), trust.view().epoch(), operator)
 }
@@ -122,7 +126,7 @@ fn connect_newest(trust: &Trust, change: &Change, operator: &Operator) -> Result
 /// Why there is no next epoch, or none yet. The old one serves on.
 pub async fn apply(
     plan: &Plan<'_>,
-    operator: &Operator,
+    operator: &OperatorCredentials,
     key: &SigningKey,
     mut tell: impl FnMut(&str),
 ) -> Result<ReconfigurationResult, Error> {
@@ -195,7 +199,7 @@ async fn applied_before(plan: &Plan<'_>, new: &[Server]) -> Result<Option<Reconf
 /// As [`apply`].
 pub async fn make_shares(
     plan: &Plan<'_>,
-    operator: &Operator,
+    operator: &OperatorCredentials,
     key: &SigningKey,
     mut tell: impl FnMut(&str),
 ) -> Result<NewShares, Error> {
@@ -215,7 +219,7 @@ pub async fn make_shares(
 pub async fn cancel(
     trust: &Trust,
     change: &Change,
-    operator: &Operator,
+    operator: &OperatorCredentials,
 ) -> Result<Vec<(String, Result<bool, String>)>, Error> {
     let servers = connect_newest(trust, change, operator)?;
     let told = servers.into_iter().map(|Server { name, mut epochs, .. }| async move {

@@ -10,14 +10,14 @@ use super::apply::{Error, Plan};
 use super::servers::{CONNECT_TIMEOUT, connect, statuses, timed};
 use super::{cost_estimate, replica_check};
 use crate::cluster;
-use crate::operator::{self, Operator};
+use crate::operator::{self, OperatorCredentials};
 
 /// What an application would meet now: a line for each server, and whether all are there. Nothing is changed.
 ///
 /// # Errors
 ///
 /// If the change was not agreed to, or can't follow.
-pub async fn check(plan: &Plan<'_>, operator: &Operator) -> Result<(Vec<String>, bool), Error> {
+pub async fn check(plan: &Plan<'_>, operator: &OperatorCredentials) -> Result<(Vec<String>, bool), Error> {
     let change = plan.change.agreed(plan.trust)?;
     let level = FeatureLevel::new(cluster::level(plan.trust.view(), CONNECT_TIMEOUT).await)
         .unwrap_or(FeatureLevel::NEWEST);

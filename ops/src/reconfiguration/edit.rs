@@ -19,7 +19,7 @@ use tonic::Request;
 use super::Error;
 use crate::cluster_proposal::{self, read_anchors, read_public_key};
 use crate::node::read_card;
-use crate::operator::Operator;
+use crate::operator::OperatorCredentials;
 use crate::status::explain;
 
 /// How long a server may take for its card.
@@ -62,7 +62,7 @@ pub struct FaultAndApprovalThresholds {
 /// If one of them does not answer, a file is not what it should be, or the change may not follow.
 pub async fn edit(
     trust: &Trust,
-    operator: &Operator,
+    operator: &OperatorCredentials,
     edit: &ConfigEdit,
     numbers: FaultAndApprovalThresholds,
     until: Timestamp,
@@ -130,7 +130,7 @@ pub async fn edit(
 }
 
 /// The next server of a member that stays.
-async fn next_card(operator: &Operator, member: &Member) -> Result<Member, Error> {
+async fn next_card(operator: &OperatorCredentials, member: &Member) -> Result<Member, Error> {
     let silent = |problem: String| Error::NoCard { name: member.name.clone(), problem };
     let options = ChannelOptions { connect_timeout: PATIENCE, ..ChannelOptions::default() };
     let channel = operator.channel(member, options).map_err(|error| silent(error.to_string()))?;

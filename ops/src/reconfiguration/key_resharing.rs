@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::ReshareRequest;
-use fairpost_node::keys::non_secret_file;
+use fairpost_node::keys::atomic_file;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::key_ceremony::{Message, Misbehavior, NewShares, Resharing, ResharingTranscript};
@@ -46,7 +46,7 @@ pub(super) async fn reshare(
         told = misdeeds.len();
         if let Some(shares) = resharing.outcome() {
             // For whoever does this again: the servers may have begun by then.
-            non_secret_file::write(plan.log, &transcript.to_bytes()).map_err(io)?;
+            atomic_file::write(plan.log, &transcript.to_bytes()).map_err(io)?;
             return Ok(shares);
         }
         let progress = resharing.progress();
@@ -56,7 +56,7 @@ pub(super) async fn reshare(
             take(&mut resharing, &mut transcript, begin.bytes());
         }
         let bytes = transcript.to_bytes();
-        non_secret_file::write(plan.log, &bytes).map_err(io)?;
+        atomic_file::write(plan.log, &bytes).map_err(io)?;
         let asked = servers.iter().map(|server| {
             let (mut client, transcript) = (server.epochs.clone(), bytes.clone());
             async move {

@@ -14,7 +14,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use ed25519_dalek::SigningKey;
-use fairpost_node::keys::non_secret_file;
+use fairpost_node::keys::atomic_file;
 use fairpost_proto::armor;
 use fairpost_proto::config_change::{self, ApprovedChange, Change};
 use fairpost_proto::ids::Timestamp;
@@ -25,7 +25,7 @@ pub use self::apply::{Error as ApplyError, Plan, ReconfigurationResult, apply, c
 pub use self::dry_run::check;
 pub use self::edit::{ConfigEdit, FaultAndApprovalThresholds, edit};
 pub use self::next_config_signing::end_request;
-pub use self::summary::Summary;
+pub use self::summary::ReconfigurationSummary;
 use crate::cluster_proposal::{self, read_anchors, read_public_key};
 use crate::node::read_card;
 
@@ -144,7 +144,7 @@ pub fn approve(path: &Path, trust: &Trust, operator: &SigningKey) -> Result<Appr
     let mut approved = read(path)?;
     approved.approve(trust, operator)?;
     let io = |source| Error::Io { path: path.to_owned(), source };
-    non_secret_file::write(path, text(&approved).as_bytes()).map_err(io)?;
+    atomic_file::write(path, text(&approved).as_bytes()).map_err(io)?;
     Ok(approved)
 }
 

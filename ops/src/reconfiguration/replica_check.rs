@@ -9,11 +9,11 @@ use fairpost_proto::cluster_view::View;
 use super::apply::{Error, Plan};
 use super::servers::{CONNECT_TIMEOUT, RETRY_INTERVAL};
 use crate::cluster::Cluster;
-use crate::operator::Operator;
+use crate::operator::OperatorCredentials;
 use crate::status;
 
 /// Why the members that leave are still needed, if they are.
-pub(super) async fn objection(plan: &Plan<'_>, operator: &Operator) -> Option<String> {
+pub(super) async fn objection(plan: &Plan<'_>, operator: &OperatorCredentials) -> Option<String> {
     let change = plan.change.change();
     if plan.force || change.loss().is_some() || plan.trust.view().epoch() == 0 {
         return None;
@@ -34,7 +34,7 @@ pub(super) async fn objection(plan: &Plan<'_>, operator: &Operator) -> Option<St
 /// Waits until there is no objection, for as long as the plan allows.
 pub(super) async fn wait(
     plan: &Plan<'_>,
-    operator: &Operator,
+    operator: &OperatorCredentials,
     tell: &mut impl FnMut(&str),
 ) -> Result<(), Error> {
     let (begun, mut told) = (Instant::now(), String::new());

@@ -13,7 +13,7 @@ use futures::future::join_all;
 use tonic::{Request, Status};
 
 use super::apply::{Error, Plan};
-use crate::operator::Operator;
+use crate::operator::OperatorCredentials;
 
 /// How long one server may take for its part.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -28,7 +28,11 @@ pub(super) struct Server {
     admin: AdminClient<EpochChannel>,
 }
 
-pub(super) fn connect(members: &[Member], epoch: u32, operator: &Operator) -> Result<Vec<Server>, Error> {
+pub(super) fn connect(
+    members: &[Member],
+    epoch: u32,
+    operator: &OperatorCredentials,
+) -> Result<Vec<Server>, Error> {
     let options = ChannelOptions { connect_timeout: CONNECT_TIMEOUT, ..ChannelOptions::default() };
     let server = |member: &Member| {
         let channel = for_epoch(operator.channel(member, options)?, epoch);

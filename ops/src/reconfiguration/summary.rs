@@ -15,7 +15,7 @@ use super::Error;
 
 /// A change beside the view before it. Serialised, this is the JSON form of `fairpostctl change show`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Summary {
+pub struct ReconfigurationSummary {
     version: u32,
     change: String,
     cluster: String,
@@ -79,7 +79,7 @@ fn members(all: &[cluster_view::Member], others: &[cluster_view::Member]) -> Vec
     all.iter().map(member).collect()
 }
 
-impl Summary {
+impl ReconfigurationSummary {
     /// Of this change of the cluster.
     ///
     /// # Errors

@@ -10,7 +10,7 @@ use std::process::{Command, Output};
 
 use fairpost_node::config::Config;
 use fairpost_ops::init::{self, Error, Options};
-use fairpost_ops::operator::{self, Operator, read_key};
+use fairpost_ops::operator::{self, OperatorCredentials, read_key};
 use fairpost_ops::{cluster_proposal, node, settings};
 use fairpost_proto::cluster_proposal::Proposal;
 use fairpost_proto::ids::Span;
@@ -101,7 +101,7 @@ fn each_node_has_its_own_ports_and_the_operator_is_in_the_view() {
     }
     let key = folder.path().join("operator/operator.key");
     assert_eq!(proposal.draft().operators, [read_key(&key).unwrap().verifying_key()]);
-    assert!(Operator::open(&key).is_ok());
+    assert!(OperatorCredentials::open(&key).is_ok());
 }
 
 #[test]

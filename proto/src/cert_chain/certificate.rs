@@ -9,7 +9,7 @@ use x509_cert::time::Time;
 
 use super::constraints::{ADDRESS, DNS, URI, X400};
 use super::der::{self, OBJECT_IDENTIFIER, sequence};
-use super::fields::{BASIC_CONSTRAINTS, Fields, KEY_USAGE, PURPOSES};
+use super::fields::{BASIC_CONSTRAINTS, CertificateFields, KEY_USAGE, PURPOSES};
 use super::{Chain, Error, names};
 use crate::feature_level::FeatureLevel;
 use crate::ids::Timestamp;
@@ -29,7 +29,7 @@ pub(super) enum Role {
     Issuer,
 }
 
-/// What counts in a certificate by itself. Subject and issuer are as in [`Fields`].
+/// What counts in a certificate by itself. Subject and issuer are as in [`CertificateFields`].
 #[derive(Clone)]
 pub(super) struct Certificate {
     pub(super) subject: Vec<u8>,
@@ -51,7 +51,7 @@ impl Certificate {
         }
         let wrong = |problem: der::Error| Error::Der { place, problem: problem.to_string() };
         let malformed = |problem: Malformed| Error::Der { place, problem: problem.to_string() };
-        let fields = Fields::read(der).map_err(wrong)?;
+        let fields = CertificateFields::read(der).map_err(wrong)?;
         check_extensions(&fields, place)?;
         let (not_before, not_after) = validity(fields.validity).map_err(wrong)?;
         if not_before > not_after {
@@ -150,7 +150,7 @@ pub(super) fn time(time: Time) -> Timestamp {
 }
 
 /// That no extension stands twice, and that all are known that have to be.
-fn check_extensions(fields: &Fields<'_>, place: usize) -> Result<(), Error> {
+fn check_extensions(fields: &CertificateFields<'_>, place: usize) -> Result<(), Error> {
     let mut seen = BTreeSet::new();
     if let Some(twice) = fields.extensions.iter().find(|extension| !seen.insert(extension.oid)) {
         return Err(Error::DuplicateExtension { place, oid: oid_text(twice.oid) });
@@ -184,7 +184,7 @@ fn purposes(content: &[u8]) -> Result<Vec<Vec<u8>>, der::Error> {
 }
 
 /// The mail addresses in SubjectAltName.
-fn addresses(fields: &Fields<'_>) -> Result<Vec<String>, der::Error> {
+fn addresses(fields: &CertificateFields<'_>) -> Result<Vec<String>, der::Error> {
     let mut addresses = vec![];
     for name in fields.names()? {
         if name.tag == X400 {

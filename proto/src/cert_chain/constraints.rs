@@ -6,7 +6,7 @@
 use webpki::Error;
 
 use super::der::{self, Reader, SEQUENCE, Value, sequence};
-use super::fields::{Fields, NAME_CONSTRAINTS};
+use super::fields::{CertificateFields, NAME_CONSTRAINTS};
 use super::names;
 
 /// Kinds of names, by their tags (GeneralName).
@@ -18,7 +18,7 @@ pub(super) const URI: u8 = 0x86;
 const IP: u8 = 0x87;
 
 /// That `issuer` may issue certificates for all names in those `below` it.
-pub(super) fn check(issuer: &Fields<'_>, below: &[Fields<'_>]) -> Result<(), Error> {
+pub(super) fn check(issuer: &CertificateFields<'_>, below: &[CertificateFields<'_>]) -> Result<(), Error> {
     let Some(constraints) = issuer.extension(NAME_CONSTRAINTS) else { return Ok(()) };
     let (permitted, excluded) = subtrees(constraints).map_err(malformed)?;
     for certificate in below {
@@ -64,7 +64,7 @@ fn names_in(trees: Option<Value<'_>>) -> Result<Vec<Value<'_>>, der::Error> {
 }
 
 /// All names of a certificate's owner. The subject is one, too, if it is not empty.
-fn names_of<'a>(certificate: &Fields<'a>) -> Result<Vec<Value<'a>>, der::Error> {
+fn names_of<'a>(certificate: &CertificateFields<'a>) -> Result<Vec<Value<'a>>, der::Error> {
     let mut names = certificate.names()?;
     let subject = certificate.subject;
     if subject != [SEQUENCE, 0] {

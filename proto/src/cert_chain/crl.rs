@@ -7,7 +7,7 @@ use x509_cert::ext::pkix::KeyUsage;
 use x509_cert::spki::ObjectIdentifier;
 
 use super::der::{self, INTEGER, Reader, SEQUENCE, sequence};
-use super::fields::{Extension, Fields, KEY_USAGE, bits};
+use super::fields::{CertificateFields, Extension, KEY_USAGE, bits};
 use super::{Anchor, names, signature};
 
 /// cRLReason (RFC 5280 §5.3.1), as the content of an OBJECT IDENTIFIER, and the others likewise.
@@ -84,7 +84,8 @@ impl Anchor {
         if found > most {
             return Err(CrlError::TooLarge { most, found });
         }
-        let (certificate, own) = (Fields::read(certificate)?, Fields::read(self.der())?);
+        let (certificate, own) =
+            (CertificateFields::read(certificate)?, CertificateFields::read(self.der())?);
         let list = List::read(crl)?;
         if list.issuer != certificate.issuer {
             let (expected, found) = (names::text(certificate.issuer), names::text(list.issuer));

@@ -34,7 +34,7 @@ pub(super) struct PublicKey<'a> {
 
 /// The fields that count.
 #[derive(Clone, Debug)]
-pub(super) struct Fields<'a> {
+pub(super) struct CertificateFields<'a> {
     /// What the issuer signed, with its tag and length.
     pub(super) signed: &'a [u8],
     /// What the AlgorithmIdentifier of the signature holds.
@@ -58,7 +58,7 @@ pub(super) struct Extension<'a> {
     pub(super) content: &'a [u8],
 }
 
-impl<'a> Fields<'a> {
+impl<'a> CertificateFields<'a> {
     pub(super) fn read(certificate: &'a [u8]) -> Result<Self, Error> {
         let mut outer = sequence(certificate)?;
         let signed = outer.expect(SEQUENCE)?;

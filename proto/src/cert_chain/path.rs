@@ -1,7 +1,7 @@
 //! The path from a signer's certificate to an anchor, where each certificate is signed by the next one (RFC 5280 §6).
 
 use super::certificate::Certificate;
-use super::fields::Fields;
+use super::fields::CertificateFields;
 use super::{Anchor, Error, constraints, signature};
 use crate::ids::Timestamp;
 use crate::verify_cache::VerifiedCertificatePath;
@@ -55,7 +55,7 @@ fn check(
 ) -> Result<(), Error> {
     let name = || anchor.subject().to_owned();
     let broken = |problem| Error::Path { anchor: name(), problem };
-    let path = certificates.iter().map(Vec::as_slice).chain([anchor.der()]).map(Fields::read);
+    let path = certificates.iter().map(Vec::as_slice).chain([anchor.der()]).map(CertificateFields::read);
     let path: Vec<_> = path.collect::<Result<_, _>>().map_err(|_| broken(webpki::Error::BadDer))?;
     let links = || path.iter().zip(path.iter().skip(1));
     // The anchor's first: a forger's keys are not worth a computation.
@@ -87,10 +87,10 @@ fn check(
 
 /// The place of a certificate to leave out, where the anchor signed one of those before the last.
 fn find_aside(certificates: &[Vec<u8>], parsed: &[Certificate], anchor: &Anchor) -> Option<usize> {
-    let issuer = Fields::read(anchor.der()).ok()?;
+    let issuer = CertificateFields::read(anchor.der()).ok()?;
     let below = parsed.iter().zip(certificates).position(|(certificate, der)| {
         certificate.issuer == anchor.certificate().subject
-            && Fields::read(der).is_ok_and(|fields| signature::check(&fields, &issuer).is_ok())
+            && CertificateFields::read(der).is_ok_and(|fields| signature::check(&fields, &issuer).is_ok())
     })?;
     // Above the anchor the last one goes first: what is left is a chain again.
     let is_above = certificates.iter().any(|der| der == anchor.der());

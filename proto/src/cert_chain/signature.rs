@@ -6,7 +6,7 @@ use x509_cert::spki::ObjectIdentifier;
 
 use super::Error;
 use super::der::{INTEGER, OBJECT_IDENTIFIER, Reader, sequence};
-use super::fields::{Fields, PublicKey};
+use super::fields::{CertificateFields, PublicKey};
 
 /// The signatures that count. ECDSA with a hash of another size than the curve's serves CAs that sign so; RSA without
 /// parameters serves those that leave out the NULL. RSA has 2048 to 8192 bits.
@@ -31,7 +31,10 @@ const ALGORITHMS: &[&dyn SignatureVerificationAlgorithm] = &[
 const RSA: &[u8] = &[0x06, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 1, 0x05, 0];
 
 /// That `issuer`'s key signed the certificate.
-pub(super) fn check(certificate: &Fields<'_>, issuer: &Fields<'_>) -> Result<(), Problem> {
+pub(super) fn check(
+    certificate: &CertificateFields<'_>,
+    issuer: &CertificateFields<'_>,
+) -> Result<(), Problem> {
     verify(certificate.algorithm, certificate.signed, certificate.signature, issuer)
 }
 
@@ -40,7 +43,7 @@ pub(super) fn verify(
     algorithm: &[u8],
     signed: &[u8],
     signature: &[u8],
-    issuer: &Fields<'_>,
+    issuer: &CertificateFields<'_>,
 ) -> Result<(), Problem> {
     let key = issuer.public_key().map_err(|_| Problem::BadDer)?;
     let known = ALGORITHMS.iter().find(|known| {
@@ -52,12 +55,12 @@ pub(super) fn verify(
 }
 
 /// Whether signatures of this kind count. That of an old root under itself, with SHA-1, does not.
-pub(super) fn is_known(certificate: &Fields<'_>) -> bool {
+pub(super) fn is_known(certificate: &CertificateFields<'_>) -> bool {
     ALGORITHMS.iter().any(|known| known.signature_alg_id().as_ref() == certificate.algorithm)
 }
 
 /// That certificates signed by its key could ever count.
-pub(super) fn check_key(issuer: &Fields<'_>) -> Result<(), Error> {
+pub(super) fn check_key(issuer: &CertificateFields<'_>) -> Result<(), Error> {
     let malformed = |problem: super::der::Error| Error::Der { place: 0, problem: problem.to_string() };
     let key = issuer.public_key().map_err(malformed)?;
     let is_usable = match key.algorithm {

@@ -4,7 +4,7 @@ use core::fmt;
 use std::sync::OnceLock;
 
 use super::certificate::{Certificate, Role};
-use super::fields::Fields;
+use super::fields::CertificateFields;
 use super::{Ed25519PublicKey, Error, legacy_validation, signature};
 use crate::feature_level::FeatureLevel;
 use crate::ids::Timestamp;
@@ -30,7 +30,7 @@ impl Anchor {
         certificate.check_role(FeatureLevel::NEWEST, 0, Role::Issuer)?;
         let subject = certificate.subject_text();
         let malformed = |problem: super::der::Error| Error::Der { place: 0, problem: problem.to_string() };
-        let fields = Fields::read(&der).map_err(malformed)?;
+        let fields = CertificateFields::read(&der).map_err(malformed)?;
         signature::check_key(&fields)?;
         if certificate.subject == certificate.issuer && signature::is_known(&fields) {
             // That shows that it came whole.
@@ -68,7 +68,9 @@ impl Anchor {
 
     /// Whether its key signed this certificate, DER.
     pub fn has_issued(&self, certificate: &[u8]) -> bool {
-        let (Ok(certificate), Ok(own)) = (Fields::read(certificate), Fields::read(&self.der)) else {
+        let (Ok(certificate), Ok(own)) =
+            (CertificateFields::read(certificate), CertificateFields::read(&self.der))
+        else {
             return false;
         };
         signature::check(&certificate, &own).is_ok()
@@ -76,7 +78,7 @@ impl Anchor {
 
     /// Its key, if that is Ed25519.
     pub fn ed25519_key(&self) -> Option<Ed25519PublicKey> {
-        Ed25519PublicKey::from_spki(Fields::read(&self.der).ok()?.spki).ok()
+        Ed25519PublicKey::from_spki(CertificateFields::read(&self.der).ok()?.spki).ok()
     }
 
     pub(super) const fn certificate(&self) -> &Certificate {

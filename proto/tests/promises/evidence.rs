@@ -3,7 +3,7 @@
 use fairpost_proto::cert_chain;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence::{
-    Error, Kind, MailReference, Nro, Nrr, Refusal, VerifiedEvidence, Withdrawal, check, check_at,
+    Error, EvidenceKind, MailReference, Nro, Nrr, Refusal, VerifiedEvidence, Withdrawal, check, check_at,
 };
 use fairpost_proto::exchange_terms::Address;
 use fairpost_proto::feature_level::FeatureLevel;
@@ -54,7 +54,7 @@ fn evidence_counts_by_its_clusters_level() {
     for recipient in [&bare, &long] {
         judge(FeatureLevel::NEWEST, recipient).unwrap();
     }
-    let what = Kind::Receipt;
+    let what = EvidenceKind::Receipt;
     assert!(
         matches!(judge(FeatureLevel::FIRST, &bare), Err(Error::Certificate { what: found, .. }) if found == what)
     );
@@ -74,11 +74,11 @@ fn no_kind_passes_for_another() {
             let outcome = check(&world.genesis, asked, nro.bytes(), Some(bytes), now());
             match outcome {
                 Ok(checked) => assert!(asked == **kind && checked.verdict == asked),
-                Err(Error::Presence { what: Kind::Expiry, found: "with" }) => {
+                Err(Error::Presence { what: EvidenceKind::Expiry, found: "with" }) => {
                     assert_eq!(asked, Verdict::Expired)
                 }
                 Err(Error::Cose { what, source: cose::Error::Typ { expected, found } }) => {
-                    assert_eq!(what, Kind::of(asked));
+                    assert_eq!(what, EvidenceKind::of(asked));
                     assert_ne!(expected, found);
                 }
                 Err(other) => panic!("{kind} as {asked}: {other}"),
@@ -88,7 +88,7 @@ fn no_kind_passes_for_another() {
         match asked {
             Verdict::Expired => assert!(outcome.is_ok()),
             _ => assert!(
-                matches!(outcome, Err(Error::Presence { what, found: "without" }) if what == Kind::of(asked))
+                matches!(outcome, Err(Error::Presence { what, found: "without" }) if what == EvidenceKind::of(asked))
             ),
         }
         let outcome = check(&world.genesis, asked, nro.bytes(), Some(nro.bytes()), now());
@@ -105,13 +105,13 @@ fn a_forged_signature_is_found() {
     let forged = Signed::sign(Nrr(answer), world.recipient.chain.clone(), &world.impostor.key);
     let error = released(&nro, &forged).unwrap_err();
     assert!(
-        matches!(&error, Error::Cose { what: Kind::Receipt, source: cose::Error::Signature { key, .. } } if *key == world.recipient.key_id()),
+        matches!(&error, Error::Cose { what: EvidenceKind::Receipt, source: cose::Error::Signature { key, .. } } if *key == world.recipient.key_id()),
         "{error}"
     );
     let forged = Signed::sign(nro.payload().clone(), world.sender.chain.clone(), &world.impostor.key);
     let error = alone(&forged, now()).unwrap_err();
     assert!(
-        matches!(&error, Error::Cose { what: Kind::Nro, source: cose::Error::Signature { key, .. } } if *key == world.sender.key_id()),
+        matches!(&error, Error::Cose { what: EvidenceKind::Nro, source: cose::Error::Signature { key, .. } } if *key == world.sender.key_id()),
         "{error}"
     );
 }
@@ -125,7 +125,7 @@ fn an_answer_to_another_exchange_or_nro_is_found() {
     let error = released(&nro, &receipt).unwrap_err();
     let (here, there) = (nro.payload().terms.exchange(), elsewhere.payload().terms.exchange());
     assert!(
-        matches!(error, Error::ForeignExchange { what: Kind::Receipt, expected, found } if (expected, found) == (here, there)),
+        matches!(error, Error::ForeignExchange { what: EvidenceKind::Receipt, expected, found } if (expected, found) == (here, there)),
         "{error}"
     );
 
@@ -135,13 +135,16 @@ fn an_answer_to_another_exchange_or_nro_is_found() {
     let receipt = world.recipient.sign(Nrr(MailReference::to(&other)));
     let error = released(&nro, &receipt).unwrap_err();
     assert!(
-        matches!(error, Error::ForeignNro { what: Kind::Receipt, expected, found } if (expected, found) == (nro.digest(), other.digest())),
+        matches!(error, Error::ForeignNro { what: EvidenceKind::Receipt, expected, found } if (expected, found) == (nro.digest(), other.digest())),
         "{error}"
     );
     for verdict in [Verdict::Withdrawn, Verdict::Refused] {
         let evidence = world.answer(verdict, &other);
         let error = check(&world.genesis, verdict, nro.bytes(), evidence.as_deref(), now()).unwrap_err();
-        assert!(matches!(error, Error::ForeignNro { what, .. } if what == Kind::of(verdict)), "{error}");
+        assert!(
+            matches!(error, Error::ForeignNro { what, .. } if what == EvidenceKind::of(verdict)),
+            "{error}"
+        );
     }
 }
 
@@ -159,17 +162,17 @@ fn only_the_key_in_the_terms_signs() {
     let (sender, recipient) = (world.sender.key_id(), world.recipient.key_id());
     // As good a certificate for the same address, but another key.
     let by = world.renewed.sign(Nrr(answer));
-    foreign(released(&nro, &by).unwrap_err(), Kind::Receipt, recipient, world.renewed.key_id());
+    foreign(released(&nro, &by).unwrap_err(), EvidenceKind::Receipt, recipient, world.renewed.key_id());
     let by = world.sender.sign(Nrr(answer));
-    foreign(released(&nro, &by).unwrap_err(), Kind::Receipt, recipient, sender);
+    foreign(released(&nro, &by).unwrap_err(), EvidenceKind::Receipt, recipient, sender);
     let by = world.recipient.sign(Withdrawal(answer));
     let outcome = check(&world.genesis, Verdict::Withdrawn, nro.bytes(), Some(by.bytes()), now());
-    foreign(outcome.unwrap_err(), Kind::Withdrawal, sender, recipient);
+    foreign(outcome.unwrap_err(), EvidenceKind::Withdrawal, sender, recipient);
     let by = world.sender.sign(Refusal(answer));
     let outcome = check(&world.genesis, Verdict::Refused, nro.bytes(), Some(by.bytes()), now());
-    foreign(outcome.unwrap_err(), Kind::Refusal, recipient, sender);
+    foreign(outcome.unwrap_err(), EvidenceKind::Refusal, recipient, sender);
     let by = world.impostor.sign(nro.payload().clone());
-    foreign(alone(&by, now()).unwrap_err(), Kind::Nro, sender, world.impostor.key_id());
+    foreign(alone(&by, now()).unwrap_err(), EvidenceKind::Nro, sender, world.impostor.key_id());
 }
 
 #[test]
@@ -243,7 +246,11 @@ fn a_nro_counts_for_an_expiry_years_later() {
     let outcome = check(&world.genesis, Verdict::Refused, nro.bytes(), receipt.as_deref(), at);
     assert!(matches!(
         outcome,
-        Err(Error::Certificate { what: Kind::Refusal, source: cert_chain::Error::Expired { .. }, .. })
+        Err(Error::Certificate {
+            what: EvidenceKind::Refusal,
+            source: cert_chain::Error::Expired { .. },
+            ..
+        })
     ));
 }
 
@@ -253,7 +260,7 @@ fn certificates_must_be_valid_when_it_is_recorded_and_issued_by_an_anchor() {
     let nro = world.nro(|_| {});
     let receipt = Nrr(MailReference::to(&nro));
     let refused = |error: Error| match error {
-        Error::Certificate { what: Kind::Receipt, address, source } => {
+        Error::Certificate { what: EvidenceKind::Receipt, address, source } => {
             assert_eq!(address, world.recipient.address);
             source
         }
@@ -276,7 +283,7 @@ fn an_anchor_that_ends_before_the_deadline_vouches_for_nobody() {
         let nro = world().nro(|terms| terms.cluster = view.cluster());
         let error = check(&view, Verdict::Expired, nro.bytes(), None, now()).unwrap_err();
         assert!(
-            matches!(&error, Error::Certificate { what: Kind::Nro, source: cert_chain::Error::AnchorExpired { at, .. }, .. } if *at == expires()),
+            matches!(&error, Error::Certificate { what: EvidenceKind::Nro, source: cert_chain::Error::AnchorExpired { at, .. }, .. } if *at == expires()),
             "{error}"
         );
     }
@@ -292,7 +299,7 @@ fn the_senders_certificate_is_valid_when_it_is_recorded_and_at_the_deadline() {
     let late = world.late.sign(world.nro(|_| {}).payload().clone());
     let error = alone(&late, now()).unwrap_err();
     assert!(
-        matches!(&error, Error::Certificate { what: Kind::Nro, source: cert_chain::Error::NotYetValid { at, .. }, .. } if *at == now()),
+        matches!(&error, Error::Certificate { what: EvidenceKind::Nro, source: cert_chain::Error::NotYetValid { at, .. }, .. } if *at == now()),
         "{error}"
     );
     for at in [after(3 * 86_400), expires(), after(40 * 365 * 86_400)] {
@@ -307,7 +314,7 @@ fn the_certificate_is_for_the_address_in_the_terms() {
     let nro = world.nro(|terms| terms.sender.address = address.clone());
     let error = alone(&nro, now()).unwrap_err();
     assert!(
-        matches!(&error, Error::Certificate { what: Kind::Nro, address: asked, source: cert_chain::Error::Address { expected, found } }
+        matches!(&error, Error::Certificate { what: EvidenceKind::Nro, address: asked, source: cert_chain::Error::Address { expected, found } }
         if *asked == address && expected == "other@example.org" && *found == [SENDER]),
         "{error}"
     );
@@ -335,7 +342,7 @@ fn cmp1_without_a_key_id_takes_any_certificate_for_the_address_and_no_other() {
     // The sender is named, as ever.
     let by = world.recipient.sign(Withdrawal(answer));
     let outcome = check(&world.genesis, Verdict::Withdrawn, nro.bytes(), Some(by.bytes()), now());
-    assert!(matches!(outcome, Err(Error::ForeignKey { what: Kind::Withdrawal, .. })));
+    assert!(matches!(outcome, Err(Error::ForeignKey { what: EvidenceKind::Withdrawal, .. })));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use fairpost_node::reconfiguration::directory_layout;
 use fairpost_ops::evidence::parse_time;
-use fairpost_ops::operator::Operator;
+use fairpost_ops::operator::OperatorCredentials;
 use fairpost_proto::ids::Timestamp;
 
 use super::{Cluster, Node, binary, free_ports};
@@ -124,7 +124,7 @@ impl Cluster {
         // For the change after this one.
         std::fs::create_dir(path.join("operator"))?;
         std::fs::copy(&key, path.join("operator/operator.key"))?;
-        let operator = Operator::open(Path::new(&key))?;
+        let operator = OperatorCredentials::open(Path::new(&key))?;
         Ok(Self { trust: self.trust.clone(), nodes, operator, folder, _ports: ports })
     }
 

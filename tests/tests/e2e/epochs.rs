@@ -13,7 +13,7 @@ use std::time::Duration;
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::{EndEpochRequest, ListRevocationsRequest};
-use fairpost_ops::operator::{self, Operator};
+use fairpost_ops::operator::{self, OperatorCredentials};
 use fairpost_ops::reconfiguration::{self, Plan};
 use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::ids::{Digest, Protocol, Span, Timestamp, Verdict};
@@ -360,7 +360,7 @@ fn new_shares_logged(
     log: PathBuf,
 ) -> impl Future<Output = NewShares> + use<> {
     let key = cluster.path().join("operator/operator.key");
-    let (key, operator) = (operator::read_key(&key).unwrap(), Operator::open(&key).unwrap());
+    let (key, operator) = (operator::read_key(&key).unwrap(), OperatorCredentials::open(&key).unwrap());
     let (trust, change) = (cluster.trust.clone(), change.clone());
     Box::pin(async move {
         let timeout = Duration::from_secs(150);

@@ -17,7 +17,7 @@ use fairpost_api::v1::{
     StepDownRequest,
 };
 use fairpost_node::config::Config;
-use fairpost_ops::operator::Operator;
+use fairpost_ops::operator::OperatorCredentials;
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_proto::request::Method;
 use fairpost_tests::{
@@ -204,7 +204,7 @@ async fn no_member_tells_another_what_to_do() {
     let cluster = Cluster::start(Settings::default()).await.unwrap();
     let member = &cluster.trust.view().members()[1];
     let told_by = |node: usize| {
-        let key = Operator::open(&config(&cluster, node).identity).unwrap();
+        let key = OperatorCredentials::open(&config(&cluster, node).identity).unwrap();
         AdminClient::new(key.channel(member, ChannelOptions::default()).unwrap())
     };
     let refused =

@@ -1,11 +1,11 @@
 //! Mails that tests write, and what they look for in them.
 
-use fairpost::mail::Cover;
+use fairpost::mail::CoverMail;
 use fairpost_proto::exchange_terms::ExchangeTerms;
 
 /// A mail with this sealed part, as another provider sends it.
 pub(crate) fn pack(terms: &ExchangeTerms, part: &[u8]) -> String {
-    let cover = Cover {
+    let cover = CoverMail {
         from: &terms.sender.address,
         to: &terms.recipient.address,
         expires: terms.expires,

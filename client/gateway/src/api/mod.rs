@@ -21,20 +21,20 @@
 
 mod batch;
 mod body;
-mod compose;
+mod compose_mime;
 mod events;
 mod evidence;
 mod idempotency;
 pub mod keys;
+mod mail_options;
 mod mails;
 mod openapi;
-mod options;
 mod paging;
 mod problem;
 mod rate_limit;
 mod raw_message;
+mod strict_input;
 mod submit;
-mod unexpected_input;
 mod usage;
 mod webhooks;
 
@@ -59,7 +59,7 @@ use crate::Gateway;
 use crate::config::Api as Settings;
 use problem::{Code, Problem};
 use rate_limit::Limits;
-use unexpected_input::InputFilter;
+use strict_input::InputFilter;
 
 /// So many mails are put together in memory at a time.
 const COMPOSING: usize = 4;

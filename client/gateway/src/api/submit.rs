@@ -9,7 +9,7 @@ use fairpost::Address;
 use fairpost::spool::Spool;
 use serde::Deserialize;
 
-use super::compose::{ComposedMail, NewMail};
+use super::compose_mime::{ComposedMail, NewMail};
 use super::idempotency::{ApiResponse, HEADER, SeedAndTimestamp, once};
 use super::problem::{Code, Problem};
 use super::{Shared, body, parameters, raw_message};

@@ -12,7 +12,7 @@
 //! - Header fields with options, which may hold a passphrase, are in neither the sealed mail nor the opening.
 //! - The terms of a mail with a second factor name a one-time key, so no other certificate for the address can sign.
 
-pub(crate) mod header;
+pub(crate) mod mail_header;
 mod options;
 mod rejection;
 #[cfg(test)]

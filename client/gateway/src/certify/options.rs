@@ -6,7 +6,7 @@ use fairpost::{Address, Span, seal};
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::SubmissionRejection;
-use super::header::MailHeader;
+use super::mail_header::MailHeader;
 use crate::config::Config;
 use crate::model::{
     DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor, display_line, normalize_passphrase,
@@ -78,7 +78,7 @@ impl MailOptionName {
 }
 
 /// What is settled for a mail before its recipient's card is known.
-pub(super) struct ResolvedOptions {
+pub(super) struct ResolvedMailOptions {
     pub(super) lifetime: Span,
     pub(super) waive: Option<WaivedAuthFactor>,
     pub(super) options: MailOptions,
@@ -163,7 +163,7 @@ impl RequestedOptions {
         max_days: u32,
         sender: &Address,
         recipient: &Address,
-    ) -> Result<ResolvedOptions, SubmissionRejection> {
+    ) -> Result<ResolvedMailOptions, SubmissionRejection> {
         let days = self.days.or_else(|| config.setting(sender, |profile| profile.days));
         if days.is_some_and(|days| !(1..=max_days).contains(&days)) {
             return Err(
@@ -214,7 +214,7 @@ impl RequestedOptions {
         let (reference, metadata) = (self.reference, self.metadata);
         let options =
             MailOptions { reminders, factor, is_silent, reference, metadata, ..MailOptions::default() };
-        Ok(ResolvedOptions { lifetime, waive: self.waive, options, missing_factor })
+        Ok(ResolvedMailOptions { lifetime, waive: self.waive, options, missing_factor })
     }
 }
 

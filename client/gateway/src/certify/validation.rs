@@ -7,7 +7,7 @@ use fairpost::{Address, address};
 use mail_parser::Message;
 use sha2::{Digest as _, Sha256};
 
-use super::header::{self, MailHeader, one_line};
+use super::mail_header::{self, MailHeader, one_line};
 use super::options::{RequestedOptions, display_name};
 use super::{SubmissionRejection, SubmittedMail};
 use crate::config::Config;
@@ -52,12 +52,12 @@ pub(super) fn examine(
         return Err(SubmissionRejection::Loop);
     }
     let bytes = header.bytes();
-    let Some(parsed) = header::parse(&bytes) else {
+    let Some(parsed) = mail_header::parse(&bytes) else {
         return Err(SubmissionRejection::From { found: String::new(), login: sender });
     };
     check_from(&header, &parsed, &sender)?;
     let requested = requested.with_header(&header)?;
-    let has_subject = parsed.subject().is_some_and(|subject| !header::is_empty(subject));
+    let has_subject = parsed.subject().is_some_and(|subject| !mail_header::is_empty(subject));
     if !has_subject && header.is_blank(&mut mail)? {
         return Err(SubmissionRejection::Empty);
     }

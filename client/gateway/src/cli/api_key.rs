@@ -15,7 +15,7 @@ const VERSION: u32 = 1;
 /// Manage the API keys with which customers' programs send mails over HTTP.
 #[derive(Debug, Subcommand)]
 pub(super) enum Subcommands {
-    New(New),
+    New(NewApiKeyArgs),
     List(List),
     Remove(Remove),
 }
@@ -33,7 +33,7 @@ impl Subcommands {
 /// Create an API key and print it. It is shown only once.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway api-key new --name billing anna@example.org")]
-pub(super) struct New {
+pub(super) struct NewApiKeyArgs {
     #[command(flatten)]
     config: Configured,
     /// A name that says what the key is for.
@@ -44,7 +44,7 @@ pub(super) struct New {
     owner: String,
 }
 
-impl New {
+impl NewApiKeyArgs {
     fn run(self) -> anyhow::Result<Exit> {
         let config = self.config.read()?;
         let (_, secret) = block_on(async {

@@ -10,7 +10,7 @@ use super::{Exit, create_secret};
 /// Manage the key that encrypts the mails and secrets in the database.
 #[derive(Debug, Subcommand)]
 pub(super) enum Subcommands {
-    New(New),
+    New(NewKeyArgs),
 }
 
 impl Subcommands {
@@ -27,7 +27,7 @@ impl Subcommands {
                         The file has the format of `age-keygen`. Create a second key on another machine, keep it \
                         in a safe, and put its public key in `recovery`: it can decrypt everything that the first \
                         key can.")]
-pub(super) struct New {
+pub(super) struct NewKeyArgs {
     /// The file for the key; it must not exist. Only its owner may read it.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
@@ -36,7 +36,7 @@ pub(super) struct New {
     if_missing: bool,
 }
 
-impl New {
+impl NewKeyArgs {
     fn run(self) -> anyhow::Result<Exit> {
         if self.if_missing && self.out.exists() {
             return Ok(Exit::Done);

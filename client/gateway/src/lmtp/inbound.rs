@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 use super::reply::Reply;
 use super::session::Envelope;
 use crate::Gateway;
-use crate::certify::header::{self, MailHeader};
+use crate::certify::mail_header::{self, MailHeader};
 use crate::files::SpooledBuffer;
 use crate::message::{Message, PICKUP_AT_SENDER, RecipientInvitationMail};
 use crate::model::{MailForPickup, MailOptions, random_id, sealed_file};
@@ -146,7 +146,7 @@ fn find(
     mail.rewind()?;
     let Some(sealed) = sealed else { return Ok((mail, None)) };
     let bytes = header.bytes();
-    let own = header::parse(&bytes).and_then(|parsed| parsed.message_id().map(str::to_owned));
+    let own = mail_header::parse(&bytes).and_then(|parsed| parsed.message_id().map(str::to_owned));
     let message_id = own.filter(|id| is_plain(id)).unwrap_or_else(|| {
         let exchange: String = sealed.exchange().to_string().chars().take(32).collect();
         format!("{exchange}@{domain}")

@@ -1,10 +1,10 @@
 //! The types that all layers share.
 
 mod access_scope;
+mod delivery_report;
 mod json;
 mod mail;
 mod mail_options;
-mod report;
 mod sanitize;
 mod task;
 mod timeline;
@@ -14,12 +14,12 @@ use rand::RngCore as _;
 use sha2::{Digest as _, Sha256};
 
 pub use access_scope::{AddressOrDomain, ApiKey};
+pub use delivery_report::DeliveryReport;
 pub(crate) use json::{Event, MailObject};
 pub(crate) use mail::sender_label;
 pub use mail::{Mail, MailForPickup, Stage, opening_file, sealed_file};
 pub use mail_options::{DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor};
 pub(crate) use mail_options::{is_same_passphrase, normalize_passphrase};
-pub use report::DeliveryReport;
 pub(crate) use sanitize::display_line;
 pub use task::{Task, TaskOutcome};
 pub use timeline::{TimelineEntry, TimelineEventKind};

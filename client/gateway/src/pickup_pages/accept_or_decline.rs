@@ -16,7 +16,7 @@ use super::read_mail::note;
 use super::request_context::{MailPageContext, MailState, no_mail};
 use super::second_factor::{self, Outcome};
 use super::sign_receipt_or_refusal::{self, AcceptOrDeclineResult};
-use super::{one_time_code_mail, page, sessions};
+use super::{layout, one_time_code_mail, sessions};
 use crate::metrics;
 use crate::model::{SecondFactor, TimelineEventKind};
 use crate::smtp::{self, ReturnPath};
@@ -39,7 +39,7 @@ type Typed = Result<Form<DecisionForm>, FormRejection>;
 /// `POST /m/LINK/code`: mails a code, if the mail can still be read or answered.
 pub(super) async fn send_code(visit: MailPageContext) -> Response {
     let result = Box::pin(send(&visit)).await;
-    result.unwrap_or_else(|error| page::failure(&visit.reader, &error))
+    result.unwrap_or_else(|error| layout::failure(&visit.reader, &error))
 }
 
 async fn send(visit: &MailPageContext) -> anyhow::Result<Response> {
@@ -89,14 +89,14 @@ async fn send(visit: &MailPageContext) -> anyhow::Result<Response> {
 pub(super) async fn accept(visit: MailPageContext, typed: Typed) -> Response {
     let typed = typed.map(|Form(answer)| answer).unwrap_or_default();
     let result = Box::pin(decide(&visit, &typed, RecipientAction::Accept)).await;
-    result.unwrap_or_else(|error| page::failure(&visit.reader, &error))
+    result.unwrap_or_else(|error| layout::failure(&visit.reader, &error))
 }
 
 /// `POST /m/LINK/refuse`: with the right code the recipient declines the mail, once he has said so twice.
 pub(super) async fn refuse(visit: MailPageContext, typed: Typed) -> Response {
     let typed = typed.map(|Form(answer)| answer).unwrap_or_default();
     let result = Box::pin(decide(&visit, &typed, RecipientAction::Decline)).await;
-    result.unwrap_or_else(|error| page::failure(&visit.reader, &error))
+    result.unwrap_or_else(|error| layout::failure(&visit.reader, &error))
 }
 
 async fn decide(
@@ -195,5 +195,5 @@ fn ask_again(visit: &MailPageContext, typed: &DecisionForm) -> Response {
             a.button.second href=(visit.path("")) { (visit.say("decline-back")) }
         }
     };
-    page::page(visit, StatusCode::OK, &title, "", &content)
+    layout::page(visit, StatusCode::OK, &title, "", &content)
 }

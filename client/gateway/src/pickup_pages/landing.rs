@@ -7,7 +7,7 @@ use maud::{Markup, html};
 
 use super::one_time_codes::{Codes, LIFETIME};
 use super::request_context::{MailPageContext, MailState};
-use super::{delivery_certificate, page, second_factor};
+use super::{delivery_certificate, layout, second_factor};
 use crate::metrics::{self, RecipientPageEvent};
 use crate::model::Stage;
 
@@ -19,7 +19,7 @@ pub(super) async fn show(visit: MailPageContext) -> Response {
             metrics::picked_up(RecipientPageEvent::Seen);
             answer(&visit, StatusCode::OK, None).await
         }
-        Err(error) => page::failure(&visit.reader, &error),
+        Err(error) => layout::failure(&visit.reader, &error),
     }
 }
 
@@ -43,8 +43,8 @@ pub(super) async fn answer(
     problem: Option<FormError>,
 ) -> Response {
     match content(visit, problem).await {
-        Ok((title, content)) => page::page(visit, status, &title, "", &content),
-        Err(error) => page::failure(&visit.reader, &error),
+        Ok((title, content)) => layout::page(visit, status, &title, "", &content),
+        Err(error) => layout::failure(&visit.reader, &error),
     }
 }
 

@@ -16,7 +16,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::one_time_codes::LIFETIME;
 use super::request_context::{LanguageAndBranding, MailPageContext};
-use super::{Pickup, landing, page, second_factor};
+use super::{Pickup, landing, layout, second_factor};
 use crate::metrics;
 use crate::model::{SecondFactor, random_id};
 use crate::oidc::{LoginError, LoginSecrets, OpenIdProvider};
@@ -93,8 +93,8 @@ pub(super) async fn callback(
     let reader = LanguageAndBranding::of(&pickup, &uri, &headers, None, None);
     match Box::pin(finish(&pickup, &uri, &headers, callback.unwrap_or_default().0)).await {
         Ok(Some(response)) => response,
-        Ok(None) => page::fault(&reader, StatusCode::FORBIDDEN, "fault-login"),
-        Err(error) => page::failure(&reader, &error),
+        Ok(None) => layout::fault(&reader, StatusCode::FORBIDDEN, "fault-login"),
+        Err(error) => layout::failure(&reader, &error),
     }
 }
 
@@ -140,7 +140,7 @@ async fn finish(
             (landing::buttons(&visit, visit.standing()))
         }
     };
-    Ok(Some(page::page(&visit, StatusCode::OK, &title, "", &content)))
+    Ok(Some(layout::page(&visit, StatusCode::OK, &title, "", &content)))
 }
 
 /// If this ticket is of a finished login for this mail: the name that the provider gave, if any.

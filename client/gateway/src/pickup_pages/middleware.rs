@@ -10,7 +10,7 @@ use axum::http::{Method, StatusCode};
 use axum::middleware::{self, Next};
 use axum::response::Response;
 
-use super::{Pickup, page, request_context};
+use super::{Pickup, layout, request_context};
 
 /// How long an answer may take to begin: longer than a client waits for a cluster.
 const LONGEST: Duration = Duration::from_secs(45);
@@ -39,16 +39,16 @@ async fn guard(State(pickup): State<Arc<Pickup>>, request: Request, next: Next) 
     let reader =
         request_context::LanguageAndBranding::of(&pickup, request.uri(), request.headers(), None, None);
     let mut response = if is_foreign(&pickup, request.method(), request.headers()) {
-        page::fault(&reader, StatusCode::FORBIDDEN, "fault-elsewhere")
+        layout::fault(&reader, StatusCode::FORBIDDEN, "fault-elsewhere")
     } else {
         let answer = tokio::time::timeout(LONGEST, next.run(request)).await;
-        answer.unwrap_or_else(|_| page::fault(&reader, StatusCode::SERVICE_UNAVAILABLE, "fault-ours"))
+        answer.unwrap_or_else(|_| layout::fault(&reader, StatusCode::SERVICE_UNAVAILABLE, "fault-ours"))
     };
     let headers = response.headers_mut();
     for (name, value) in HEADERS {
         headers.entry(name).or_insert(HeaderValue::from_static(value));
     }
-    headers.entry(header::CONTENT_SECURITY_POLICY).or_insert_with(|| page::POLICY.clone());
+    headers.entry(header::CONTENT_SECURITY_POLICY).or_insert_with(|| layout::POLICY.clone());
     if pickup.is_https() {
         let always = HeaderValue::from_static("max-age=31536000");
         headers.entry(header::STRICT_TRANSPORT_SECURITY).or_insert(always);

@@ -22,17 +22,17 @@
 //!   (`mail_viewer::html`).
 
 mod accept_or_decline;
-mod connection;
 mod delivery_certificate;
 mod external_services;
 mod fraud_evidence;
+mod idle_timeout;
 mod landing;
+mod layout;
 mod login;
 mod mail_viewer;
 mod middleware;
 mod one_time_code_mail;
 mod one_time_codes;
-mod page;
 mod read_mail;
 mod request_context;
 mod second_factor;
@@ -61,7 +61,7 @@ use external_services::Backends;
 /// When `[pickup]` is missing, or its `url` is malformed.
 pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
     let pickup = Pickup::new(gateway.clone(), Box::new(gateway.clone())).await?;
-    let server = axum::serve(connection::IdleTimeoutListener(listener), router(pickup));
+    let server = axum::serve(idle_timeout::IdleTimeoutListener(listener), router(pickup));
     server.with_graceful_shutdown(gateway.stopping()).await?;
     Ok(())
 }

@@ -16,7 +16,7 @@ use super::mail_viewer::render::{Body as Text, RenderedMail};
 use super::mail_viewer::{Attachment, AttachmentRole, MailStructure, OmittedContent, attachment_names};
 use super::request_context::{MailPageContext, no_mail};
 use super::sign_receipt_or_refusal::{self, OpenMailError};
-use super::{delivery_certificate, fraud_evidence, page, sessions};
+use super::{delivery_certificate, fraud_evidence, layout, sessions};
 use crate::mime;
 
 /// How much of a file is sent in one go.
@@ -53,7 +53,7 @@ pub(super) async fn deliver(visit: MailPageContext) -> Response {
 pub(super) async fn leave(visit: MailPageContext) -> Response {
     let ended = sessions::end(&visit.pickup.gateway.store, &visit.cookies).await;
     if let Err(error) = ended {
-        return page::failure(&visit.reader, &error.into());
+        return layout::failure(&visit.reader, &error.into());
     }
     let mut response = note(&visit, StatusCode::OK, "read-left", &html! {});
     let cookie = sessions::cookie(None, &visit.root(), visit.pickup.is_https());
@@ -91,14 +91,14 @@ pub(super) fn answer(visit: &MailPageContext, result: Result<Response, ReadError
             );
             note(visit, StatusCode::OK, "fault-fraud", &fraud_evidence::keep(visit))
         }
-        Err(ReadError::Mail(OpenMailError::Other(error))) => page::failure(&visit.reader, &error),
+        Err(ReadError::Mail(OpenMailError::Other(error))) => layout::failure(&visit.reader, &error),
     }
 }
 
 /// A page that says one thing.
 pub(super) fn note(visit: &MailPageContext, status: StatusCode, id: &str, more: &Markup) -> Response {
     let title = visit.say(&format!("{id}-title"));
-    page::page(visit, status, &title, "", &html! { h1 { (title) } p { (visit.say(id)) } (more) })
+    layout::page(visit, status, &title, "", &html! { h1 { (title) } p { (visit.say(id)) } (more) })
 }
 
 /// The opened mail, for whoever has typed a code.
@@ -125,7 +125,7 @@ async fn whole_page(visit: &MailPageContext) -> Result<Response, ReadError> {
         with_outline(visit, move |outline| (outline.page(&moved), outline)).await?
     else {
         let content = html! { h1 { (&no_subject) } p.note { (visit.say("read-unreadable")) } (keep(visit)) };
-        return Ok(page::page(visit, StatusCode::OK, &no_subject, "/mail", &content));
+        return Ok(layout::page(visit, StatusCode::OK, &no_subject, "/mail", &content));
     };
     let subject = &outline.heading.subject;
     let subject = if subject.is_empty() { &no_subject } else { subject };
@@ -138,7 +138,7 @@ async fn whole_page(visit: &MailPageContext) -> Result<Response, ReadError> {
         (files(visit, &outline.files, &rendered))
         (keep(visit))
     };
-    Ok(page::page(visit, StatusCode::OK, subject, "/mail", &content))
+    Ok(layout::page(visit, StatusCode::OK, subject, "/mail", &content))
 }
 
 fn body(visit: &MailPageContext, outline: &MailStructure, rendered: &RenderedMail) -> Markup {
@@ -193,7 +193,7 @@ fn files(visit: &MailPageContext, files: &[Attachment], rendered: &RenderedMail)
             // A style sheet can hide a picture, so those in the text are offered too.
             pictures.push(link);
         } else {
-            attachments.push(html! { (link) span.soft { (page::size(file.size(), &visit.reader.texts)) } });
+            attachments.push(html! { (link) span.soft { (layout::size(file.size(), &visit.reader.texts)) } });
         }
     }
     html! {
@@ -233,7 +233,7 @@ fn keep(visit: &MailPageContext) -> Markup {
 async fn framed(visit: &MailPageContext) -> Result<Response, ReadError> {
     let texts = visit.reader.texts.clone();
     Ok(match with_outline(visit, move |outline| outline.frame(&texts)).await? {
-        Some(document) => page::text(&visit.reader, &visit.say("read-text"), &document),
+        Some(document) => layout::text(&visit.reader, &visit.say("read-text"), &document),
         None => no_mail(&visit.reader),
     })
 }

@@ -10,7 +10,7 @@ use axum::response::Response;
 use fairpost::{Address, Protocol, Timestamp, Verdict};
 
 use super::external_services::ReinjectionRoute;
-use super::{Pickup, page, sessions};
+use super::{Pickup, layout, sessions};
 use crate::brand::Brand;
 use crate::i18n::{Catalog, LocalizedTexts};
 use crate::model::{Mail, MailForPickup, SecondFactor, Stage};
@@ -183,14 +183,14 @@ impl FromRequestParts<Arc<Pickup>> for MailPageContext {
         let stranger = || LanguageAndBranding::of(pickup, &parts.uri, &parts.headers, None, None);
         match Self::open(pickup, link.unwrap_or_default(), &parts.uri, &parts.headers).await {
             Ok(visit) => visit.ok_or_else(|| no_mail(&stranger())),
-            Err(error) => Err(page::failure(&stranger(), &error)),
+            Err(error) => Err(layout::failure(&stranger(), &error)),
         }
     }
 }
 
 /// The answer to every link that leads to no mail, whether it was ever right or not.
 pub(super) fn no_mail(reader: &LanguageAndBranding) -> Response {
-    page::fault(reader, StatusCode::NOT_FOUND, "fault-no-mail")
+    layout::fault(reader, StatusCode::NOT_FOUND, "fault-no-mail")
 }
 
 /// The answer to every other address.

@@ -13,7 +13,7 @@ use maud::{Markup, html};
 use super::accept_or_decline::DecisionForm;
 use super::one_time_codes::{CodeCheck, Codes, IssueResult};
 use super::request_context::{MailPageContext, MailState};
-use super::{landing, login, page};
+use super::{landing, layout, login};
 use crate::message::factor_notice;
 use crate::model::{SecondFactor, TimelineEventKind, is_same_passphrase};
 use crate::{evidence, metrics};
@@ -143,7 +143,7 @@ pub(super) fn step(
         @if let Some(problem) = problem { p.bad #problem role="alert" { (problem) } }
         (content)
     };
-    page::page(visit, status.unwrap_or(StatusCode::OK), &title, "", &content)
+    layout::page(visit, status.unwrap_or(StatusCode::OK), &title, "", &content)
 }
 
 /// Says which factor the mail needs.

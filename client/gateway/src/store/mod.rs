@@ -23,13 +23,13 @@
 //! - Files, subjects, options, postings, tokens and reports are encrypted by the [`Vault`].
 
 mod api_keys;
-pub(crate) mod api_requests;
 pub mod customers;
 mod database;
 mod delivery_reports;
 mod encryption;
 mod evidence;
 mod group_commit;
+pub(crate) mod idempotent_requests;
 mod key_directories;
 pub mod listing;
 mod logins;

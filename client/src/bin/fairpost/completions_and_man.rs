@@ -8,7 +8,7 @@ use clap::{Args, CommandFactory as _};
 use crate::Arguments;
 use crate::exit::Exit;
 use crate::files::named;
-use crate::show::print;
+use crate::output::print;
 
 /// What the manual says of variables that belong to no option.
 const ENVIRONMENT: &str = "TMPDIR names the directory where large mails are buffered while they are sealed and opened [default: /tmp].";

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use clap::Args;
 use fairpost::client::{Client, Options};
-use fairpost::file_import::{self, Kind};
+use fairpost::file_import::{self, FileType};
 use fairpost::identity::Identity;
 pub(crate) use fairpost::path_args::named;
 use fairpost::public_key_card::Card;
@@ -53,15 +53,15 @@ impl TrustFileArgs {
 }
 
 pub(crate) fn load_trust(path: &Path) -> anyhow::Result<Trust> {
-    told_apart(trust::load(path), path, Kind::Trust)
+    told_apart(trust::load(path), path, FileType::Trust)
 }
 
 pub(crate) fn load_card(path: &Path) -> anyhow::Result<Card> {
-    told_apart(Card::parse(&read_text(path)?), path, Kind::Card)
+    told_apart(Card::parse(&read_text(path)?), path, FileType::Card)
 }
 
 pub(crate) fn load_identity(path: &Path) -> anyhow::Result<Identity> {
-    told_apart(Identity::load(path), path, Kind::Identity)
+    told_apart(Identity::load(path), path, FileType::Identity)
 }
 
 /// A sealed mail, the cluster to ask about it, and the caller's identity.
@@ -173,14 +173,14 @@ fn read_text(path: &Path) -> anyhow::Result<String> {
 fn told_apart<T, E: std::error::Error + Send + Sync + 'static>(
     read: Result<T, E>,
     path: &Path,
-    expected: Kind,
+    expected: FileType,
 ) -> anyhow::Result<T> {
     let head = || {
         // What came through a pipe is gone, and opening a named one again would wait for ever.
         fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
         let mut head = Vec::new();
         File::open(path).ok()?.take(1024).read_to_end(&mut head).ok()?;
-        Kind::of(&head)
+        FileType::of(&head)
     };
     if read.is_err()
         && let Some(found) = head().filter(|found| *found != expected)

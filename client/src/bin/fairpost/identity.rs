@@ -17,7 +17,7 @@ use fairpost_proto::ids::Timestamp;
 
 use crate::exit::{Exit, UsageError};
 use crate::files::{named, open, shown, write};
-use crate::show::print;
+use crate::output::print;
 use crate::trust_cache;
 
 #[derive(Debug, Subcommand)]
@@ -75,7 +75,7 @@ pub(crate) enum Subcommands {
         #[arg(required = true, value_name = "CERTIFICATE")]
         certificates: Vec<PathBuf>,
     },
-    Check(check::Check),
+    Check(check::CheckArgs),
 }
 
 impl Subcommands {

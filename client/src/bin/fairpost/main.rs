@@ -1,7 +1,7 @@
 //! `fairpost`: the command of senders, recipients and judges.
 //!
 //! One file for each group of subcommands; [`exit`] has the exit codes, [`files`] loads keys, mails and clients,
-//! [`show`] formats the output. The subcommands are thin: what they do is in the library.
+//! [`output`] formats the output. The subcommands are thin: what they do is in the library.
 
 /// Says something on standard error. If nobody reads it, there is nobody to tell: `eprintln!` would panic.
 macro_rules! say {
@@ -17,12 +17,12 @@ mod duration;
 mod exit;
 mod files;
 mod identity;
+mod output;
 mod pdf;
 mod proof_of_posting;
 mod query;
 mod receive;
 mod seal;
-mod show;
 mod trust_cache;
 mod verify;
 mod watch;

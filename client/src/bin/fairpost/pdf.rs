@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use clap::{ArgGroup, Args};
 use fairpost::delivery_certificate::{self, Certificate, Language, MAX_SEALED, TimeZone};
-use fairpost::pades::{Key, PdfSigner};
+use fairpost::pades::{PdfSigner, PdfSigningKey};
 use fairpost::{SealedMail, armor, content_proof, file_import};
 use fairpost_proto::ids::ExchangeId;
 use zeroize::Zeroizing;
@@ -142,9 +142,9 @@ impl PdfArgs {
         Ok(Some(if self.no_revocation_data { sealer.without_revocation_data() } else { sealer }))
     }
 
-    fn key(&self) -> anyhow::Result<Key> {
+    fn key(&self) -> anyhow::Result<PdfSigningKey> {
         if let Some(path) = &self.seal_key {
-            return Key::from_pem(&read_secret(path)?).with_context(|| shown(path));
+            return PdfSigningKey::from_pem(&read_secret(path)?).with_context(|| shown(path));
         }
         let (Some(module), Some(token), Some(key)) =
             (&self.pkcs11_module, &self.pkcs11_token, &self.pkcs11_key)
@@ -159,7 +159,7 @@ impl PdfArgs {
                 ))
             })?,
         };
-        Ok(Key::pkcs11(module, token, key, pin.trim_end_matches(['\r', '\n'])))
+        Ok(PdfSigningKey::pkcs11(module, token, key, pin.trim_end_matches(['\r', '\n'])))
     }
 }
 

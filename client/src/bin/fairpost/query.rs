@@ -15,10 +15,10 @@ use serde::Serialize;
 
 use crate::exit::{Exit, UsageError};
 use crate::files::{OutputFileArgs, SealedMailArgs, SealedMailContext, block_on, named, open, shown, write};
+use crate::output::{OutputFormat, VERSION, meaning, names, print, table, word};
 use crate::pdf::PdfArgs;
-use crate::show::{OutputFormat, VERSION, meaning, names, print, table, word};
 use crate::trust_cache::CachingClient;
-use crate::verify::evidence::read_evidence;
+use crate::verify::proof_bundle::read_evidence;
 
 /// Withdraw a mail that you sent, if it is still undecided.
 #[derive(Debug, Args)]

@@ -11,7 +11,7 @@ use clap::builder::FalseyValueParser;
 use clap::{ArgGroup, Args, ValueEnum};
 use fairpost::draft::{Draft, Warning};
 use fairpost::identity::Identity;
-use fairpost::mail::{self, Cover};
+use fairpost::mail::{self, CoverMail};
 use fairpost::seal::clock_skew::ClockSkew;
 use fairpost::seal::{self, Sealed};
 use fairpost::sealed_mail::SealedMail;
@@ -268,7 +268,7 @@ fn pack(sealed: &Sealed, part: Spool, now: Timestamp) -> anyhow::Result<Spool> {
     let domain = terms.sender.address.as_str().rsplit_once('@').map(|(_, domain)| domain);
     // A Message-ID has 250 characters at most.
     let domain = domain.filter(|domain| id.len() + 1 + domain.len() <= 250).unwrap_or("invalid");
-    let cover = Cover {
+    let cover = CoverMail {
         from: &terms.sender.address,
         to: &terms.recipient.address,
         expires: terms.expires,

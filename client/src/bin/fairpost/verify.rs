@@ -1,6 +1,6 @@
 //! `fairpost verify`: verifies a proof offline.
 
-pub(crate) mod evidence;
+pub(crate) mod proof_bundle;
 mod supporting_evidence;
 
 use std::io::{self, Seek as _, Write};
@@ -24,9 +24,9 @@ use serde::Serialize;
 
 use crate::exit::{self, Exit, UsageError};
 use crate::files::{TrustFileArgs, named, not_both, not_in_place, open, shown, write};
+use crate::output::{OutputFormat, VERSION, meaning, names, table, word};
 use crate::proof_of_posting;
-use crate::show::{OutputFormat, VERSION, meaning, names, table, word};
-use evidence::{ProofBundle, find_sealed, no_proof, read_evidence};
+use proof_bundle::{ProofBundle, find_sealed, no_proof, read_evidence};
 use supporting_evidence::SupportingEvidenceReport;
 
 /// Verify a proof offline, with only the cluster's trust file.

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use fairpost::Verdict;
 use fairpost::pades::testing::TimestampServer;
-use fairpost::pades::{self, Key, PdfSigner, Status, TrustedCas};
+use fairpost::pades::{self, PdfSigner, PdfSigningKey, Status, TrustedCas};
 use lopdf::{Document, IncrementalDocument};
 
 use super::pki::{P256, Pki, RSA};
@@ -30,7 +30,7 @@ fn accepted(case: &Case, pdf: &[u8]) -> [bool; 3] {
 }
 
 fn sealer(pki: &Pki, name: &str) -> PdfSigner {
-    let key = Key::from_pem(&pki.read(&format!("{name}.key"))).unwrap();
+    let key = PdfSigningKey::from_pem(&pki.read(&format!("{name}.key"))).unwrap();
     PdfSigner::new(key, &pki.read(&format!("{name}.chain"))).unwrap()
 }
 
@@ -106,7 +106,9 @@ async fn sealer_survives_an_hsm_outage() {
     };
     let (tokens, chain) =
         (Path::new(&configuration).with_file_name("tokens"), fs::read_to_string("seal.chain").unwrap());
-    let sealer = PdfSigner::new(Key::pkcs11(Path::new(SOFTHSM), "provider", "seal", "1234"), &chain).unwrap();
+    let sealer =
+        PdfSigner::new(PdfSigningKey::pkcs11(Path::new(SOFTHSM), "provider", "seal", "1234"), &chain)
+            .unwrap();
     for _ in 0..2 {
         fs::create_dir(&tokens).unwrap();
         assert!(sealer.check().await.unwrap_err().is_temporary());
@@ -156,7 +158,7 @@ async fn verify_reports_the_seal_apart() {
     );
     case.write("ca.pem", format!("{}{}", own.ca_pem, tsa.ca_pem()).replace('\n', "\r\n"));
     case.write("other.pem", &other.ca_pem);
-    let sealer = PdfSigner::new(Key::from_pem(&own.key_pem).unwrap(), &own.chain_pem)
+    let sealer = PdfSigner::new(PdfSigningKey::from_pem(&own.key_pem).unwrap(), &own.chain_pem)
         .unwrap()
         .with_timestamps(tsa.url())
         .unwrap();
@@ -268,7 +270,8 @@ async fn key_files_are_read_as_saved() {
     for (name, key) in [("rsa", RSA), ("p256", P256)] {
         pki.issue(name, key, "-extensions ocsp");
         pki.openssl(&format!("pkey -in {name}.key -traditional -out old.key"));
-        let key = Key::from_pem(&format!("\u{FEFF}{}", pki.read("old.key").replace('\n', "\r\n"))).unwrap();
+        let key = PdfSigningKey::from_pem(&format!("\u{FEFF}{}", pki.read("old.key").replace('\n', "\r\n")))
+            .unwrap();
         let root_first = pki.read("ca.pem") + &pki.read(&format!("{name}.pem"));
         PdfSigner::new(key.clone(), &root_first).unwrap().check().await.unwrap();
         assert_has(
@@ -281,6 +284,6 @@ async fn key_files_are_read_as_saved() {
     for (file, cause) in
         [("encrypted.key", "is encrypted"), ("ed25519.key", "neither RSA"), ("ca.pem", "no PRIVATE KEY")]
     {
-        assert_has(&Key::from_pem(&pki.read(file)).unwrap_err().to_string(), &[cause]);
+        assert_has(&PdfSigningKey::from_pem(&pki.read(file)).unwrap_err().to_string(), &[cause]);
     }
 }

@@ -4,7 +4,7 @@ use std::io::Cursor;
 
 use fairpost::authentication::{Authentication, Method};
 use fairpost::delivery_certificate::{self, Brand, Certificate, Event, EventKind, Language, Logo, TimeZone};
-use fairpost::file_import::Kind;
+use fairpost::file_import::FileType;
 use fairpost::{Identity, Proof, SealedMail, Span, Verdict, ca};
 use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::feature_level::FeatureLevel;
@@ -150,7 +150,7 @@ async fn posting_of_another_mail_is_rejected() {
     case.write("whole.pdf", &pdf);
     run(&case.folder, "pdfdetach", "-saveall whole.pdf").expect(0);
     // Released readers refuse a PDF in which two files look like proofs.
-    assert_eq!(Kind::of(&case.read("posting.cbor")), None);
+    assert_eq!(FileType::of(&case.read("posting.cbor")), None);
     case.fairpost("verify --opening message.opening posting.cbor").expect(0);
     assert_eq!(Case::new().await.verify(&pdf, "").0, 4, "another cluster");
 }

@@ -15,7 +15,7 @@
 //! 3. **Check**, before signatures are verified: one request for each core, and one client on half of the cores at most.
 //! 4. **Work** on the verdict: a concurrency limit for each party, for each source, and in total.
 //!
-//! Requests that need a verdict or a token also pass the `concurrency_window`, which sheds load by latency. Under
+//! Requests that need a verdict or a token also pass the `concurrency_limit`, which sheds load by latency. Under
 //! overload they pass it before the check, so that a rejection costs no signature verification. Those that it would
 //! shed at once skip all four stages ([`early_load_shedding`](super::exchange::early_load_shedding)).
 //!
@@ -36,7 +36,7 @@
 //!
 //! Memory is bounded. A flood from one client delays another by one turn at each stage (`tests/abuse`).
 
-pub(crate) mod concurrency_window;
+pub(crate) mod concurrency_limit;
 pub mod layer;
 mod retry_backoff;
 #[cfg(test)]
@@ -55,7 +55,7 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 use tonic::{Request, Status};
 
-use self::concurrency_window::ConcurrencyWindow;
+use self::concurrency_limit::ConcurrencyWindow;
 use self::layer::InFlightRequestPermit;
 use self::retry_backoff::{RETRY, RejectedClients};
 use super::error;

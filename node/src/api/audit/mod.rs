@@ -9,8 +9,8 @@
 //!   client, and each operator has a concurrency limit ([`ConcurrencyLimit`]). All reads run on background threads.
 
 pub(super) mod export;
-mod list;
 mod mail_details;
+mod mail_list;
 pub(super) mod past_epochs;
 
 use std::sync::Arc;
@@ -110,8 +110,8 @@ impl Audit for AuditService {
     ) -> GrpcResult<ListExchangesResponse> {
         let (_, place) = self.enter(&request, &self.calls)?;
         let source = self.engines.of(&request)?.audit.clone();
-        let asked = list::ListQuery::parse(&request.into_inner())?;
-        let reading = off_thread(place, move || list::page(&source, &asked));
+        let asked = mail_list::ListQuery::parse(&request.into_inner())?;
+        let reading = off_thread(place, move || mail_list::page(&source, &asked));
         reading.await.map_err(error::internal)?.map(Response::new)
     }
 

@@ -19,7 +19,7 @@ use super::{
 use crate::consensus::codec::Encode as _;
 use crate::consensus::log_ids_after_reset;
 use crate::consensus::types::{Entry, LogId, Vote};
-use crate::store::{Database, Durability, Order, WriteOps};
+use crate::store::{Database, Durability, ScanOrder, WriteOps};
 
 /// Who stamped an entry, and its term and sequence.
 type Place = (KeyId, u64, u64);
@@ -31,7 +31,7 @@ pub(super) struct TruncatedEntryHeaders(HashMap<Place, Signed<EntryHeader>>);
 impl TruncatedEntryHeaders {
     pub(super) fn read(db: &Database) -> Result<Self, Error> {
         let mut heads = HashMap::new();
-        for stored in db.range(CUT, &[], None, Order::Ascending)? {
+        for stored in db.range(CUT, &[], None, ScanOrder::Ascending)? {
             if let Ok(head) = Signed::parse(&stored?.1) {
                 heads.insert(place(&head), head);
             }
@@ -122,7 +122,7 @@ impl LogStore {
             }
             let mut last = None;
             // One by one: all of them may be more than memory holds.
-            for stored in self.db.range(ENTRIES, &[], None, Order::Ascending)? {
+            for stored in self.db.range(ENTRIES, &[], None, ScanOrder::Ascending)? {
                 let (key, value) = stored?;
                 let index = u64::decode(key).map_err(|source| damaged("an index", source))?;
                 let entry = read_entry(index, value)?;
@@ -172,7 +172,7 @@ impl LogStore {
     /// Has all entries from the index `from` on removed, and their heads kept; gives how many there are.
     pub(super) fn cut_from(&self, from: u64, ops: &mut WriteOps) -> Result<usize, Error> {
         let mut count = 0_usize;
-        for stored in self.db.range(ENTRIES, &from.to_be_bytes(), None, Order::Ascending)? {
+        for stored in self.db.range(ENTRIES, &from.to_be_bytes(), None, ScanOrder::Ascending)? {
             let (key, value) = stored?;
             let index = u64::decode(key.clone()).map_err(|source| damaged("an index", source))?;
             if let EntryPayload::Normal(proposal) = read_entry(index, value)?.payload

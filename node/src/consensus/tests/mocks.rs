@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, watch};
 use crate::consensus::clock_skew::{ClockSkewTracker, SkewPolicy};
 use crate::consensus::failure_detector::FailureDetector;
 use crate::consensus::follower_acks::FollowerAcks;
-use crate::consensus::leader_transfer::Transfers;
+use crate::consensus::leader_transfer::TransferTracker;
 use crate::consensus::log_store::{Clock, LogStore};
 use crate::consensus::message::{self, AppendRequest, AppendResponse, ElectionResponse, MessageHeader};
 use crate::consensus::network::PeerState;
@@ -33,7 +33,7 @@ use crate::consensus::transport::{Error, Transport};
 use crate::consensus::types::Vote;
 use crate::consensus::{self, Handle, LogRetention, Member, Options, PeerMessageError, start};
 use crate::store::{
-    self, ColumnFamilySpec, Database, DatabaseKind, Durability, MemoryBudget, Order, WriteBatchSink,
+    self, ColumnFamilySpec, Database, DatabaseKind, Durability, MemoryBudget, ScanOrder, WriteBatchSink,
     WriteOps, Writer,
 };
 
@@ -91,7 +91,7 @@ impl Book {
 
     /// All proposals, in their order.
     pub(in crate::consensus) fn pages(&self) -> Vec<Bytes> {
-        let pages = self.db.range(PAGES, &[], None, Order::Ascending).unwrap();
+        let pages = self.db.range(PAGES, &[], None, ScanOrder::Ascending).unwrap();
         pages.map(|page| Bytes::from(page.unwrap().1)).collect()
     }
 
@@ -144,7 +144,7 @@ impl ReplicatedStateMachine for Book {
         let view = self.db.view();
         let read = |key: &str| view.get(META, key).map(|value| value.map(Bytes::from)).map_err(failed);
         let applied = AppliedPosition { position: read("position")?, membership: read("membership")? };
-        let pages = view.range(PAGES, &[], None, Order::Ascending).map_err(failed)?;
+        let pages = view.range(PAGES, &[], None, ScanOrder::Ascending).map_err(failed)?;
         let pages = pages.map(|page| page.map(|(key, page)| [key, page].concat()));
         let pages = pages.collect::<Result<_, _>>().map_err(failed)?;
         Ok(Snapshot { applied, source: Arc::new(Pages(pages)) })
@@ -499,7 +499,7 @@ pub(in crate::consensus) fn known(log: LogStore, size: u64) -> PeerState {
         clocks: ClockSkewTracker::new(fixed_clock(1), options.agreement),
         doubts: FailureDetector::new(1, electorate.clone(), options.election_min, WAIT),
         failures: Arc::default(),
-        transfers: Transfers::new(electorate.faulty()),
+        transfers: TransferTracker::new(electorate.faulty()),
         confirmed: FollowerAcks::new(electorate.members().len()),
         grants: ElectionVoteTracker::new(electorate, log).unwrap(),
         silent: Arc::default(),

@@ -16,7 +16,7 @@ use super::mocks::{
     Far, Hub, Server, WAIT, fixed_clock, in_front, may_call, members, options, propose, settle,
 };
 use crate::consensus::message::{self, ElectionRequest};
-use crate::consensus::purge::{self, PurgeBlockingLogReaders};
+use crate::consensus::purge::{self, PurgeLimit};
 use crate::consensus::types::{LogId, Vote};
 use crate::consensus::{Handle, LogRetention, PeerMessageError};
 use crate::testing::until;
@@ -35,7 +35,7 @@ impl From {
     }
 }
 
-impl PurgeBlockingLogReaders for From {
+impl PurgeLimit for From {
     fn needed(&self) -> Result<u64, String> {
         Ok(*self.0.lock())
     }
@@ -44,7 +44,7 @@ impl PurgeBlockingLogReaders for From {
 /// Purges this node's log, as long as what is returned lives.
 fn purging(handle: &Handle, needed: &Arc<From>) -> watch::Sender<bool> {
     let (stop, stopped) = watch::channel(false);
-    let needed = Arc::clone(needed) as Arc<dyn PurgeBlockingLogReaders>;
+    let needed = Arc::clone(needed) as Arc<dyn PurgeLimit>;
     tokio::spawn(purge::Service::new(purge::Options { consensus: handle.clone(), needed }).run(stopped));
     stop
 }

@@ -18,7 +18,7 @@ use crate::ledger::PreviousEpochState as _;
 use crate::members::error;
 use crate::reconfiguration::backoff::Backoff;
 use crate::signing;
-use crate::signing::records::{PreviousEpochMailState, UndecidedMailState};
+use crate::signing::persistent_state::{PreviousEpochMailState, UndecidedMailState};
 use crate::signing::store::MailIndex;
 use crate::store::{IdPage, Ledger};
 

@@ -33,9 +33,9 @@ use super::merge_member_reports::{ReportedMailState, combine};
 use crate::host::clock;
 use crate::host::keyed_lock::KeyedLock;
 use crate::ledger::{OlderMailOwner, PreviousEpochState};
-use crate::members::{self, calls::connect};
+use crate::members::{self, grpc_clients::connect};
 use crate::messages::EVIDENCE;
-use crate::signing::records::{PreviousEpochMailState, SeenRecipientReceipt};
+use crate::signing::persistent_state::{PreviousEpochMailState, SeenRecipientReceipt};
 use crate::signing::store::Store;
 use crate::{history_replication, signing};
 

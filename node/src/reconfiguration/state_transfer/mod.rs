@@ -11,7 +11,8 @@
 //!    ([`merge_member_reports`], `import`). If they include a token, it never votes. If they include a certificate, it
 //!    abstains in round 1, and reports that certificate for the next round ([`crate::ledger::voting_round`]).
 //! 4. **Backfill.** In the background it archives the old epoch's log, and imports every exchange that has no token
-//!    there, or that one of `q` old members knows beyond it. It then no longer needs the old members (`backfill`).
+//!    there, or that one of `q` old members knows beyond it. It then no longer needs the old members
+//!    (`history_backfill`).
 //!
 //! A token requires `q` shares, and an honest member gives one only with the certificate on disk, before it freezes. So
 //! any `q` closings include that certificate, or a higher one for the same leaf, and every honest new member imports
@@ -32,8 +33,8 @@
 //! - A member never votes in the same round of an exchange in two epochs, because verifiers would treat that as
 //!   equivocation.
 
-mod backfill;
 mod export;
+mod history_backfill;
 mod import;
 pub mod merge_member_reports;
 

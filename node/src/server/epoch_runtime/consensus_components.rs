@@ -31,7 +31,7 @@ use crate::server::Error;
 use crate::server::options::raft_options;
 use crate::server::raft_log_access::SignerRaftLogReader;
 use crate::signing::collect_signature_shares::SignatureShareCollector;
-use crate::signing::records::SigningState;
+use crate::signing::persistent_state::SigningState;
 use crate::signing::{
     self, LogDivergenceSignals, combine_signature_shares, misbehavior, verdict_signature_replication,
     voting_rounds,

@@ -5,7 +5,7 @@ use fairpost_proto::quorum::Quorum;
 use tracing::{error, info, warn};
 
 use super::{DurableWrite, Engine, OutgoingMessage, SigningDisabled, Storage};
-use crate::signing::records::SigningState;
+use crate::signing::persistent_state::SigningState;
 use crate::signing::rollback_detection::{self, SequencedSignedMessage};
 use crate::signing::{metrics, safety_rules};
 

@@ -38,7 +38,7 @@ use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::verdict_leaf::VotingRound;
 
 use super::metrics;
-use super::records::SigningState;
+use super::persistent_state::SigningState;
 use super::refusals::RefusedSignatureKind;
 use super::safety_rules::RefusalToSign;
 use super::vote_tally::{ReceivedVote, Tally};

@@ -18,7 +18,7 @@ use super::{
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome, voting_round};
 use crate::messages::signer::SignerError;
 use crate::signing::metrics;
-use crate::signing::records::{StoredPriorVoteReport, UndecidedMailState};
+use crate::signing::persistent_state::{StoredPriorVoteReport, UndecidedMailState};
 use crate::signing::refusals::RefusedSignatureKind;
 use crate::signing::safety_rules::{self, ReasonsToRetryVoting, RefusalToSign, VotingRoundStatus};
 use crate::signing::vote_tally::{InvalidVoteReason, Tally};

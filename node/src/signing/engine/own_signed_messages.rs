@@ -14,7 +14,7 @@ use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 
 use super::Storage;
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
-use crate::signing::records::{QuorumCertificateLocation, StoredPriorVoteReport, name};
+use crate::signing::persistent_state::{QuorumCertificateLocation, StoredPriorVoteReport, name};
 use crate::signing::safety_rules::RefusalToSign;
 use crate::signing::vote_tally::{self, CountedVote, Tally};
 

@@ -8,7 +8,7 @@ use fairpost_proto::vote::Vote;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
-use crate::signing::records::StoredPriorVoteReport;
+use crate::signing::persistent_state::StoredPriorVoteReport;
 use crate::signing::refusals::RefusedSignatureKind;
 use crate::signing::safety_rules::RefusalToSign;
 use crate::signing::vote_tally::{ReceivedVote, Tally, VoteBitmap};

@@ -12,7 +12,7 @@ use fairpost_proto::voting_round::QuorumCertificateAck;
 use super::{Engine, Storage};
 use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
 use crate::signing::refusals::RefusedSignatureKind;
-use crate::signing::safety_rules::{self, QuorumCertAckCount};
+use crate::signing::safety_rules::{self, AckCount};
 use crate::signing::vote_tally::{ReceivedVote, Tally};
 
 impl<F: Storage> Engine<F> {
@@ -56,7 +56,7 @@ impl<F: Storage> Engine<F> {
     ) -> Result<Verdict, F::Error> {
         let (exchange, round) = asked;
         let signed = self.past.facts.signed(&exchange, round)?;
-        let acknowledged = QuorumCertAckCount { needed: self.past.member.view.quorum().q(), found };
+        let acknowledged = AckCount { needed: self.past.member.view.quorum().q(), found };
         safety_rules::may_share(&signed, asked, certified, acknowledged).map_err(|refusal| {
             self.refuse(RefusedSignatureKind::Share, &exchange, round, &refusal);
             refusal.into()

@@ -13,7 +13,7 @@ use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
-use crate::signing::records::{
+use crate::signing::persistent_state::{
     PersistedVoteBatch, PreviousEpochMailState, QuorumCertificateLocation, SeenRecipientReceipt,
     StoredPriorVoteReport,
 };
@@ -70,7 +70,8 @@ pub(crate) trait Storage {
     fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, Self::Error>;
     /// The certificate of the highest round that another member handed over.
     fn received_bundle(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificate>, Self::Error>;
-    /// The block of a branch that was left, or of a certificate, by its [`name`](crate::signing::records::name).
+    /// The block of a branch that was left, or of a certificate, by its
+    /// [`name`](crate::signing::persistent_state::name).
     fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, Self::Error>;
     /// The first receipt that was seen for an exchange.
     fn receipt(&self, exchange: &ExchangeId) -> Result<Option<SeenRecipientReceipt>, Self::Error>;

@@ -70,7 +70,7 @@ impl Kind {
 
 /// What a member is blamed for, of one kind: the first such deed with its evidence, and how many there were.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record {
+pub struct MisbehaviorRecord {
     pub member: KeyId,
     pub kind: Kind,
     pub first: Timestamp,
@@ -83,7 +83,7 @@ pub struct Record {
 
 const SUBJECT: usize = 512;
 
-impl Record {
+impl MisbehaviorRecord {
     /// As it is stored, under the member and the kind.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();

@@ -18,7 +18,7 @@ use crate::ledger::tests::Memory;
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
 use crate::messages::ReceivedVote;
 use crate::signing::engine::{DurableWrite, SigningDisabled, Storage};
-use crate::signing::records::{
+use crate::signing::persistent_state::{
     PersistedVoteBatch, QuorumCertificateLocation, SeenRecipientReceipt, StoredPriorVoteReport, name,
 };
 use crate::signing::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};

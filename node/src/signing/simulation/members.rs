@@ -17,7 +17,7 @@ use crate::signing::engine::{
     AddVoteResult, ClockReading, DurableWrite, Engine, MemberIdentity, OutgoingMessage, OwnSignedMessages,
     Storage as _,
 };
-use crate::signing::records::{SeenRecipientReceipt, SigningState};
+use crate::signing::persistent_state::{SeenRecipientReceipt, SigningState};
 use crate::testing::{World, after};
 
 /// How many tallies may be incomplete.

@@ -3,8 +3,8 @@
 use fairpost_proto::ids::KeyId;
 
 use super::{BLAMED, Error, Store, damaged};
-use crate::signing::misbehavior::{ClearedByOperator, Kind, Record};
-use crate::store::{Durability, Order, WriteOps};
+use crate::signing::misbehavior::{ClearedByOperator, Kind, MisbehaviorRecord};
+use crate::store::{Durability, ScanOrder, WriteOps};
 
 /// In the place of a kind: when the member was last cleared.
 const CLEARED: u8 = 0xff;
@@ -12,20 +12,20 @@ const CLEARED: u8 = 0xff;
 /// A value of the column, or that there is none any more.
 pub(in crate::signing) enum MisbehaviorRecordUpdate<'a> {
     /// What a member is blamed for.
-    Put(&'a Record),
+    Put(&'a MisbehaviorRecord),
     /// A member is not blamed for this any more.
     Remove(KeyId, Kind),
     /// A member was cleared.
     Cleared(KeyId, &'a ClearedByOperator),
 }
 
-type Blamed = (Vec<Record>, Vec<(KeyId, ClearedByOperator)>);
+type Blamed = (Vec<MisbehaviorRecord>, Vec<(KeyId, ClearedByOperator)>);
 
 impl Store {
     /// Everything that anybody is blamed for, and who was cleared.
     pub(in crate::signing) fn blamed(&self) -> Result<Blamed, Error> {
         let (mut records, mut cleared) = (Vec::new(), Vec::new());
-        for entry in self.database.range(BLAMED, &[], None, Order::Ascending)? {
+        for entry in self.database.range(BLAMED, &[], None, ScanOrder::Ascending)? {
             let (key, value) = entry?;
             let (member, kind) = key
                 .split_at_checked(32)
@@ -37,7 +37,7 @@ impl Store {
                 [kind] => {
                     let kind =
                         Kind::from_code(*kind).ok_or_else(|| damaged("the kind of a misbehaviour record"))?;
-                    records.push(Record::parse(member, kind, &value)?);
+                    records.push(MisbehaviorRecord::parse(member, kind, &value)?);
                 }
                 _ => return Err(damaged("the database key of a misbehaviour record")),
             }

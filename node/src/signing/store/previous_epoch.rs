@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use super::truncated_entries::{left_key, write_demand};
 use super::{Error, HANDED, HELD, LEFT, META, RECEIPTS, SeenRecipientReceipt, Store, VOTED, put_receipt};
 use crate::ledger::read_time;
-use crate::signing::records::PreviousEpochMailState;
+use crate::signing::persistent_state::PreviousEpochMailState;
 use crate::store::{Durability, IdPage, WriteOps};
 
 /// Before an exchange's id. A column of its own would keep released versions from opening the store.

@@ -7,12 +7,12 @@ use fairpost_proto::vote::QuorumCertificate;
 use super::truncated_entries::{read_demand, write_demand};
 use super::{ACKNOWLEDGEMENTS, Error, HANDED, HANDED_EVIDENCE, Store, round_key, write_acknowledgements};
 use crate::signing::quorum_certificate::QuorumCertificateBundle;
-use crate::store::{Durability, Order, WriteOps};
+use crate::store::{Durability, ScanOrder, WriteOps};
 
 impl Store {
     /// The certificate of the highest round that was handed over for an exchange.
     pub fn received_bundle(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificate>, Error> {
-        let mut handed = self.database.prefix(HANDED, exchange.as_bytes(), Order::Descending)?;
+        let mut handed = self.database.prefix(HANDED, exchange.as_bytes(), ScanOrder::Descending)?;
         let Some((_, value)) = handed.next().transpose()? else { return Ok(None) };
         QuorumCertificate::parse(&value).map(Some).map_err(|error| Error::Damaged(error.to_string()))
     }
@@ -20,7 +20,7 @@ impl Store {
     /// All exchanges for which a certificate was handed over. Only forks bring those about.
     pub fn bundled_exchanges(&self) -> Result<Vec<ExchangeId>, Error> {
         let mut all = Vec::new();
-        for entry in self.database.range(HANDED, &[], None, Order::Ascending)? {
+        for entry in self.database.range(HANDED, &[], None, ScanOrder::Ascending)? {
             all.extend(entry?.0.get(..32).and_then(ExchangeId::from_slice));
         }
         all.dedup();
@@ -29,7 +29,7 @@ impl Store {
 
     /// The evidence that came with certificates for an exchange.
     pub fn bundle_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
-        let handed = self.database.prefix(HANDED_EVIDENCE, exchange.as_bytes(), Order::Ascending)?;
+        let handed = self.database.prefix(HANDED_EVIDENCE, exchange.as_bytes(), ScanOrder::Ascending)?;
         handed.map(|entry| read_demand(&entry?.1)).collect()
     }
 

@@ -17,7 +17,7 @@ use super::{
     VOUCHED, certificate_key, damaged, parse_round, put_receipt, round_key,
 };
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord};
-use crate::store::{Durability, Order, WriteOps};
+use crate::store::{Durability, ScanOrder, WriteOps};
 
 const OPENING: &str = "a voting round from a truncated fork";
 
@@ -192,20 +192,20 @@ impl Store {
 
     /// The evidence for an exchange in branches that this server left.
     pub fn left(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
-        let left = self.database.prefix(LEFT, exchange.as_bytes(), Order::Ascending)?;
+        let left = self.database.prefix(LEFT, exchange.as_bytes(), ScanOrder::Ascending)?;
         left.map(|entry| read_demand(&entry?.1)).collect()
     }
 
     /// What operators had ordered in branches that this server left.
     pub fn left_commands(&self) -> Result<Vec<Command>, Error> {
-        let all = self.database.prefix(META, COMMAND, Order::Ascending)?;
+        let all = self.database.prefix(META, COMMAND, ScanOrder::Ascending)?;
         all.map(|entry| Command::parse(&entry?.1).map_err(|_| damaged("an operator's command"))).collect()
     }
 
     /// Which later rounds were opened in branches that this server left. Only that: what opened them may be more than memory holds.
     pub fn left_openings(&self) -> Result<Vec<(ExchangeId, VotingRound)>, Error> {
         let mut all = Vec::new();
-        for entry in self.database.range(LEFT_OPENINGS, &[], None, Order::Ascending)? {
+        for entry in self.database.range(LEFT_OPENINGS, &[], None, ScanOrder::Ascending)? {
             let (key, _) = entry?;
             let exchange = key.get(..32).and_then(ExchangeId::from_slice);
             let place = exchange.zip(key.get(32..).and_then(parse_round));
@@ -227,7 +227,7 @@ impl Store {
     /// All exchanges in branches that this server left. Only their names: [`Self::left`] has the evidence for each.
     pub fn all_left(&self) -> Result<Vec<ExchangeId>, Error> {
         let mut all: Vec<ExchangeId> = Vec::new();
-        for entry in self.database.range(LEFT, &[], None, Order::Ascending)? {
+        for entry in self.database.range(LEFT, &[], None, ScanOrder::Ascending)? {
             let (key, _) = entry?;
             let id = key.get(..32).and_then(ExchangeId::from_slice);
             let id = id.ok_or_else(|| damaged("the key of a truncated entry"))?;

@@ -120,7 +120,7 @@ struct Sight {
     own: u16,
 }
 
-impl RaftLogAccess for Sight {
+impl LocalRaftLog for Sight {
     fn first_seen(&self, index: u64) -> Option<Timestamp> {
         let seen = self.net.seen.lock().get(index as usize - 1).copied()?;
         Some(if self.net.has(Fault::Late, self.own) { seen.plus(Span::from_seconds(11)) } else { seen })
@@ -466,7 +466,7 @@ async fn member(
     let machine = LedgerStateMachine::new(Arc::clone(&view), ledger.clone(), Arc::new(StubMembers));
     let (leave, back) = watch::channel(None);
     let around =
-        (Arc::new(Sight { net: Arc::clone(net), own }) as Arc<dyn RaftLogAccess>, link() as Arc<dyn Members>);
+        (Arc::new(Sight { net: Arc::clone(net), own }) as Arc<dyn LocalRaftLog>, link() as Arc<dyn Members>);
     let (actor, witness, blaming) =
         witness(world, index, (store.clone(), share, state), &ledger, around, |options| {
             options.signs =

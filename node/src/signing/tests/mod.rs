@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use super::actor::{Actor, Options};
 use super::safety_rules::RefusalToSign;
 use super::store::{SigningState, Store};
-use super::{Error, Handle, LogDivergenceSignals, RaftLogAccess, misbehavior};
+use super::{Error, Handle, LocalRaftLog, LogDivergenceSignals, misbehavior};
 use crate::keys::KeyShareFile;
 use crate::members::Members;
 use crate::store::{self, Database, Ledger, MemoryBudget, Writer};
@@ -83,7 +83,7 @@ fn witness(
     member: usize,
     (store, share, state): (Store, KeyShareFile, SigningState),
     ledger: &Ledger,
-    (log, members): (Arc<dyn RaftLogAccess>, Arc<dyn Members>),
+    (log, members): (Arc<dyn LocalRaftLog>, Arc<dyn Members>),
     change: impl FnOnce(&mut Options),
 ) -> (Actor, Handle, misbehavior::Service) {
     let options = misbehavior::Options { trust: Arc::new(world.trust()), clock: || after(20) };

@@ -46,7 +46,7 @@ struct AtOnce {
     set_back: AtomicBool,
 }
 
-impl RaftLogAccess for AtOnce {
+impl LocalRaftLog for AtOnce {
     fn first_seen(&self, _: u64) -> Option<Timestamp> {
         Some(after(10))
     }
@@ -94,7 +94,7 @@ impl Node {
         let ledger = world.ledger(ledgers.path());
         let (others, log) = (Arc::new(Others::default()), Arc::new(AtOnce::default()));
         let Opened { store, share, state, files } = open(folder, world, 0).await;
-        let around = (Arc::clone(&log) as Arc<dyn RaftLogAccess>, Arc::clone(&others) as Arc<dyn Members>);
+        let around = (Arc::clone(&log) as Arc<dyn LocalRaftLog>, Arc::clone(&others) as Arc<dyn Members>);
         let (actor, witness, blaming) = witness(world, 0, (store, share, state), &ledger, around, |_| {});
         let (stop, stopped) = watch::channel(false);
         let running = vec![tokio::spawn(async move { blaming.run(stopped).await.unwrap() })];

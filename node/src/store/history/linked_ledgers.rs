@@ -42,8 +42,8 @@ use crate::ledger::{AppliedEntryRecord, MailOutcomeLookup as _, RecordedMailOutc
 use crate::store::ledger::records::state_at;
 use crate::store::proof_summary::{ProofSummary, next_irregular};
 use crate::store::{
-    DataDir, DataDirOwner, DatabaseKind, Error, Ledger, LedgerOpenOptions, MemoryBudget, Order, StoredVotes,
-    WriteOps,
+    DataDir, DataDirOwner, DatabaseKind, Error, Ledger, LedgerOpenOptions, MemoryBudget, ScanOrder,
+    StoredVotes, WriteOps,
 };
 
 pub const MAX_LINKED_LEDGERS: usize = 16;
@@ -230,7 +230,7 @@ impl PastEpochStore {
         ops: &mut WriteOps,
     ) -> Result<(), Error> {
         let (from, to) = (key(log.epoch, 0), key(log.epoch, u64::MAX));
-        for stored in self.0.database.range(RECORDS, &from, Some(&to), Order::Ascending)? {
+        for stored in self.0.database.range(RECORDS, &from, Some(&to), ScanOrder::Ascending)? {
             let (key, bytes) = stored?;
             let record = self.parse_record(&bytes)?;
             let exchange = record.leaf.exchange;

@@ -4,7 +4,7 @@ use fairpost_proto::ids::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{ArchivedEpochMetadata, KEPT, PastEpochStore, RECORDS, StoredVerdictRecord, key};
-use crate::store::{Error, Order, WriteOps};
+use crate::store::{Error, ScanOrder, WriteOps};
 
 /// How many leaves or records are dropped in one write, about.
 const STEP: u64 = 1024;
@@ -91,7 +91,7 @@ impl PastEpochStore {
         now: Timestamp,
     ) -> Result<u64, Error> {
         let (from, to, mut dropped) = (key(epoch, cursor.records_before), key(epoch, u64::MAX), 0);
-        for stored in self.0.database.range(RECORDS, &from, Some(&to), Order::Ascending)? {
+        for stored in self.0.database.range(RECORDS, &from, Some(&to), ScanOrder::Ascending)? {
             let (key, bytes) = stored?;
             let mut record = self.parse_record(&bytes)?;
             if dropped >= STEP || !is_due(record.leaf.time) {

@@ -7,7 +7,7 @@ use super::Ledger;
 use super::records::{BLOCKS, MEMBERSHIP, META, POSITION, STATE, block, of_round, parse, state_at};
 use crate::ledger::{AppliedEntryRecord, LedgerPosition, LedgerState};
 use crate::store::ledger_replacement::LedgerDatabaseInstance;
-use crate::store::{Error, Order};
+use crate::store::{Error, ScanOrder};
 
 impl Ledger {
     /// All that the rest can be rebuilt from, as it is now, to be read later.
@@ -81,7 +81,7 @@ impl LedgerReadView {
             sink(SnapshotRecord::Held(&held.to_bytes()))?;
         }
         let (first, end) = (held.sequence.to_be_bytes(), self.state.sequence.saturating_add(1).to_be_bytes());
-        for stored in database.range(BLOCKS, &first, Some(&end), Order::Ascending)? {
+        for stored in database.range(BLOCKS, &first, Some(&end), ScanOrder::Ascending)? {
             let bytes = stored?.1;
             let block = parse(database, AppliedEntryRecord::parse(&bytes))?;
             let there = if block.sequence == held.sequence { held.exchanges as usize } else { 0 };

@@ -7,7 +7,7 @@ use fairpost_proto::ids::{Span, Timestamp};
 use super::Ledger;
 use super::records::{BLOCKS, DROPPED, META, of_round, parse, put_record};
 use crate::ledger::AppliedEntryRecord;
-use crate::store::{Database, Durability, Error, LowDiskWritePolicy, Order, WriteOps};
+use crate::store::{Database, Durability, Error, LowDiskWritePolicy, ScanOrder, WriteOps};
 
 /// What a step of dropping did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl Ledger {
         }
         let (mut ops, mut seen) = (WriteOps::new(), 0);
         let from = kept_from(database)?;
-        for stored in database.range(BLOCKS, &from.to_be_bytes(), None, Order::Ascending)? {
+        for stored in database.range(BLOCKS, &from.to_be_bytes(), None, ScanOrder::Ascending)? {
             let block = parse(database, AppliedEntryRecord::parse(&stored?.1))?;
             if block.leaves.iter().map(|leaf| leaf.time).fold(block.time, Timestamp::max).plus(retention)
                 > now

@@ -23,9 +23,9 @@ impl Display for EscapedText<'_> {
 }
 
 /// A number with thin spaces between thousands.
-pub(super) struct Number(pub(super) u64);
+pub(super) struct FormattedNumber(pub(super) u64);
 
-impl Display for Number {
+impl Display for FormattedNumber {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let digits = self.0.to_string();
         for (place, digit) in digits.chars().enumerate() {
@@ -48,7 +48,7 @@ impl Display for HumanDuration {
             (0, 0, 0, seconds) => write!(f, "{seconds} s"),
             (0, 0, minutes, seconds) => write!(f, "{minutes} min {seconds} s"),
             (0, hours, minutes, _) => write!(f, "{hours} h {minutes} min"),
-            (days, hours, _, _) => write!(f, "{} d {hours} h", Number(days)),
+            (days, hours, _, _) => write!(f, "{} d {hours} h", FormattedNumber(days)),
         }
     }
 }
@@ -75,10 +75,10 @@ mod tests {
 
     #[test]
     fn numbers_and_times_are_easy_to_read() {
-        assert_eq!(Number(0).to_string(), "0");
-        assert_eq!(Number(999).to_string(), "999");
-        assert_eq!(Number(1_234_567).to_string(), "1\u{202f}234\u{202f}567");
-        assert_eq!(Number(u64::MAX).to_string().chars().count(), 26);
+        assert_eq!(FormattedNumber(0).to_string(), "0");
+        assert_eq!(FormattedNumber(999).to_string(), "999");
+        assert_eq!(FormattedNumber(1_234_567).to_string(), "1\u{202f}234\u{202f}567");
+        assert_eq!(FormattedNumber(u64::MAX).to_string().chars().count(), 26);
         let lasting = |seconds| HumanDuration(Duration::from_secs(seconds)).to_string();
         assert_eq!(
             [lasting(59), lasting(61), lasting(7_260), lasting(90_061)],

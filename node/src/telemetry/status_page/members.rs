@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use super::html::{DateElement, EscapedText, Number};
+use super::html::{DateElement, EscapedText, FormattedNumber};
 use super::{Icon, Look};
 use crate::telemetry::cluster_health::{KeyShareStatus, MemberStatus, Report, clean};
 
@@ -77,7 +77,7 @@ impl Table<'_> {
             Ok(())
         })?;
         let text = |value: &Option<String>| value.as_ref().map(|value| EscapedText(value).to_string());
-        let number = |value: Option<u64>| value.map(|value| Number(value).to_string());
+        let number = |value: Option<u64>| value.map(|value| FormattedNumber(value).to_string());
         let clock = if node.name == self.own {
             node.clock_offset_seconds.map(|_| "reference".to_owned())
         } else {

@@ -3,7 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use super::html::{DateElement, EscapedText, HumanDuration, Number};
+use super::html::{DateElement, EscapedText, FormattedNumber, HumanDuration};
 use super::{Document, Icon};
 use crate::telemetry::cluster_health::{self, Alarm, ClusterHealth, Report};
 use crate::telemetry::mail_outcome_counts::{KINDS, RecentMailOutcomes};
@@ -53,7 +53,7 @@ impl Display for Summary<'_> {
         figure(f, "Margin", &quorum.margin.max(0).to_string(), &quorum.margin_in_words())?;
         figure(f, "Leader", report.leader.as_deref().unwrap_or("none"), "orders the requests")?;
         let waiting = report.nodes.iter().filter_map(|node| node.uncertified).max().unwrap_or(0);
-        figure(f, "Undecided", &Number(waiting).to_string(), "mails waiting for signatures")?;
+        figure(f, "Undecided", &FormattedNumber(waiting).to_string(), "mails waiting for signatures")?;
         let oldest = report.oldest_uncertified_seconds.map(|seconds| {
             let seconds = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
             HumanDuration(seconds).to_string()
@@ -167,15 +167,15 @@ impl Display for MailOutcomesSection<'_> {
             writeln!(
                 f,
                 "<tr><th scope=\"row\">{name}</th><td class=\"number\">{}</td><td class=\"number\">{}</td></tr>",
-                Number(hour),
-                Number(since_start)
+                FormattedNumber(hour),
+                FormattedNumber(since_start)
             )?;
         }
         writeln!(
             f,
             "</tbody></table>\n{}<p class=\"note\">{} in the evidence log in total.</p></section>",
             Curve(recent),
-            Number(size)
+            FormattedNumber(size)
         )
     }
 }
@@ -194,8 +194,8 @@ impl Display for Curve<'_> {
             f,
             "<svg class=\"curve\" viewBox=\"0 0 240 40\" preserveAspectRatio=\"none\" role=\"img\" aria-label=\"{} verdicts in the \
              last hour, at most {} in a minute\"><path class=\"axis\" d=\"M0 39.5H240\"/><path d=\"",
-            Number(all),
-            Number(most)
+            FormattedNumber(all),
+            FormattedNumber(most)
         )?;
         for (place, count) in self.0.minutes.iter().enumerate().filter(|(_, count)| **count > 0) {
             // A single verdict in a busy hour is seen, too.

@@ -108,7 +108,7 @@ mod tests {
 
     use super::*;
     use crate::misbehavior::tests::dealt;
-    use crate::reconfiguration::Summary;
+    use crate::reconfiguration::ReconfigurationSummary;
 
     fn key(number: u8) -> VerifyingKey {
         SigningKey::from_bytes(&[number; 32]).verifying_key()
@@ -180,7 +180,7 @@ mod tests {
             Change::after_loss(&trust, trust.view().constitution().draft(), until, fairpost::now()).unwrap();
         let (mut tables, mut documents) = (BTreeSet::new(), BTreeSet::new());
         for (words, change) in changes.into_iter().chain([("loss ", loss)]) {
-            let summary = Summary::new(&ApprovedChange::new(change), &trust).unwrap();
+            let summary = ReconfigurationSummary::new(&ApprovedChange::new(change), &trust).unwrap();
             let table = summary.table();
             let table: String = table.lines().filter(|line| line.starts_with("differs")).collect();
             assert!(table.contains(words), "{words:?} is not in {table:?}");

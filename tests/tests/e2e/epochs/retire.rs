@@ -134,7 +134,7 @@ async fn a_removed_operator_loses_every_epoch() {
     // With a member down epoch 1, which has this operator, keeps running.
     cluster.kill(3).unwrap();
 
-    let operator = fairpost_ops::operator::Operator::open(Path::new(&cleo)).unwrap();
+    let operator = fairpost_ops::operator::OperatorCredentials::open(Path::new(&cleo)).unwrap();
     let channel = operator.channel(&cluster.trust.view().members()[0], Default::default()).unwrap();
     for epoch in [1, 2] {
         let channel = fairpost_node::members::for_epoch(channel.clone(), epoch);

@@ -4,7 +4,7 @@ mod reports;
 
 use std::net::SocketAddr;
 
-use fairpost::mail::Cover;
+use fairpost::mail::CoverMail;
 use fairpost::seal::Options;
 use fairpost::spool::Spool;
 use fairpost::{Address, Card, Protocol, SealedMail, Span, Verdict};
@@ -356,7 +356,7 @@ async fn from_elsewhere(provider: &Provider, gateway: &Gateway) -> String {
     let text = std::io::Cursor::new("Subject: Hello\n\nHello\n");
     let sealed =
         fairpost::seal::seal(&eve, &card, &provider.trust, Options::default(), text, &mut part).unwrap();
-    let cover = Cover {
+    let cover = CoverMail {
         from: eve.address(),
         to: bea.address(),
         expires: sealed.terms.expires,

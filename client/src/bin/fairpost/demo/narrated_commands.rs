@@ -11,7 +11,7 @@ use fairpost::local_cluster::{clear_settings, sibling_program};
 use serde_json::Value;
 use tokio::process::Command;
 
-use crate::show;
+use crate::output;
 
 /// The trust file, which every command finds through `FAIRPOST_CLUSTER`.
 pub(super) const TRUST_FILE: &str = "cluster/cluster.trust";
@@ -149,7 +149,7 @@ const EIO: i32 = 5;
 
 /// A closed terminal is not an error here: the SIGHUP that stops the demo follows.
 fn print(text: &str) -> anyhow::Result<()> {
-    match show::print(text) {
+    match output::print(text) {
         Err(error) if error.downcast_ref::<io::Error>().and_then(io::Error::raw_os_error) == Some(EIO) => {
             Ok(())
         }

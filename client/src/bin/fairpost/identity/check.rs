@@ -12,14 +12,14 @@ use serde::Serialize;
 
 use crate::exit::Exit;
 use crate::files::{block_on, named};
-use crate::show::{OutputFormat, VERSION, table};
+use crate::output::{OutputFormat, VERSION, table};
 use crate::trust_cache;
 
 /// Show an identity's owner and expiry, whether a cluster trusts it, and what to do if it does not.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost identity check --cluster cluster.trust anna.id\n\n\
                         Exit codes: 0 valid, 1 error, 4 the identity is not trusted, 64 wrong usage.")]
-pub(crate) struct Check {
+pub(crate) struct CheckArgs {
     /// The cluster's trust file, to check whether the cluster trusts the identity.
     #[arg(long, value_name = "FILE", env = "FAIRPOST_CLUSTER", value_parser = named())]
     cluster: Option<PathBuf>,
@@ -30,7 +30,7 @@ pub(crate) struct Check {
     identity: PathBuf,
 }
 
-impl Check {
+impl CheckArgs {
     pub(crate) fn run(self, now: Timestamp) -> anyhow::Result<Exit> {
         let identity = Identity::load(&self.identity).with_context(|| self.identity.display().to_string())?;
         let trust = self.cluster.as_deref().map(trust_cache::load).transpose()?;

@@ -10,7 +10,7 @@ use fairpost_proto::exchange_terms::ExchangeTerms;
 use serde::Serialize;
 
 use crate::exit::SupportingEvidenceError;
-use crate::show::{names, table};
+use crate::output::{names, table};
 
 /// Further keys of the JSON form; each is null if there was nothing to verify.
 #[derive(Debug, Default, Serialize)]

@@ -4,7 +4,7 @@
 use cssparser::{Delimiter, ParseError, Parser, ToCss as _, Token, serialize_identifier};
 
 use super::allowlist::{ElementPolicy, element_name, is_allowed_function, support};
-use super::dark_background::Backgrounds;
+use super::dark_background::DarkBackgroundDetector;
 use crate::pickup_pages::mail_viewer::OmittedContent;
 use crate::pickup_pages::mail_viewer::images_and_links::ImageAndLinkResolver;
 
@@ -21,7 +21,7 @@ pub(super) struct Css<'a, 'b> {
     pub(super) resources: &'a mut ImageAndLinkResolver<'b>,
     /// The number of the part to which selectors are confined, if the document has several.
     pub(super) part: Option<usize>,
-    pub(super) backgrounds: Backgrounds,
+    pub(super) backgrounds: DarkBackgroundDetector,
 }
 
 /// Sanitized tokens.

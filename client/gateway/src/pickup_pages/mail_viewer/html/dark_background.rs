@@ -8,13 +8,13 @@ const DARK: f32 = 75.0;
 
 /// The backgrounds of a document.
 #[derive(Default)]
-pub(super) struct Backgrounds {
+pub(super) struct DarkBackgroundDetector {
     is_body_dark: bool,
     /// Whether any of them is light, or is not a plain color.
     has_other: bool,
 }
 
-impl Backgrounds {
+impl DarkBackgroundDetector {
     /// Records the value of a `background` property or a `bgcolor` attribute.
     pub(super) fn add(&mut self, value: &str, is_of_body: bool) {
         let is_dark = color(&value.trim().to_ascii_lowercase()).is_some_and(|[red, green, blue]| {

@@ -8,7 +8,7 @@ use url::Url;
 
 use super::allowlist::element_name;
 use super::css::{BACKDROP, Css};
-use super::dark_background::Backgrounds;
+use super::dark_background::DarkBackgroundDetector;
 use super::dom::{Dom, Element, NodeData};
 use crate::pickup_pages::mail_viewer::OmittedContent;
 use crate::pickup_pages::mail_viewer::images_and_links::ImageAndLinkResolver;
@@ -34,7 +34,7 @@ pub(super) fn write(dom: &Dom, part: Option<usize>, resources: &mut ImageAndLink
     let base = dom.find(0, "base").find_map(|(_, base)| Url::parse(base.attribute("href")?).ok());
     let mut writer = Writer {
         dom,
-        css: Css { resources, part, backgrounds: Backgrounds::default() },
+        css: Css { resources, part, backgrounds: DarkBackgroundDetector::default() },
         base,
         out: String::new(),
     };

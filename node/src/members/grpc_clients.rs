@@ -32,7 +32,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use tracing::debug;
 
-use super::queues::{self, ForwardedCommand, OutgoingVote, SignatureShareRequest};
+use super::send_queues::{self, ForwardedCommand, OutgoingVote, SignatureShareRequest};
 use super::{CallFuture, LogResetStatus, Members, VoteReceiver, wire};
 use crate::host::trace_spans::RemoteSpanContext;
 use crate::ledger::ClaimedLedgerPosition;
@@ -92,10 +92,10 @@ impl MemberClients {
             let (sequences, queued_sequences) = mpsc::channel(QUEUE);
             let (shares, queued_shares) = mpsc::channel(QUEUE * 16);
             let (commands, queued_commands) = mpsc::channel(QUEUE * 16);
-            tokio::spawn(queues::cast(peer.clone(), queued_votes));
-            tokio::spawn(queues::ask(peer.clone(), index, queued_sequences, Arc::clone(&hears)));
-            tokio::spawn(queues::collect(peer.clone(), queued_shares));
-            tokio::spawn(queues::forward(peer.clone(), queued_commands));
+            tokio::spawn(send_queues::cast(peer.clone(), queued_votes));
+            tokio::spawn(send_queues::ask(peer.clone(), index, queued_sequences, Arc::clone(&hears)));
+            tokio::spawn(send_queues::collect(peer.clone(), queued_shares));
+            tokio::spawn(send_queues::forward(peer.clone(), queued_commands));
             members.push(Member { peer, tokens, admin, consensus, commands, votes, sequences, shares });
         }
         Ok(Arc::new(Self { index, members, hears }))
@@ -335,7 +335,9 @@ impl Members for MemberClients {
         Box::pin(async move {
             let answer =
                 answered(TIMEOUT, client.map_err(SignatureShareRequestError::None)?.hand_over(request)).await;
-            queues::read_share(&answer.map_err(SignatureShareRequestError::None)?.share.unwrap_or_default())
+            send_queues::read_share(
+                &answer.map_err(SignatureShareRequestError::None)?.share.unwrap_or_default(),
+            )
         })
     }
 

@@ -2,19 +2,19 @@
 //!
 //! # Specification
 //!
-//! The window's [`size`] follows the latency. Requests beyond it wait in a short [`queue`]. When that is full, the one
-//! that would be served last is shed with `OVERLOADED` and a retry delay, which grows with the number of clients that
-//! were shed. Sources take turns. Within a source, receipts near their deadline go first, and then the request that has
-//! tried longest: a retry that has waited as told keeps the age of its first attempt.
+//! The window's [`adaptive_limit`] follows the latency. Requests beyond it wait in a short [`queue`]. When that is
+//! full, the one that would be served last is shed with `OVERLOADED` and a retry delay, which grows with the number of
+//! clients that were shed. Sources take turns. Within a source, receipts near their deadline go first, and then the
+//! request that has tried longest: a retry that has waited as told keeps the age of its first attempt.
 //!
 //! # Guarantees
 //!
 //! - The latency of what is admitted does not grow with the load (`goodput_and_latency_are_flat_under_overload`).
 //! - A client that waits as told is served in its turn (`a_client_that_waits_is_not_starved`).
 
+mod adaptive_limit;
 mod queue;
 mod rejection;
-mod size;
 #[cfg(test)]
 mod tests;
 
@@ -31,7 +31,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tonic::Status;
 
-use self::queue::{AdmissionQueue, Request};
+use self::queue::{AdmissionQueue, AdmissionRequest};
 pub(crate) use self::rejection::OverloadResponse;
 use crate::api::error;
 
@@ -120,7 +120,7 @@ impl ConcurrencyWindow {
             if let Some(number) = state.queue.try_admit(source, now) {
                 return Ok(self.permit(number));
             }
-            let request = Request { source, key: self.0.keys.hash_one(what), is_urgent };
+            let request = AdmissionRequest { source, key: self.0.keys.hash_one(what), is_urgent };
             let ((ticket, excess), (sender, answer)) = (state.queue.push(request, now), oneshot::channel());
             state.answers.insert(ticket, sender);
             state.admit_waiting(now);
@@ -147,7 +147,7 @@ impl ConcurrencyWindow {
 
     /// The rejection that [`Self::enter`] would return at once for a request that is not urgent, if any.
     pub(crate) fn shed_if_last(&self, source: ClientNetwork, what: impl Hash) -> Option<OverloadResponse> {
-        let request = Request { source, key: self.0.keys.hash_one(what), is_urgent: false };
+        let request = AdmissionRequest { source, key: self.0.keys.hash_one(what), is_urgent: false };
         let retry = self.0.state.lock().queue.shed_if_last(request, jitter(), Instant::now())?;
         Some(self.reject(retry))
     }

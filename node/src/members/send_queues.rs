@@ -20,8 +20,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::debug;
 
-use super::calls::EpochChannel;
-use super::calls::{TIMEOUT, answered, describe, timed, within};
+use super::grpc_clients::EpochChannel;
+use super::grpc_clients::{TIMEOUT, answered, describe, timed, within};
 use super::{VoteReceiver, wire};
 use crate::host::trace_spans::{self, RemoteSpanContext};
 use crate::messages::{
@@ -333,7 +333,7 @@ mod tests {
         let serving = Server::builder().add_service(Liar);
         let serving = tokio::spawn(serving.serve_with_incoming(TcpListenerStream::new(listener)));
         let client = tonic::transport::Channel::from_shared(address).unwrap().connect().await.unwrap();
-        let client = PeerClient::new(crate::members::calls::for_epoch(client, 0));
+        let client = PeerClient::new(crate::members::grpc_clients::for_epoch(client, 0));
 
         let (answer, forwarded) = oneshot::channel();
         let forward =

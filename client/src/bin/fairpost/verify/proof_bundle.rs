@@ -5,7 +5,7 @@ use std::io::{Read as _, Seek as _};
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
-use fairpost::file_import::{self, Kind};
+use fairpost::file_import::{self, FileType};
 use fairpost::spool::Spool;
 use fairpost::{delivery_certificate, mail};
 use fairpost_proto::cbor::Reader;
@@ -40,7 +40,7 @@ pub(crate) fn read_evidence(path: &Path) -> anyhow::Result<ProofBundle> {
     input.by_ref().take(limit).read_to_end(&mut bytes).with_context(|| shown(path))?;
     // `pdfdetach` takes posting.cbor out with its tag.
     let untagged = bytes.strip_prefix(delivery_certificate::SELF_DESCRIBED).unwrap_or(&bytes);
-    if Kind::of(untagged) == Some(Kind::Proof) {
+    if FileType::of(untagged) == Some(FileType::Proof) {
         return Ok(ProofBundle::bare(untagged.to_vec()));
     }
     // It is searched twice.
@@ -48,7 +48,7 @@ pub(crate) fn read_evidence(path: &Path) -> anyhow::Result<ProofBundle> {
         Spool::of(bytes.as_slice().chain(input.take(file_import::MAX_MAIL))).with_context(|| shown(path))?;
     let mut found = BTreeSet::new();
     let searched = file_import::pieces(&mut file, |piece| {
-        if Kind::of(&piece.bytes) == Some(Kind::Proof) {
+        if FileType::of(&piece.bytes) == Some(FileType::Proof) {
             found.insert(piece.bytes.clone());
         }
     });
@@ -80,11 +80,11 @@ pub(crate) fn read_evidence(path: &Path) -> anyhow::Result<ProofBundle> {
 pub(super) fn find_sealed(path: &Path) -> anyhow::Result<Spool> {
     let (mut input, mut head, mut part) = (open(path)?, Vec::new(), Spool::new()?);
     input.by_ref().take(1024).read_to_end(&mut head)?;
-    if Kind::of(&head) == Some(Kind::Opening) {
+    if FileType::of(&head) == Some(FileType::Opening) {
         bail!("this is the opening of a mail (its plaintext and salt), not a proof: give it with --opening");
     }
     match mail::find(head.as_slice().chain(input), &mut part) {
-        Err(mail::Error::NoSealedPart { .. }) if !head.is_empty() && Kind::of(&head).is_none() => {
+        Err(mail::Error::NoSealedPart { .. }) if !head.is_empty() && FileType::of(&head).is_none() => {
             bail!(
                 "this mail is not sealed (encrypted). --mail requires the sealed mail as it was received, not the \
                  decrypted one"
@@ -101,9 +101,11 @@ pub(super) fn find_sealed(path: &Path) -> anyhow::Result<Spool> {
 pub(super) fn no_proof(bytes: &[u8], error: proof::Error) -> anyhow::Error {
     let why = if bytes.is_empty() {
         "the file is empty: `fairpost proof` wrote nothing. Was there a verdict on the mail yet?"
-    } else if let Some(kind @ (Kind::OutlookMail | Kind::Zip | Kind::Encrypted)) = Kind::of(bytes) {
+    } else if let Some(kind @ (FileType::OutlookMail | FileType::Zip | FileType::Encrypted)) =
+        FileType::of(bytes)
+    {
         kind.described()
-    } else if Kind::of(bytes) == Some(Kind::Opening) {
+    } else if FileType::of(bytes) == Some(FileType::Opening) {
         "this is the opening of a mail (its plaintext and salt): give it with --opening, together with a proof or a \
          certificate"
     } else if bytes.starts_with(b"\xFF\xFE") {

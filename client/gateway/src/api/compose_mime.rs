@@ -25,7 +25,7 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::idempotency::SeedAndTimestamp;
-use super::options::NewFactor;
+use super::mail_options::NewFactor;
 use super::problem::Problem;
 use crate::certify::{RequestedOptions, WaivedAuthFactor};
 use crate::model::{DelayAfterSubmission, domain};

@@ -19,7 +19,7 @@ const MAX_GROWTH: f64 = 1.5;
 /// The latency that is assumed before any was measured.
 const ASSUMED: Duration = Duration::from_millis(100);
 
-pub(super) struct Size {
+pub(super) struct AdaptiveLimit {
     size: usize,
     most: usize,
     /// The lowest latency since the window was last too small to be the cause of any.
@@ -44,7 +44,7 @@ impl Period {
     }
 }
 
-impl Size {
+impl AdaptiveLimit {
     pub(super) fn new(most: usize, now: Instant) -> Self {
         let most = most.max(1);
         Self { size: INITIAL.min(most), most, base: ASSUMED, recent: ASSUMED, period: Period::new(now, 0) }
@@ -120,7 +120,7 @@ mod tests {
 
     /// A cluster that makes `rate` verdicts a second, each after `base` milliseconds at least, behind a window that is
     /// always full. Returns the latency after a minute.
-    fn settle(size: &mut Size, now: &mut Instant, rate: f64, base: u64) -> Duration {
+    fn settle(size: &mut AdaptiveLimit, now: &mut Instant, rate: f64, base: u64) -> Duration {
         let (end, mut latency) = (*now + Duration::from_secs(60), Duration::ZERO);
         while *now < end {
             latency = Duration::from_secs_f64(size.get() as f64 / rate).max(Duration::from_millis(base));
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn the_window_shrinks_and_grows_with_capacity() {
         let mut now = Instant::now();
-        let mut size = Size::new(1024, now);
+        let mut size = AdaptiveLimit::new(1024, now);
         for (rate, expected) in
             [(400.0, 250..330), (20.0, 12..18), (1.0, FLOOR..FLOOR + 1), (400.0, 250..330)]
         {
@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn a_slow_network_is_not_overload() {
         let mut now = Instant::now();
-        let mut size = Size::new(1024, now);
+        let mut size = AdaptiveLimit::new(1024, now);
         let latency = settle(&mut size, &mut now, 100.0, 1200);
         assert!(size.get() >= 120, "{} do not use the capacity", size.get());
         assert!(latency < TARGETS.1 + TARGETS.1 / 8, "{latency:?}");
@@ -155,7 +155,7 @@ mod tests {
     #[test]
     fn a_verdict_before_a_stall_hides_nothing() {
         let (start, stalled) = (Instant::now(), Duration::from_secs(15));
-        let mut size = Size::new(1024, start);
+        let mut size = AdaptiveLimit::new(1024, start);
         size.record(Duration::from_millis(10));
         size.observe(INITIAL, stalled, start + stalled);
         assert_eq!(size.get(), FLOOR);
@@ -164,7 +164,7 @@ mod tests {
     #[test]
     fn one_slow_burst_shrinks_the_window_once() {
         let start = Instant::now();
-        let mut size = Size::new(1024, start);
+        let mut size = AdaptiveLimit::new(1024, start);
         let slow = TARGETS.0 * 2;
         for period in 1..=4 {
             size.record(slow);
@@ -177,7 +177,7 @@ mod tests {
     fn growth_follows_the_latency_headroom() {
         for (latency, expected) in [(TARGETS.0, INITIAL + 1), (TARGETS.0 * 16 / 25, INITIAL * 5 / 4)] {
             let start = Instant::now();
-            let mut size = Size::new(1024, start);
+            let mut size = AdaptiveLimit::new(1024, start);
             size.record(latency);
             size.observe(INITIAL, latency, start + TARGETS.0);
             assert!((expected..=expected + 1).contains(&size.get()), "{} at {latency:?}", size.get());
@@ -188,7 +188,7 @@ mod tests {
     fn only_a_stall_under_load_shrinks_it() {
         for (in_progress, expected) in [(1, INITIAL), (INITIAL, FLOOR)] {
             let start = Instant::now();
-            let mut size = Size::new(1024, start);
+            let mut size = AdaptiveLimit::new(1024, start);
             for stalled in (0..15).map(Duration::from_secs) {
                 size.observe(in_progress, stalled, start + stalled);
             }

@@ -19,7 +19,7 @@ const PROOFS: [&[u8]; 4] =
 /// The type of a file. For formats that can't be searched, its `Display` text tells the user what to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Kind {
+pub enum FileType {
     /// A recipient's card.
     Card,
     /// A cluster's trust file.
@@ -50,7 +50,7 @@ pub enum Kind {
     Opening,
 }
 
-impl Kind {
+impl FileType {
     /// Detects the type from a file's first bytes. A few hundred are enough.
     pub fn of(head: &[u8]) -> Option<Self> {
         let is_proof = |tag: &&[u8]| head.get(3..).is_some_and(|head| head.starts_with(tag));
@@ -132,7 +132,7 @@ impl Kind {
     }
 }
 
-impl fmt::Display for Kind {
+impl fmt::Display for FileType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.described())
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use hashlink::LruCache;
 
-use super::size::{FLOOR, Size};
+use super::adaptive_limit::{AdaptiveLimit, FLOOR};
 
 /// The queue holds as many requests as are served in this time.
 const QUEUE_TIME: Duration = Duration::from_millis(500);
@@ -20,7 +20,7 @@ const REMEMBERED: (usize, Duration) = (1 << 15, Duration::from_secs(120));
 
 /// What is known of a request that asks for admission.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Request<S> {
+pub(super) struct AdmissionRequest<S> {
     pub(super) source: S,
     /// The same for a request and its retries.
     pub(super) key: u64,
@@ -29,7 +29,7 @@ pub(super) struct Request<S> {
 
 struct Waiter<S> {
     ticket: u64,
-    request: Request<S>,
+    request: AdmissionRequest<S>,
     /// Since when it has tried, with its earlier attempts.
     since: Instant,
 }
@@ -50,7 +50,7 @@ struct Load {
 }
 
 pub(super) struct AdmissionQueue<S> {
-    pub(super) size: Size,
+    pub(super) size: AdaptiveLimit,
     /// By a number that grows with each admission.
     in_progress: BTreeMap<u64, (S, Instant)>,
     waiting: Vec<Waiter<S>>,
@@ -64,7 +64,7 @@ pub(super) struct AdmissionQueue<S> {
 impl<S: Copy + Eq + Hash> AdmissionQueue<S> {
     pub(super) fn new(most: usize, now: Instant) -> Self {
         Self {
-            size: Size::new(most, now),
+            size: AdaptiveLimit::new(most, now),
             in_progress: BTreeMap::new(),
             waiting: Vec::new(),
             loads: HashMap::new(),
@@ -91,7 +91,7 @@ impl<S: Copy + Eq + Hash> AdmissionQueue<S> {
 
     /// Queues a request. Returns its ticket, and the ticket that has to be [shed](Self::shed) now, if any: that may be
     /// the same.
-    pub(super) fn push(&mut self, request: Request<S>, now: Instant) -> (u64, Option<u64>) {
+    pub(super) fn push(&mut self, request: AdmissionRequest<S>, now: Instant) -> (u64, Option<u64>) {
         let (since, ticket) = (self.since(&request, now), self.number());
         self.waiting.push(Waiter { ticket, request, since });
         self.change(request.source, |load| load.waiting += 1);
@@ -114,7 +114,7 @@ impl<S: Copy + Eq + Hash> AdmissionQueue<S> {
     /// changes nothing.
     pub(super) fn shed_if_last(
         &mut self,
-        request: Request<S>,
+        request: AdmissionRequest<S>,
         jitter: f64,
         now: Instant,
     ) -> Option<Duration> {
@@ -163,7 +163,7 @@ impl<S: Copy + Eq + Hash> AdmissionQueue<S> {
     }
 
     /// Since when the request has tried. A retry that comes too early has no seniority this time.
-    fn since(&self, request: &Request<S>, now: Instant) -> Instant {
+    fn since(&self, request: &AdmissionRequest<S>, now: Instant) -> Instant {
         let shed =
             self.shed.peek(&request.key).filter(|shed| (shed.due..shed.due + REMEMBERED.1).contains(&now));
         shed.map_or(now, |shed| shed.since)

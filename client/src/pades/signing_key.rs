@@ -39,7 +39,7 @@ impl Algorithm {
 
 /// A private key for PAdES seals.
 #[derive(Clone)]
-pub struct Key(Place);
+pub struct PdfSigningKey(Place);
 
 #[derive(Clone)]
 enum Place {
@@ -48,7 +48,7 @@ enum Place {
     Pkcs11(Arc<Mutex<Token>>),
 }
 
-impl fmt::Debug for Key {
+impl fmt::Debug for PdfSigningKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.0 {
             Place::Rsa(_) => "Key(RSA)",
@@ -58,7 +58,7 @@ impl fmt::Debug for Key {
     }
 }
 
-impl Key {
+impl PdfSigningKey {
     /// An unencrypted key in PEM: RSA of 2048 to 4096 bits or P-256, as PKCS #8, PKCS #1 or SEC 1.
     ///
     /// # Errors

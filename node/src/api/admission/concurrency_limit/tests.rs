@@ -56,7 +56,7 @@ fn simulate(clients: u64) -> Seen {
                 served.push_back((number, now, first));
                 continue;
             }
-            let (ticket, excess) = queue.push(Request { source: (), key, is_urgent: false }, now);
+            let (ticket, excess) = queue.push(AdmissionRequest { source: (), key, is_urgent: false }, now);
             queued.insert(ticket, (key, first));
             if let Some(excess) = excess {
                 let retry = queue.shed(excess, 0.75 + (excess % 11) as f64 / 22.0, now).unwrap();
@@ -92,7 +92,7 @@ fn full(now: Instant) -> (AdmissionQueue<u8>, u64) {
     let mut queue = AdmissionQueue::new(8, now);
     while queue.try_admit(0, now).is_some() {}
     for key in 0.. {
-        if let (_, Some(excess)) = queue.push(Request { source: 0, key, is_urgent: false }, now) {
+        if let (_, Some(excess)) = queue.push(AdmissionRequest { source: 0, key, is_urgent: false }, now) {
             queue.shed(excess, 1.0, now);
             return (queue, key);
         }
@@ -105,7 +105,7 @@ fn urgent_receipts_and_other_sources_go_first() {
     let now = Instant::now();
     for (source, is_urgent) in [(0, true), (1, false)] {
         let (mut queue, _) = full(now);
-        let (ticket, excess) = queue.push(Request { source, key: u64::MAX, is_urgent }, now);
+        let (ticket, excess) = queue.push(AdmissionRequest { source, key: u64::MAX, is_urgent }, now);
         assert!(excess.is_some_and(|excess| excess != ticket), "another makes room");
         if !is_urgent {
             assert_eq!(queue.pop(now), None);
@@ -122,8 +122,9 @@ fn an_early_retry_has_no_seniority() {
         let (mut queue, key) = full(start);
         // One that has waited makes room for one that is newer than the retry's first attempt.
         queue.shed(9, 1.0, start).unwrap();
-        queue.push(Request { source: 0, key: u64::MAX, is_urgent: false }, start + waited / 2);
-        let (ticket, excess) = queue.push(Request { source: 0, key, is_urgent: false }, start + waited);
+        queue.push(AdmissionRequest { source: 0, key: u64::MAX, is_urgent: false }, start + waited / 2);
+        let (ticket, excess) =
+            queue.push(AdmissionRequest { source: 0, key, is_urgent: false }, start + waited);
         assert_eq!(excess == Some(ticket), is_shed, "after {waited:?}");
     }
 }
@@ -158,7 +159,7 @@ proptest::proptest! {
         let mut shortcuts = 0;
         for (source, key, is_urgent, millis) in arrivals {
             now += Duration::from_millis(millis);
-            let request = Request { source, key, is_urgent };
+            let request = AdmissionRequest { source, key, is_urgent };
             // The retry delay of this request, if it is the one to be shed.
             let push = |queue: &mut AdmissionQueue<u8>| {
                 let (ticket, excess) = queue.push(request, now);
