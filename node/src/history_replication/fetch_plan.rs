@@ -19,7 +19,8 @@ pub fn holders(holdings: &[&Holding], faults: usize) -> impl Iterator<Item = boo
 }
 
 /// Whether an honest member has more verdicts of the epoch than this one's `verdicts`, or has not archived it yet. The
-/// first member to offer an epoch may lag, so its copy does not settle that. A member may be listed at several addresses.
+/// first member to offer an epoch may lag, so its copy does not settle that. A member may be listed at several
+/// addresses.
 pub(super) fn expects_more<'a>(
     verdicts: u64,
     holdings: impl Iterator<Item = (KeyId, &'a Holding)>,

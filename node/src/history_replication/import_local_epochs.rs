@@ -1,4 +1,5 @@
-//! Archives local data in the history store: the ledgers of this member's ended epochs, and archives of version 0.1.0-2.
+//! Archives local data in the history store: the ledgers of this member's ended epochs, and archives of version
+//! 0.1.0-2.
 //!
 //! A ledger is linked, and only its irregular and later entries are copied. So neither time nor disk space depends on
 //! its size (e2e test `a_reconfiguration_copies_no_stored_mail`).

@@ -21,7 +21,8 @@ pub(crate) const ACKNOWLEDGEMENTS: ColumnFamilySpec = ColumnFamilySpec::new("ack
 const COLUMNS: &[ColumnFamilySpec] = &[CERTIFICATES, ACKNOWLEDGEMENTS];
 
 /// Identifies an entry by all that a vote on it means: the evidence log after it, and which leaves of that log are its
-/// own. Two forks can reach the same log by different entries, and a vote says only which of an entry's leaves it is for.
+/// own. Two forks can reach the same log by different entries, and a vote says only which of an entry's leaves it is
+/// for.
 pub fn name(block: &AppliedEntryRecord) -> Digest {
     Digest::of_parts(&[block.log_root.as_bytes(), &(block.leaves.len() as u64).to_be_bytes()])
 }

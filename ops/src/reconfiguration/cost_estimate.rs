@@ -85,8 +85,8 @@ fn lines(Size { current, earlier, merged, members, newcomers, has_closings }: &S
     ));
     if *merged > 0 {
         lines.push(format!(
-            "cost: in the background, a member with more than {MAX_LINKED_LEDGERS} archived ledgers merges the smallest \
-             into its history database, which temporarily takes up to {} MB of disk",
+            "cost: in the background, a member with more than {MAX_LINKED_LEDGERS} archived ledgers merges the \
+             smallest into its history database, which temporarily takes up to {} MB of disk",
             megabytes(*merged, VERDICT_BYTES)
         ));
     }

@@ -43,8 +43,8 @@ pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String
     }
     eprintln!("the clusters are filled");
     let mut text = format!(
-        "## Reconfiguration\n\nOne client opens a mail every {} ms, each {OPEN} mails after it was sealed. Each cluster \
-         is restarted one server at a time, and then rotates its key shares twice. Each rotation is measured until the \
+        "## Reconfiguration\n\nOne client opens a mail every {} ms, each {OPEN} mails after it was sealed. Each \
+         cluster is restarted one server at a time, and then rotates its key shares twice. Each rotation is measured until the \
          old epoch has retired, which deletes its databases. One cluster has had {MAX_LINKED_LEDGERS} earlier \
          rotations with at least 5000 mails each, so that it keeps the \
          [most archived databases](reconfiguration.md#epochs) possible. The extra disk space is \

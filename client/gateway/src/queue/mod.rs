@@ -5,7 +5,7 @@
 //! | `deliver` | submits the invitation to Postfix |
 //! | `proof_of_posting` | fetches the proof of posting |
 //! | `remind` | reminds the recipient, unless the cluster has a verdict |
-//! | `poll_mail_outcome` | asks the cluster for the verdict, with backoff; stores proof and certificate before the mail becomes final |
+//! | `poll_mail_outcome` | polls with backoff; stores proof and certificate before the mail becomes final |
 //! | `withdraw` | withdraws a mail, for its sender or because it is undeliverable |
 //! | `notify` | notifies the sender of a stage or a report, in the thread of the original mail |
 //! | `cleanup` | each hour: encrypts what an earlier version stored, and archives or removes what is past retention |

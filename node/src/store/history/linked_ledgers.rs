@@ -9,8 +9,8 @@
 //! The ledger is its own index for regular entries, which its [summary](crate::store::proof_summary) has counted. The
 //! caller merges the few irregular ones like those of any other copy.
 //!
-//! Every lookup searches each linked ledger, and each has threads and files open. So a ledger is copied into the store's
-//! columns and deleted if it is small and a later one is linked, or if it is the smallest of more than
+//! Every lookup searches each linked ledger, and each has threads and files open. So a ledger is copied into the
+//! store's columns and deleted if it is small and a later one is linked, or if it is the smallest of more than
 //! [`MAX_LINKED_LEDGERS`].
 //!
 //! # Guarantees

@@ -59,7 +59,8 @@ impl PastEpochStore {
         while cursor.sequence < *last
             && cursor.log_size + cursor.sequence < start.log_size + start.sequence + STEP
         {
-            // A linked ledger has its own retention, and the columns have its regular entries only once they are copied.
+            // A linked ledger has its own retention, and the columns have its regular entries only once they are
+            // copied.
             let last_skipped = self.skip_regular_entries(epoch, cursor.sequence + 1)? - 1;
             if last_skipped > cursor.sequence && cursor.sequence >= *copied_until {
                 let Some(entry) = self.entry(epoch, last_skipped)? else { break };
