@@ -41,14 +41,15 @@ pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String
         let settings = Settings { nodes, skew_millis: 2000, ..Settings::default() };
         clusters.push((exchanges, past_epochs, filled(settings, exchanges, true).await?));
     }
+    // Writing the filled data back would stall the servers' syncs half a minute later.
+    ensure!(std::process::Command::new("sync").status()?.success(), "sync failed");
     eprintln!("the clusters are filled");
     let mut text = format!(
-        "## Reconfiguration\n\nOne client opens a mail every {} ms, each {OPEN} mails after it was sealed. Each \
-         cluster is restarted one server at a time, and then rotates its key shares twice. Each rotation is measured until the \
-         old epoch has retired, which deletes its databases. One cluster has had {MAX_LINKED_LEDGERS} earlier \
-         rotations with at least 5000 mails each, so that it keeps the \
-         [most archived databases](reconfiguration.md#epochs) possible. The extra disk space is \
-         mostly the new epoch's reserve for a full disk.\n\n\
+        "## Reconfiguration\n\nOne client accepts a mail every {} ms, while {OPEN} other mails are pending. Each \
+         cluster is restarted one server at a time, and then rotates its key shares twice. A rotation ends when the \
+         servers have retired the old epoch, which deletes its databases. One cluster starts with \
+         {MAX_LINKED_LEDGERS} [archived databases](reconfiguration.md#epochs), the most that a server keeps open. \
+         The extra disk space is mostly what the new Raft group reserves for when the disk fills up.\n\n\
          | servers | stored | past epochs | longest wait in the restart (s) | in the two changes (s) | \
          until retired (s) | peak memory before, with the changes (MB) | peak extra disk (MB) | \
          a server stops, starts (s) |\n| --- | --: | --: | --: | --: | --: | --: | --: | --: |\n",
@@ -86,6 +87,12 @@ pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String
 
 async fn measure(cluster: &mut Cluster, past_epochs: usize) -> anyhow::Result<Costs> {
     launch(cluster).await?;
+    // A server scans a filled ledger once. One that has decided the mails itself did so as it went.
+    while !(0..cluster.nodes.len())
+        .all(|node| cluster.log(node).contains("has a complete proof of every mail"))
+    {
+        sleep(Duration::from_secs(1)).await;
+    }
     for _ in 0..past_epochs {
         // A smaller ledger would be merged at the next change.
         while cluster.status(0).await?.evidence_log_size < 5000 {
