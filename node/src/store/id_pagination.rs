@@ -135,7 +135,7 @@ mod tests {
             let ids = (0..8 * IdPage::SIZE).step_by(step).map(id).filter(|id| id >= from);
             IdPage::of(ids.map(Ok::<_, io::Error>))
         };
-        for step in [3, 4, 1001] {
+        for step in [3, 6, 1001] {
             let merged =
                 IdPage::chain(|from| Ok::<_, io::Error>(multiples(2, from)?.merge(multiples(step, from)?)));
             let expected = (0..8 * IdPage::SIZE).filter(|number| number % 2 == 0 || number % step == 0);

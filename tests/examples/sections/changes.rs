@@ -29,6 +29,8 @@ struct Costs {
     memory: [f64; 2],
     /// The most that a server's data directory grows in the two changes, in MB.
     disk: f64,
+    /// How many archived ledgers a server has before the two changes.
+    archived: usize,
     /// Seconds that a server takes to stop, and to be ready again, after both changes.
     stop_and_start: [f64; 2],
 }
@@ -50,7 +52,7 @@ pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String
          servers have retired the old epoch, which deletes its databases. One cluster starts with \
          {MAX_LINKED_LEDGERS} [archived databases](reconfiguration.md#epochs), the most that a server keeps open. \
          The extra disk space is mostly what the new Raft group reserves for when the disk fills up.\n\n\
-         | servers | stored | past epochs | longest wait in the restart (s) | in the two changes (s) | \
+         | servers | stored | archived databases | longest wait in the restart (s) | in the two changes (s) | \
          until retired (s) | peak memory before, with the changes (MB) | peak extra disk (MB) | \
          a server stops, starts (s) |\n| --- | --: | --: | --: | --: | --: | --: | --: | --: |\n",
         PAUSE.as_millis()
@@ -63,10 +65,11 @@ pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String
             retired: [first, second],
             memory: [before, peak],
             disk,
+            archived,
             stop_and_start: [stop, start],
         } = Box::pin(measure(&mut cluster, past_epochs)).await?;
         let row = format!(
-            "| {} | {exchanges} | {past_epochs} | {restart:.2} | {one:.2}, {two:.2} | {first:.0}, {second:.0} | \
+            "| {} | {exchanges} | {archived} | {restart:.2} | {one:.2}, {two:.2} | {first:.0}, {second:.0} | \
              {before:.0}, {peak:.0} | {disk:.0} | {stop:.1}, {start:.1} |",
             cluster.nodes.len()
         );
@@ -94,11 +97,13 @@ async fn measure(cluster: &mut Cluster, past_epochs: usize) -> anyhow::Result<Co
         sleep(Duration::from_secs(1)).await;
     }
     for _ in 0..past_epochs {
-        // A smaller ledger would be merged at the next change.
-        while cluster.status(0).await?.evidence_log_size < 5000 {
-            foreground_rate(cluster, 4).await?;
+        let applied = cluster.change(&["key", "refresh"]).await?;
+        // The old epoch runs for another 20 s. Without these mails its ledger would be merged at the next change.
+        foreground_rate(cluster, 17).await?;
+        begun(&applied).await;
+        for node in 0..cluster.nodes.len() {
+            cluster.retired(node).await?;
         }
-        refresh(cluster).await?;
     }
     let memory = |cluster: &Cluster| {
         let peaks = cluster.nodes.iter().filter_map(|node| peak_memory(node.process()?));
@@ -109,6 +114,8 @@ async fn measure(cluster: &mut Cluster, past_epochs: usize) -> anyhow::Result<Co
     let (before, data) = (memory(cluster), cluster.data(0));
     let disk_before = disk_usage(&data, &mut HashSet::new());
     let mut disk_peak = disk_before;
+    let archived =
+        (0..past_epochs).filter(|epoch| data.join(format!("history/epoch-{epoch}")).exists()).count();
     let changes =
         async { anyhow::Ok([under_load(cluster, refresh).await?, under_load(cluster, refresh).await?]) };
     let watch_disk = async {
@@ -133,6 +140,7 @@ async fn measure(cluster: &mut Cluster, past_epochs: usize) -> anyhow::Result<Co
         retired: [first, second],
         memory: [before, peak],
         disk: (disk_peak - disk_before) as f64 / 1e6,
+        archived,
         stop_and_start,
     })
 }
