@@ -33,7 +33,7 @@ impl MemoryBudget {
         Self { cache: Cache::new_lru_cache(bytes), bytes, open_files: 256 }
     }
 
-    /// The same memory, for one of many databases that are seldom read.
+    /// The same memory, for one of many databases that are rarely read.
     pub(super) fn with_few_open_files(&self) -> Self {
         Self { open_files: 32, ..self.clone() }
     }
