@@ -140,6 +140,7 @@ async fn fill_all(cluster: &Path, filling: Filling, with_tokens: bool) -> anyhow
         }
         for witness in &witnesses {
             witness.vote(trust.view(), &members, &blocks).await?;
+            witness.store.prune_unlogged_mails(&ledger, trust.view()).await?;
         }
     }
     // A running server does this as it goes.

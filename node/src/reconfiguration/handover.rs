@@ -169,7 +169,9 @@ impl EpochHandover {
                 tokio::join!(self.close(), self.erase());
             }
         };
-        let all = async { tokio::join!(self.inherit(), self.hand_on_revocations(), ending) };
+        let Options { ledger, witness, trust, .. } = &*self.own;
+        let pruning = witness.keep_unlogged_mails_pruned(ledger, trust.view());
+        let all = async { tokio::join!(self.inherit(), self.hand_on_revocations(), ending, pruning) };
         tokio::select! {
             () = halted(&mut stop) => {}
             _ = Box::pin(all) => {}

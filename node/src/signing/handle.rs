@@ -181,6 +181,16 @@ impl Handle {
         Ok(self.0.store().exchange_ids(index, from)?)
     }
 
+    /// The mails that this server has signed or seen something about, and that its ledger lacks.
+    pub async fn unlogged_mails(&self, ledger: &Ledger) -> Result<Vec<ExchangeId>, Error> {
+        Ok(self.0.store().unlogged_mails(ledger).await?)
+    }
+
+    /// Keeps [`Self::unlogged_mails`] fast. It never returns.
+    pub async fn keep_unlogged_mails_pruned(&self, ledger: &Ledger, view: &View) {
+        self.0.store().keep_unlogged_mails_pruned(ledger, view).await;
+    }
+
     /// The highest round in which this server has voted on an exchange, in this epoch.
     pub fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<VotingRound>, Error> {
         Ok(self.0.store().voted_round(exchange)?)

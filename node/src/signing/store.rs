@@ -34,6 +34,7 @@ pub(super) mod misbehavior;
 mod previous_epoch;
 mod quorum_certificates;
 mod truncated_entries;
+mod unlogged_mails;
 
 use std::sync::Arc;
 
@@ -530,6 +531,7 @@ impl Store {
             log = log.filter(|log| log.size > signed.size).or(Some(signed));
             for (_, leaf) in block.leaves.iter().enumerate().filter(|(place, _)| leaves.contains(*place)) {
                 ops.put(VOTED, voted_key(&leaf.exchange, leaf.round), leaf.hash().as_bytes().to_vec());
+                unlogged_mails::add(&mut ops, &leaf.exchange);
             }
         }
         ops.put(META, NUMBER, number.to_be_bytes().to_vec());
@@ -660,6 +662,7 @@ impl Store {
                 let held =
                     Writer::new().array(3).uint(sequence).bytes(entry.as_bytes()).uint(place as u64).finish();
                 ops.put(HELD, round_key(&leaf.exchange, leaf.round), held);
+                unlogged_mails::add(&mut ops, &leaf.exchange);
             }
             ops.put(CERTIFICATES, certificate_key(tally.block()), write_votes(tally));
             if !certified.is_empty() {
@@ -711,6 +714,7 @@ fn put_receipt(ops: &mut WriteOps, exchange: &ExchangeId, receipt: &SeenRecipien
     let mut writer = Writer::new();
     writer.array(3).uint(receipt.seen.millis()).bytes_or_null(nro).bytes_or_null(nrr);
     ops.put(RECEIPTS, exchange.as_bytes(), writer.finish());
+    unlogged_mails::add(ops, exchange);
 }
 
 /// Most exchanges have one round, and its vote lies under their id alone.

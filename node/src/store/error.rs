@@ -80,7 +80,7 @@ const fn advice(expected: u32, found: u32) -> &'static str {
 
 impl Error {
     /// What a failed call to the operating system means for `path`.
-    pub(super) fn io(path: &Path, error: &io::Error) -> Self {
+    pub(crate) fn io(path: &Path, error: &io::Error) -> Self {
         let (path, reason) = (path.to_owned(), error.to_string());
         match error.kind() {
             io::ErrorKind::PermissionDenied => Self::NotWritable { path, reason },

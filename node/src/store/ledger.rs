@@ -199,9 +199,11 @@ impl Ledger {
             *held = state;
             self.0.taken.store(sequence, Ordering::SeqCst);
             self.0.revoked.replace(&generation.database);
-            self.0.current.swap(Arc::new(generation))
+            let old = self.0.current.swap(Arc::new(generation));
+            // Under the lock, so that nobody sees the new state with the old edition.
+            self.0.edition.fetch_add(1, Ordering::SeqCst);
+            old
         };
-        self.0.edition.fetch_add(1, Ordering::SeqCst);
         self.0.sequence.send_replace(sequence);
         old
     }
@@ -218,6 +220,13 @@ impl Ledger {
 
     pub fn state(&self) -> LedgerState {
         self.0.state.read().clone()
+    }
+
+    /// A state that includes every entry read since the ledger had this [edition](Self::edition), unless it has
+    /// another edition by now.
+    pub(crate) async fn state_in(&self, edition: u64) -> Option<LedgerState> {
+        let _paused = self.pause().await;
+        Some(self.state()).filter(|_| self.edition() == edition)
     }
 
     /// By which rules the next entry is judged.
@@ -397,7 +406,7 @@ impl Ledger {
     }
 
     /// That there is room for this, and for what takes more.
-    pub(super) fn check_room(&self, least: LowDiskWritePolicy) -> Result<(), Error> {
+    pub(crate) fn check_room(&self, least: LowDiskWritePolicy) -> Result<(), Error> {
         let (takes, free_mib) = *self.0.room.read();
         if takes == LowDiskWritePolicy::All || takes == least {
             return Ok(());

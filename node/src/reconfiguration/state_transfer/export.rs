@@ -13,13 +13,11 @@ use tracing::warn;
 
 use super::{Error, StateImporter};
 use crate::history_replication;
-use crate::host::background_work;
 use crate::ledger::PreviousEpochState as _;
 use crate::members::error;
 use crate::reconfiguration::backoff::Backoff;
 use crate::signing;
 use crate::signing::persistent_state::{PreviousEpochMailState, UndecidedMailState};
-use crate::signing::store::MailIndex;
 use crate::store::{IdPage, Ledger};
 
 /// The most prefixes in a request that are looked at.
@@ -148,7 +146,7 @@ impl StateExporter {
         let (mut changed, pauses) = (self.ledger.watch(), Backoff::new());
         loop {
             let edition = self.ledger.edition();
-            match self.find_outside().await {
+            match self.witness.unlogged_mails(&self.ledger).await {
                 Ok(exchanges) => {
                     *self.outside.lock() =
                         Some(Arc::new(Outside { edition, name: rand::random(), exchanges }));
@@ -161,26 +159,6 @@ impl StateExporter {
             }
             pauses.pause().await;
         }
-    }
-
-    async fn find_outside(&self) -> Result<Vec<ExchangeId>, Error> {
-        let (mut outside, size) = (Vec::new(), self.ledger.state().log.size());
-        for index in MailIndex::ALL {
-            let mut next = Some(IdPage::FIRST);
-            while let Some(from) = next {
-                let (ledger, witness) = (self.ledger.clone(), self.witness.clone());
-                let read = move || {
-                    let IdPage { ids, next } = witness.exchange_ids(index, &from)?;
-                    Ok::<_, Error>(IdPage { ids: ledger.lacking(ids)?, next })
-                };
-                let page = background_work::spawn_for(size, read).await??;
-                outside.extend(page.ids);
-                next = page.next;
-            }
-        }
-        outside.sort_unstable();
-        outside.dedup();
-        Ok(outside)
     }
 
     /// A page of the exchanges that this member knows beyond the caller's log. It blocks.

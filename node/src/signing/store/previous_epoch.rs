@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::truncated_entries::{left_key, write_demand};
+use super::unlogged_mails::{self, UNLOGGED};
 use super::{Error, HANDED, HELD, LEFT, META, RECEIPTS, SeenRecipientReceipt, Store, VOTED, put_receipt};
 use crate::ledger::read_time;
 use crate::signing::persistent_state::PreviousEpochMailState;
@@ -34,10 +35,8 @@ pub enum MailIndex {
     Handed,
     Receipts,
     Inherited,
-}
-
-impl MailIndex {
-    pub const ALL: [Self; 5] = [Self::Voted, Self::Certified, Self::Handed, Self::Receipts, Self::Inherited];
+    /// Those of all the others that the ledger may lack.
+    Unlogged,
 }
 
 fn key(exchange: &ExchangeId) -> Vec<u8> {
@@ -52,6 +51,7 @@ impl Store {
             MailIndex::Handed => (HANDED, &[][..]),
             MailIndex::Receipts => (RECEIPTS, &[][..]),
             MailIndex::Inherited => (META, INHERITED),
+            MailIndex::Unlogged => (META, UNLOGGED),
         };
         Ok(self.database.exchange_ids(column, prefix, from)?)
     }
@@ -84,6 +84,7 @@ impl Store {
         writer.uint(voted.map_or(0, VotingRound::get).into());
         writer.bytes_or_null(certificate.as_ref().map(QuorumCertificate::to_bytes).as_deref());
         ops.put(META, key(exchange), writer.finish());
+        unlogged_mails::add(&mut ops, exchange);
         for ClientCommand { verdict, nro, evidence } in evidence {
             let record = write_demand(*verdict, nro, evidence.as_deref());
             ops.put(LEFT, left_key(exchange, VotingRound::FIRST, &record), record);

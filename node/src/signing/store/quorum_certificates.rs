@@ -5,7 +5,10 @@ use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::vote::QuorumCertificate;
 
 use super::truncated_entries::{read_demand, write_demand};
-use super::{ACKNOWLEDGEMENTS, Error, HANDED, HANDED_EVIDENCE, Store, round_key, write_acknowledgements};
+use super::{
+    ACKNOWLEDGEMENTS, Error, HANDED, HANDED_EVIDENCE, Store, round_key, unlogged_mails,
+    write_acknowledgements,
+};
 use crate::signing::quorum_certificate::QuorumCertificateBundle;
 use crate::store::{Durability, ScanOrder, WriteOps};
 
@@ -40,6 +43,7 @@ impl Store {
             let (leaf, ClientCommand { verdict, nro, evidence }) = (handed.leaf(), handed.demand());
             let key = round_key(&leaf.exchange, leaf.round);
             ops.put(HANDED, &key, handed.certificate().to_bytes());
+            unlogged_mails::add(&mut ops, &leaf.exchange);
             ops.put(HANDED_EVIDENCE, &key, write_demand(*verdict, nro, evidence.as_deref()));
             if !handed.acknowledgements().is_empty() {
                 ops.put(ACKNOWLEDGEMENTS, &key, write_acknowledgements(handed.acknowledgements()));

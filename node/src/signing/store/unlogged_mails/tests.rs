@@ -1,0 +1,157 @@
+use bytes::Bytes;
+use fairpost_proto::ids::Verdict;
+use fairpost_proto::log_entry::{Command, Entry};
+use fairpost_proto::verdict_leaf::Leaf;
+
+use super::super::{SeenRecipientReceipt, VOTED};
+use super::*;
+use crate::ledger::{self, AppliedEntryRecord};
+use crate::messages::QuorumCertificateBundle;
+use crate::signing::persistent_state::PreviousEpochMailState;
+use crate::signing::tests::open;
+use crate::signing::vote_tally::{Tally, VoteBitmap};
+use crate::testing::{World, after};
+
+struct Server {
+    world: World,
+    store: Store,
+    ledger: Ledger,
+    _directory: tempfile::TempDir,
+}
+
+impl Server {
+    async fn at_level(level: u16) -> Self {
+        let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+        let ledger = world.ledger(&directory.path().join("data"));
+        let store = open(directory.path(), &world, 0).await.store;
+        let server = Self { world, store, ledger, _directory: directory };
+        server.raise_level(level).await;
+        server
+    }
+
+    async fn raise_level(&self, level: u16) {
+        self.append(self.world.upgrade(level, 4)).await;
+        assert_eq!(Some(self.ledger.level(&self.world.view)), FeatureLevel::new(level));
+    }
+
+    async fn append(&self, command: Command) -> AppliedEntryRecord {
+        let state = self.ledger.state();
+        let entry = Entry::parse(&self.world.entry(0, &state, after(10), &[command])).unwrap();
+        let applied = ledger::apply(&self.world.view, &state, &entry, state.sequence + 1, &self.ledger);
+        let applied = applied.unwrap().unwrap();
+        self.ledger.commit(Bytes::new(), None, Some(&applied)).await.unwrap();
+        applied.block
+    }
+
+    async fn log(&self, mail: u8) -> AppliedEntryRecord {
+        self.append(self.world.command(mail, Verdict::Released).into()).await
+    }
+
+    async fn log_and_vote(&self, mail: u8) {
+        self.store.choose(&[(self.log(mail).await, VoteBitmap::of(1, [0]))], &[]).await.unwrap();
+    }
+
+    /// As a version without the index votes.
+    async fn vote_without_index(&self, mail: u8) {
+        let mut ops = WriteOps::new();
+        ops.put(VOTED, self.world.exchange(mail).as_bytes(), vec![0; 32]);
+        self.store.writer.write(ops, Durability::Synced).await.unwrap();
+    }
+
+    async fn truncate(&self, entries: u64) {
+        self.ledger.undo(self.ledger.last() - entries, Bytes::new()).await.unwrap();
+    }
+
+    async fn prune(&self) {
+        self.store.prune_unlogged_mails(&self.ledger, &self.world.view).await.unwrap();
+    }
+
+    fn numbers(&self, ids: &[ExchangeId]) -> Vec<u8> {
+        (1..10).filter(|mail| ids.contains(&self.world.exchange(*mail))).collect()
+    }
+
+    async fn unlogged(&self) -> Vec<u8> {
+        self.numbers(&self.store.unlogged_mails(&self.ledger).await.unwrap())
+    }
+
+    fn indexed(&self) -> Vec<u8> {
+        self.numbers(&self.store.exchange_ids(MailIndex::Unlogged, &IdPage::FIRST).unwrap().ids)
+    }
+}
+
+#[tokio::test]
+async fn every_kind_of_record_is_indexed() {
+    let server = Server::at_level(4).await;
+    let Server { world, store, .. } = &server;
+    server.prune().await;
+    server.log_and_vote(1).await;
+    store.put_certificates(&[(Tally::new(server.log(2).await), VoteBitmap::of(1, [0]))]).await.unwrap();
+    server.truncate(2).await;
+    let leaf = Leaf { exchange: world.exchange(3), ..world.leaf(1, Verdict::Expired, after(10)) };
+    let bundle =
+        QuorumCertificateBundle::held(world.certificate(leaf, &[0, 1, 2]), Vec::new(), None, Vec::new());
+    store.take_over(&[bundle]).await.unwrap();
+    store
+        .put_receipt(&world.exchange(4), &SeenRecipientReceipt { seen: after(1), signed: None })
+        .await
+        .unwrap();
+    store.inherit(&world.exchange(5), &PreviousEpochMailState::nothing(after(1)), &[], None).await.unwrap();
+    server.log_and_vote(6).await;
+    assert_eq!(server.unlogged().await, [1, 2, 3, 4, 5]);
+    server.prune().await;
+    assert_eq!(server.indexed(), [1, 2, 3, 4, 5]);
+
+    server.truncate(1).await;
+    assert_eq!(server.unlogged().await, [1, 2, 3, 4, 5, 6], "a full comparison finds the same kinds");
+}
+
+#[tokio::test]
+async fn an_indexed_store_is_not_scanned() {
+    let server = Server::at_level(4).await;
+    server.log_and_vote(1).await;
+    server.prune().await;
+    server.vote_without_index(2).await;
+    server.log_and_vote(3).await;
+    server.prune().await;
+    assert_eq!((server.indexed(), server.unlogged().await), (vec![], vec![]));
+}
+
+#[tokio::test]
+async fn pruned_mails_are_found_after_a_fork() {
+    let server = Server::at_level(4).await;
+    server.prune().await;
+    server.log_and_vote(1).await;
+    server.log_and_vote(2).await;
+    server.prune().await;
+    server.truncate(2).await;
+    server.log_and_vote(3).await;
+    server.prune().await;
+    assert_eq!(server.unlogged().await, [1, 2], "the ledger is shorter than the watermark");
+    server.log_and_vote(2).await;
+    assert_eq!(server.unlogged().await, [1], "the ledger has another entry at the watermark");
+    server.prune().await;
+    server.vote_without_index(4).await;
+    assert_eq!((server.indexed(), server.unlogged().await), (vec![1], vec![1]), "the index is rebuilt");
+}
+
+#[tokio::test]
+async fn votes_of_a_downgraded_server_are_found() {
+    let server = Server::at_level(3).await;
+    server.log_and_vote(1).await;
+    server.prune().await;
+    server.vote_without_index(2).await;
+    assert_eq!((server.indexed(), server.unlogged().await), (vec![], vec![2]));
+    server.raise_level(4).await;
+    server.prune().await;
+    assert_eq!((server.indexed(), server.unlogged().await), (vec![2], vec![2]));
+}
+
+#[tokio::test]
+async fn a_truncation_during_pruning_is_noticed() {
+    let server = Server::at_level(4).await;
+    server.log(1).await;
+    let edition = server.ledger.edition();
+    assert_eq!(server.ledger.state_in(edition).await.map(|state| state.sequence), Some(2));
+    server.truncate(1).await;
+    assert!(server.ledger.state_in(edition).await.is_none());
+}
