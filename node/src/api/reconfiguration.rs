@@ -2,6 +2,7 @@
 //! or the new epoch, so both can share a port.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use fairpost_api::v1::epochs_server::Epochs;
 use fairpost_api::v1::{
@@ -12,10 +13,11 @@ use fairpost_api::v1::{
     ReshareResponse,
 };
 use fairpost_proto::config_change::ApprovedChange;
-use fairpost_proto::ids::{Digest, ExchangeId};
+use fairpost_proto::ids::{Digest, ExchangeId, Span};
 use fairpost_proto::key_ceremony::NewShares;
 use fairpost_proto::trust::Trust;
 use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
@@ -23,8 +25,8 @@ use super::auth::Authenticator;
 use super::epoch_routing::{EpochRoutingTable, PendingEpoch, RunningEpochServices};
 use super::error::{self, GrpcResult};
 use crate::history_replication;
-use crate::host::background_work;
 use crate::host::keyed_lock::KeyedLock;
+use crate::host::{background_work, clock, stagger};
 use crate::keys::Passphrase;
 use crate::reconfiguration::driver::ReconfigurationDriver;
 use crate::reconfiguration::epoch_files::ClusterSignedConfig;
@@ -35,6 +37,8 @@ use crate::reconfiguration::sign_next_config::ReconfigurationInitiator;
 use crate::reconfiguration::{fetch_previous_epoch_votes, sign_next_config};
 
 const NOT_YET: &str = "this server's epoch (cluster configuration) has not begun yet";
+/// An epoch that begins sooner than this starts its engine without delay.
+const STAGGERED_START_LEAD: Span = Span::from_seconds(10);
 
 pub struct ReconfigurationService {
     /// Admits whom any engine here admits.
@@ -225,7 +229,7 @@ impl Epochs for ReconfigurationService {
         let of_change = || pending.as_ref().map(|pending| pending.gate.operator(&request));
         self.gate.operator(&request).or_else(|refused| of_change().unwrap_or(Err(refused)))?;
         let BeginEpochRequest { trust, starts } = request.into_inner();
-        let _turn = self.announcements.lock(Digest::of(&trust)).await;
+        let turn = self.announcements.lock(Digest::of(&trust)).await;
         let known = self.history.trust();
         let begun = in_background(move || {
             let trust = Trust::parse_update(&trust, &known).map_err(|error| malformed("trust", &error))?;
@@ -233,7 +237,12 @@ impl Epochs for ReconfigurationService {
         });
         let begun = begun.await?;
         let epoch = begun.trust.view().epoch();
+        let mut delay = Duration::ZERO;
         if let Some(before) = self.engines.get(epoch - 1) {
+            // Opening databases and connections would slow the running epoch if all members did it at once.
+            if clock::now().plus(STAGGERED_START_LEAD) < begun.from {
+                delay = stagger::delay(before.member.index);
+            }
             Arc::clone(&before.member).take_next(begun.clone()).await.map_err(error::internal)?;
         }
         self.history.learn(&begun.trust);
@@ -241,7 +250,14 @@ impl Epochs for ReconfigurationService {
         match pending.filter(|_| !has_begun) {
             Some(PendingEpoch { joining: Some(joining), done, .. }) => {
                 in_background(move || joining.begin(&begun).map_err(|error| not_now(&error))).await?;
-                done.send_replace(true);
+                drop(turn);
+                let mut starting = done.subscribe();
+                // In a task, because the caller may give up.
+                tokio::spawn(async move {
+                    sleep(delay).await;
+                    done.send_replace(true);
+                });
+                let _ = starting.wait_for(|done| *done).await;
             }
             Some(_) => return Err(not_now(&NOT_YET)),
             // Its directory is there, and is about to be opened: whoever tells it must try again.

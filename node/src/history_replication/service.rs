@@ -13,7 +13,7 @@ use tracing::{info, warn};
 
 use super::fetch::PastEpochDownload;
 use super::{DAMAGE_MARKER, DAMAGED_STORE, Error, Handle, Peer, Progress, fetch_plan, remove};
-use crate::host::background_work;
+use crate::host::{background_work, stagger};
 use crate::keys::atomic_file;
 use crate::store::{DiskSpace, EpochImportStatus};
 
@@ -167,6 +167,11 @@ impl Handle {
         let is_owed = is_last && !self.0.copied_last.lock().contains(&epoch);
         if !is_owed && !(backoff.is_due(&epoch) && (may_lack || !local.files.is_copied())) {
             return;
+        }
+        if !backoff.0.contains_key(&epoch)
+            && let Some((index, _)) = local.view.member_by_key(self.0.options.key)
+        {
+            sleep(stagger::delay(index)).await;
         }
         backoff.start(epoch);
         match self.copy_ledger(&local).await {

@@ -36,7 +36,7 @@ use super::next_config_signatures::{self, ConfigSignature};
 use super::next_epoch::{self, NextEpochPreparer};
 use super::sign_next_config::{self, ConfigSignatureShare, NextConfigSigner, ReconfigurationInitiator};
 use crate::host::shutdown::halted;
-use crate::host::{background_work, clock};
+use crate::host::{background_work, clock, stagger};
 use crate::ledger::{EpochEndTime, EpochHandoverStage, EpochTimeRange, VoteIndexFile};
 use crate::members;
 use crate::members::grpc_clients::connect;
@@ -48,8 +48,6 @@ const RETRY: Duration = Duration::from_secs(1);
 const RARELY: Duration = Duration::from_secs(60);
 /// How long whoever asked for the signature has to finish the change. The next epoch starts much later than that.
 const HEAD_START: Duration = Duration::from_secs(2);
-/// Members repeat an announcement in so many groups, at this interval.
-const TURNS: (u16, Duration) = (10, Duration::from_millis(500));
 
 /// Why a change does not go on.
 #[derive(Debug, thiserror::Error)]
@@ -204,7 +202,8 @@ impl ReconfigurationDriver {
     ///
     /// If the disk fails.
     pub async fn take_next(self: Arc<Self>, begun: ClusterSignedConfig) -> Result<(), Error> {
-        let turn = TURNS.1 * u32::from(1 + self.index % TURNS.0);
+        // After the members have started their new engines.
+        let turn = HEAD_START * 2 + stagger::delay(self.index);
         self.adopt(begun, turn).await
     }
 

@@ -224,7 +224,7 @@ impl Service {
         tokio::select! {
             () = halted(&mut stop) => {}
             () = broadcast::run(made, others, members, inner.ledger.tenure()) => {}
-            () = verification::run(&inner) => {}
+            () = verification::run(&inner, index) => {}
             () = survey.run() => {}
             () = Box::pin(summarize_proofs(&inner, &votes)) => {}
         }

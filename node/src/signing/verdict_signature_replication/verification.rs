@@ -17,6 +17,7 @@ use tracing::warn;
 
 use super::pending::UnverifiedSignature;
 use super::{Inner, ReplicatedVerdictSignature};
+use crate::host::stagger;
 
 /// How many are checked together.
 pub(super) const TOGETHER: usize = 128;
@@ -37,7 +38,8 @@ pub(super) struct VerificationResult {
 }
 
 /// Checks what waits, for as long as it is polled.
-pub(super) async fn run(inner: &Arc<Inner>) {
+pub(super) async fn run(inner: &Arc<Inner>, index: u16) {
+    let quiet = QUIET + stagger::delay(index);
     loop {
         let copies = inner.pending.next(TOGETHER);
         if copies.is_empty() {
@@ -56,7 +58,7 @@ pub(super) async fn run(inner: &Arc<Inner>) {
         }
         let end = Instant::now() + rest;
         // Until then, or until it is quiet.
-        while Instant::now() < end && timeout(QUIET, inner.arrived.notified()).await.is_ok() {}
+        while Instant::now() < end && timeout(quiet, inner.arrived.notified()).await.is_ok() {}
     }
 }
 
