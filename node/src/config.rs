@@ -117,9 +117,9 @@ pub struct Config {
     #[serde(default)]
     pub raft: Raft,
     #[serde(default)]
-    pub log: Log,
+    pub log: RaftLogConfig,
     #[serde(default)]
-    pub disk: Disk,
+    pub disk: DiskConfig,
     #[serde(default)]
     pub limits: Limits,
     #[serde(default)]
@@ -161,21 +161,21 @@ impl Default for Telemetry {
 /// How much of Raft's log is kept for nodes that are behind; one that is further behind gets a snapshot.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields, default)]
-pub struct Log {
+pub struct RaftLogConfig {
     /// The log is purged when it has more bytes than this.
     pub keep_bytes: u64,
     /// Entries are purged when they are older than so many minutes.
     pub keep_minutes: u64,
 }
 
-impl Default for Log {
+impl Default for RaftLogConfig {
     fn default() -> Self {
         let keep = LogRetention::default();
         Self { keep_bytes: keep.bytes, keep_minutes: keep.time.as_secs() / 60 }
     }
 }
 
-impl Log {
+impl RaftLogConfig {
     /// As the consensus layer has it.
     pub fn keep(&self) -> LogRetention {
         let time = Duration::from_secs(self.keep_minutes.saturating_mul(60));
@@ -186,7 +186,7 @@ impl Log {
 /// How much room a node keeps for itself on the disk with its data, so that it goes on giving proofs when that is full: see [`crate::disk_space`].
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields, default)]
-pub struct Disk {
+pub struct DiskConfig {
     /// So many bytes; 0: none. With less than half of that free beside it no new exchange is taken. None: a sixteenth of the disk, at least 48
     /// and at most 256 MiB, but a quarter of a small disk.
     pub reserve_bytes: Option<u64>,

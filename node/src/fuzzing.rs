@@ -20,15 +20,15 @@ use crate::keys::KeyShareFile;
 use crate::ledger::tests::Memory as LedgerMemory;
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState, VoteIndexFile};
 use crate::signing;
-use crate::signing::misbehavior::{ClearedByOperator, Kind, MisbehaviorRecord};
+use crate::signing::misbehavior::{ClearedByOperator, MisbehaviorKind, MisbehaviorRecord};
 use crate::signing::store::{
     Error as StoreError, SeenRecipientReceipt, Store as WitnessStore, StoredPriorVoteReport, stored_number,
 };
 use crate::signing::vote_tally::{CountedVote, Tally, VoteBitmap};
 use crate::state_machine::{IntakeError, SnapshotReader};
 use crate::store::{
-    self, ColumnFamilySpec, DataDir, DataDirOwner, Database, DatabaseKind, Durability, Handle, MemoryBudget,
-    WriteOps, Writer,
+    self, ColumnFamilySpec, DataDir, DataDirOwner, Database, DatabaseKind, Durability, MemoryBudget,
+    WriteOps, Writer, WriterHandle,
 };
 use crate::testing::{World, after};
 
@@ -114,7 +114,7 @@ fn records_of_a_snapshot() {
 /// A database in a folder of its own, and what waits for its writer.
 struct Disk {
     database: Database,
-    writer: Handle,
+    writer: WriterHandle,
     runtime: tokio::runtime::Runtime,
     folder: tempfile::TempDir,
 }
@@ -128,7 +128,7 @@ impl Disk {
         Self::of(database, writer, folder)
     }
 
-    fn of(database: Database, writer: Handle, folder: tempfile::TempDir) -> Self {
+    fn of(database: Database, writer: WriterHandle, folder: tempfile::TempDir) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         Self { database, writer, runtime, folder }
     }
@@ -275,7 +275,7 @@ fn values_in_the_witnesss_database() {
     let member = world.key(2);
     let blame = MisbehaviorRecord {
         member,
-        kind: Kind::Share,
+        kind: MisbehaviorKind::Share,
         first: after(3),
         last: after(4),
         count: 2,
@@ -286,7 +286,8 @@ fn values_in_the_witnesss_database() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     targets.extend([
         Target::one_encoding("witness-db-blame", move |bytes| {
-            let record = MisbehaviorRecord::parse(member, Kind::Share, bytes).map_err(StoreError::from)?;
+            let record =
+                MisbehaviorRecord::parse(member, MisbehaviorKind::Share, bytes).map_err(StoreError::from)?;
             Ok::<_, StoreError>(record.to_bytes())
         })
         .seed(blame.to_bytes())

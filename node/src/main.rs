@@ -13,7 +13,7 @@ use fairpost_node::config::{Config, Telemetry};
 use fairpost_node::consensus;
 use fairpost_node::host::log_output::{self, LogLayer};
 use fairpost_node::host::systemd_notify::SystemdNotifier;
-use fairpost_node::host::trace_spans::Exporter;
+use fairpost_node::host::trace_spans::OtlpExporter;
 use fairpost_node::server;
 use tokio::runtime::{self, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
@@ -147,7 +147,8 @@ fn start(config: PathBuf, logs: LogLayer, manager: &SystemdNotifier) -> anyhow::
     let runtime = runtime::Builder::new_multi_thread().enable_all().event_interval(TASKS).build()?;
     let (stopped, stop) = runtime.block_on(async {
         let Telemetry { otlp, trace_one_in } = config.telemetry;
-        let exporter = otlp.map(|collector| Exporter::start(config.name.clone(), collector, trace_one_in));
+        let exporter =
+            otlp.map(|collector| OtlpExporter::start(config.name.clone(), collector, trace_one_in));
         let exporter = exporter.transpose()?;
         let spans = exporter.as_ref().map(|exporter| exporter.layer().boxed());
         let layers: Vec<_> = [logs].into_iter().chain(spans).collect();

@@ -31,7 +31,7 @@ use crate::host::systemd_notify::SystemdNotifier;
 use crate::key_ceremony::CeremonyFilePaths;
 use crate::key_ceremony::install_key_files::complete;
 use crate::recovery::{evidence_retention, log_fork, log_reset};
-use crate::signing::{self, verdict_signature_replication};
+use crate::signing::{self, signature_replication};
 use crate::telemetry::{self, Lifecycle};
 use crate::{consensus, disk_space, history_replication, state_machine, store};
 pub use error::Error;
@@ -85,7 +85,7 @@ async fn serve(
 ) -> Result<StopReason, Error> {
     let started = Instant::now();
     // Ports before data: a second process fails before it touches anything.
-    let (service, shown) = telemetry::Service::open(telemetry::Options {
+    let (service, shown) = telemetry::TelemetryServer::open(telemetry::Options {
         name: config.name.clone(),
         address: config.listen,
         listen: config.metrics_listen,
@@ -123,7 +123,7 @@ fn describe_metrics() {
     history_replication::metrics::describe();
     crate::ledger::metrics::describe();
     signing::metrics::describe();
-    verdict_signature_replication::metrics::describe();
+    signature_replication::metrics::describe();
     crate::api::metrics::describe();
     telemetry::health::describe();
     telemetry::sampled_gauges::describe();

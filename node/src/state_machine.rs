@@ -26,15 +26,15 @@ use self::partial_snapshot::PartialSnapshot;
 pub(crate) use self::snapshot_import::SnapshotReader;
 use self::snapshot_import::{BLOCK, EXCHANGE, HELD, STATE};
 pub use self::snapshot_import::{Error as IntakeError, describe};
-pub use self::snapshot_index::SnapshotIndexSelector;
+pub use self::snapshot_index::SnapshotIndexPolicy;
 use crate::consensus::state_machine_trait::{
     AppliedPosition, CommittedEntry, Error, RecordSink, ReplicatedStateMachine, Snapshot, SnapshotRecords,
     SnapshotSource, SnapshotStager, StagedSnapshot,
 };
 use crate::host::clock;
 use crate::host::log_throttle::{LogThrottle, throttled};
-use crate::ledger::{self, ClaimedLedgerPosition, CommandOutcome, InvalidEntry, LedgerPosition};
-use crate::members::Members;
+use crate::ledger::{self, CommandOutcome, InvalidEntry, LedgerPosition, UnverifiedSnapshotPosition};
+use crate::members::PeerRpcClient;
 use crate::store::{self, Ledger, SnapshotRecord};
 
 /// The ledger as the machine that Raft's log drives.
@@ -42,18 +42,18 @@ use crate::store::{self, Ledger, SnapshotRecord};
 pub struct LedgerStateMachine {
     view: Arc<View>,
     ledger: Ledger,
-    vouchers: Arc<dyn Members>,
+    vouchers: Arc<dyn PeerRpcClient>,
     strange: Arc<AtomicU64>,
     reported: Arc<LogThrottle<&'static str>>,
-    ends: Option<SnapshotIndexSelector>,
-    agreed: Option<ClaimedLedgerPosition>,
+    ends: Option<SnapshotIndexPolicy>,
+    agreed: Option<UnverifiedSnapshotPosition>,
     unfinished: PartialSnapshot,
     clock: fn() -> Timestamp,
 }
 
 impl LedgerStateMachine {
     /// The machine over this ledger; snapshots that come are vouched for by these. Its own go as far as the ledger.
-    pub fn new(view: Arc<View>, ledger: Ledger, vouchers: Arc<dyn Members>) -> Self {
+    pub fn new(view: Arc<View>, ledger: Ledger, vouchers: Arc<dyn PeerRpcClient>) -> Self {
         let (strange, reported, unfinished) = (Arc::default(), Arc::default(), PartialSnapshot::default());
         Self {
             view,
@@ -75,12 +75,12 @@ impl LedgerStateMachine {
     }
 
     /// The same, whose own snapshots go up to where these tell.
-    pub fn ending(self, ends: SnapshotIndexSelector) -> Self {
+    pub fn ending(self, ends: SnapshotIndexPolicy) -> Self {
         Self { ends: Some(ends), ..self }
     }
 
     /// The same, where a quorum has agreed that everybody's ledger stands there: a snapshot that ends so needs no other witnesses.
-    pub fn agreeing(self, agreed: Option<ClaimedLedgerPosition>) -> Self {
+    pub fn agreeing(self, agreed: Option<UnverifiedSnapshotPosition>) -> Self {
         Self { agreed, ..self }
     }
 

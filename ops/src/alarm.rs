@@ -7,7 +7,7 @@
 //! it ([`Acknowledgement`]).
 
 use fairpost_api::v1::AcknowledgeAlarmRequest;
-use fairpost_node::telemetry::cluster_health::{Acknowledgement, Alarm, Kind, Report};
+use fairpost_node::telemetry::cluster_health::{Acknowledgement, Alarm, AlarmKind, Report};
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
@@ -26,11 +26,11 @@ pub enum Error {
     #[error(transparent)]
     Unknown(#[from] UnknownMember),
     /// There is no such kind.
-    #[error("unknown alarm kind {word:?}; the kinds are {}", Kind::ALL.map(Kind::word).join(", "))]
+    #[error("unknown alarm kind {word:?}; the kinds are {}", AlarmKind::ALL.map(AlarmKind::word).join(", "))]
     Kind { word: String },
     /// It is about a member, and none was named; or the other way round.
     #[error("the alarm {kind} applies to {}", if kind.is_members() { "one member: specify which" } else { "the whole cluster: don't specify a member" })]
-    Whose { kind: Kind },
+    Whose { kind: AlarmKind },
     /// There is nothing to acknowledge.
     #[error("{whose} has no active alarm: to acknowledge one in advance, specify its kind with --alarm")]
     Nothing {
@@ -109,7 +109,7 @@ pub struct AcknowledgeRequest {
     /// The member that it is about, if it is about one.
     pub member: Option<String>,
     /// The kinds: never none.
-    pub kinds: Vec<Kind>,
+    pub kinds: Vec<AlarmKind>,
 }
 
 impl AcknowledgeRequest {
@@ -127,14 +127,14 @@ impl AcknowledgeRequest {
         to_forget: bool,
     ) -> Result<Self, Error> {
         member.map(|name| find(view, name)).transpose()?;
-        let parse = |word: &String| Kind::parse(word).ok_or_else(|| Error::Kind { word: word.clone() });
+        let parse = |word: &String| AlarmKind::parse(word).ok_or_else(|| Error::Kind { word: word.clone() });
         let mut kinds = words.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
         if kinds.is_empty() {
             let alarms = report.alarm_details.iter().map(|alarm| (alarm.alarm, &alarm.member));
             let known = report.acknowledged.iter().map(|known| (Some(known.alarm), &known.member));
             let all: Vec<_> = if to_forget { known.collect() } else { alarms.collect() };
             let of_it = all.into_iter().filter(|(_, whose)| whose.as_deref() == member);
-            kinds = of_it.filter_map(|(word, _)| Kind::parse(word?)).collect();
+            kinds = of_it.filter_map(|(word, _)| AlarmKind::parse(word?)).collect();
         }
         kinds.sort_unstable();
         kinds.dedup();
@@ -202,8 +202,8 @@ mod tests {
             let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
             AcknowledgeRequest::new(view, &report, member, &words, false)
         };
-        assert_eq!(wanted(Some("n4"), &[]).unwrap().kinds, [Kind::NoAnswer]);
-        assert_eq!(wanted(Some("n4"), &["disk", "disk"]).unwrap().kinds, [Kind::Disk]);
+        assert_eq!(wanted(Some("n4"), &[]).unwrap().kinds, [AlarmKind::NoAnswer]);
+        assert_eq!(wanted(Some("n4"), &["disk", "disk"]).unwrap().kinds, [AlarmKind::Disk]);
         for (member, words, says) in [
             (Some("n9"), &[][..], "the members are n1"),
             (Some("n4"), &["gone"], "the kinds are no-answer, not-ready"),

@@ -141,7 +141,7 @@ pub struct GeneratedKey {
     /// In which attempt it was made.
     pub attempt: u32,
     /// The members by name, and how they are.
-    pub members: Vec<Member>,
+    pub members: Vec<ParticipantResult>,
     /// What members did that no honest one does.
     pub misdeeds: Vec<ProtocolViolation>,
     /// The trust file's content.
@@ -151,7 +151,7 @@ pub struct GeneratedKey {
 
 /// A member at the end.
 #[derive(Clone, Debug, Serialize)]
-pub struct Member {
+pub struct ParticipantResult {
     pub name: String,
     /// Whether it took part.
     pub participated: bool,
@@ -445,14 +445,14 @@ async fn conclude(proposal: &Proposal, nodes: &[Node], found: &Found, patience: 
         let answers = ask(nodes, patience).await;
         let member = |(index, (node, answer)): (u16, (&Node, &Answer))| {
             let finished = has_finished(answer, trust);
-            Member {
+            ParticipantResult {
                 name: node.name.clone(),
                 participated: ceremony.participants().contains(&index),
                 finished,
                 share: finished && answer.as_ref().is_ok_and(|progress| progress.has_share),
             }
         };
-        let members: Vec<Member> = (0..).zip(nodes.iter().zip(&answers)).map(member).collect();
+        let members: Vec<ParticipantResult> = (0..).zip(nodes.iter().zip(&answers)).map(member).collect();
         let all = members.iter().all(|member| member.finished || !member.participated);
         if all || since.elapsed() > LINGER {
             break members;

@@ -76,7 +76,7 @@ pub enum Error {
 }
 
 /// A server, and the credentials with which to administer it.
-pub struct AdminTarget {
+pub struct ServerWithCredentials {
     /// Whose share is meant; none: that of the current epoch.
     epoch: Option<u32>,
     member: Member,
@@ -91,10 +91,10 @@ pub struct LocalServerKeyShare {
     /// Whether it waits for its epoch.
     joins: bool,
     /// The node itself.
-    pub door: AdminTarget,
+    pub door: ServerWithCredentials,
 }
 
-impl AdminTarget {
+impl ServerWithCredentials {
     /// A member of the cluster, told by an operator.
     pub fn new(member: &Member, operator: OperatorCredentials, patience: Duration) -> Self {
         Self { member: member.clone(), operator, patience, epoch: None }
@@ -162,7 +162,7 @@ impl LocalServerKeyShare {
             }
         };
         let (member, _) = settings::identify(&config, &members, &config.trust)?;
-        let door = AdminTarget {
+        let door = ServerWithCredentials {
             member: at_home(&config, member),
             operator: OperatorCredentials::open(&config.identity)?,
             patience,
@@ -180,7 +180,7 @@ impl LocalServerKeyShare {
     ///
     /// # Errors
     ///
-    /// As [`AdminTarget::open`].
+    /// As [`ServerWithCredentials::open`].
     pub async fn open_old(&self, passphrase: &Passphrase) -> Result<(), Error> {
         let options = ChannelOptions { connect_timeout: self.door.patience, ..ChannelOptions::default() };
         let channel = self.door.operator.channel(&self.door.member, options)?;

@@ -2,9 +2,9 @@
 
 use fairpost_api::v1::{LogFilter, SetLogFilterRequest};
 
-use crate::key_share::{AdminTarget, Error};
+use crate::key_share::{Error, ServerWithCredentials};
 
-impl AdminTarget {
+impl ServerWithCredentials {
     /// Has the node log what this filter lets through, until it is told otherwise or started again; with an empty one as it was started.
     /// Gives what it logs then; without a filter, what it logs now.
     ///

@@ -2,7 +2,7 @@
 //!
 //! # Specification
 //!
-//! A tar archive. Every file in it is text, and passes through [`Redaction`] before it is written:
+//! A tar archive. Every file in it is text, and passes through [`RedactionRules`] before it is written:
 //!
 //! | file | content |
 //! |---|---|
@@ -38,7 +38,7 @@ use crate::settings::{self, Settings};
 use crate::status::{self, probe};
 use crate::{cert, doctor, misbehavior};
 
-pub use redaction::Redaction;
+pub use redaction::RedactionRules;
 
 /// How much of each log is taken: its end.
 const LOG: u64 = 4 << 20;
@@ -112,7 +112,7 @@ pub async fn make(
             Err(error) => unknown.push(error.to_string()),
         }
     }
-    let redaction = Redaction::of(configs.iter().map(|(_, config)| config));
+    let redaction = RedactionRules::of(configs.iter().map(|(_, config)| config));
     unknown.extend_from_slice(&redaction.unknown);
     if let (Some(problem), false) = (unknown.into_iter().next(), options.logs.is_empty()) {
         return Err(Error::Unknown { problem });
@@ -186,13 +186,13 @@ struct Archive {
     part: PathBuf,
     builder: tar::Builder<File>,
     time: Timestamp,
-    redaction: Redaction,
+    redaction: RedactionRules,
     names: Vec<String>,
     done: bool,
 }
 
 impl Archive {
-    fn begin(out: &Path, redaction: Redaction, time: Timestamp) -> Result<Self, Error> {
+    fn begin(out: &Path, redaction: RedactionRules, time: Timestamp) -> Result<Self, Error> {
         if out.exists() {
             return Err(Error::Exists { path: out.to_owned() });
         }
@@ -315,7 +315,7 @@ mod tests {
     fn a_file_that_is_there_stays_and_one_that_breaks_off_goes() {
         let folder = tempfile::tempdir().unwrap();
         let out = folder.path().join("bundle.tar");
-        let begin = || Archive::begin(&out, Redaction::default(), Timestamp::EPOCH);
+        let begin = || Archive::begin(&out, RedactionRules::default(), Timestamp::EPOCH);
         drop(begin().unwrap());
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
         fs::write(&out, "mine").unwrap();

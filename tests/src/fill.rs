@@ -340,7 +340,7 @@ async fn begin_log(config: &Config, folder: &Arc<DataDir>) -> anyhow::Result<()>
 /// A node's witness store on its way.
 struct Witness {
     store: WitnessStore,
-    writer: store::Handle,
+    writer: store::WriterHandle,
     thread: thread::JoinHandle<Result<(), store::Error>>,
     _folder: Arc<DataDir>,
 }

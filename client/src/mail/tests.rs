@@ -8,7 +8,7 @@ use mail_parser::{MessageParser, MimeHeaders as _};
 use proptest::prelude::*;
 
 use super::transit_changes::{
-    ChangeInTransit, FILE_NAMES, TransferEncoding, any_mangle, any_recoding, encoded, mangled, recoded,
+    FILE_NAMES, MtaRewrite, TransferEncoding, any_mangle, any_recoding, encoded, mangled, recoded,
 };
 use super::*;
 
@@ -61,7 +61,7 @@ proptest! {
         let mut mail = recoded(&packed(&sealed), &sealed, recoding);
         for mangle in mangles {
             // A relay that turns CRLF into LF has no way to keep binary content.
-            if !matches!((mangle, recoding), (ChangeInTransit::LineFeedsOnly, TransferEncoding::Binary)) {
+            if !matches!((mangle, recoding), (MtaRewrite::LineFeedsOnly, TransferEncoding::Binary)) {
                 mail = mangled(&mail, mangle);
             }
         }
@@ -76,7 +76,7 @@ proptest! {
 
     #[test]
     fn any_damage_to_a_mail_is_survived(damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..40)) {
-        let mut mail = mangled(&packed(&sealed()), ChangeInTransit::Forward { base64: true });
+        let mut mail = mangled(&packed(&sealed()), MtaRewrite::Forward { base64: true });
         for (place, byte) in damage {
             let at = place.index(mail.len());
             mail[at] = byte;
@@ -230,7 +230,7 @@ fn more_than_one_sealed_part_is_an_error_that_counts_them() {
 
 #[test]
 fn all_mails_of_an_mbox_file_are_looked_at() {
-    let in_file = |mail: &[u8]| [mangled(mail, ChangeInTransit::MboxLine), b"\n".to_vec()].concat();
+    let in_file = |mail: &[u8]| [mangled(mail, MtaRewrite::MboxLine), b"\n".to_vec()].concat();
     let (sealed_mail, plain) = (in_file(&packed(&sealed())), in_file(b"Subject: plain\n\ntext\n"));
     let other = in_file(&packed(&[sealed(), vec![0]].concat()));
     for mails in [[&sealed_mail, &other, &plain], [&sealed_mail, &plain, &other]] {
@@ -243,7 +243,7 @@ fn all_mails_of_an_mbox_file_are_looked_at() {
 #[test]
 fn a_sentence_that_begins_with_from_begins_no_mail() {
     let parts = ["\r\nDear Ben,\r\n\r\nFrom 12:30 on I am here.", "Content-Type: x/y\r\n\r\nFPSEAL1\nsealed"];
-    let mail = mangled(&multipart(&parts), ChangeInTransit::MboxLine);
+    let mail = mangled(&multipart(&parts), MtaRewrite::MboxLine);
     assert!(found(&mail).unwrap().1 == b"FPSEAL1\nsealed");
 }
 
@@ -276,12 +276,12 @@ fn eight_levels_of_forwarding_are_followed_and_the_ninth_is_an_error() {
     for base64 in [false, true] {
         let mut mail = packed(&sealed());
         for level in 1..=MAX_FORWARDED {
-            mail = mangled(&mail, ChangeInTransit::Forward { base64 });
+            mail = mangled(&mail, MtaRewrite::Forward { base64 });
             let (found, out) = found(&mail).unwrap();
             assert_eq!(found.forwarded, level);
             assert!(out == sealed());
         }
-        mail = mangled(&mail, ChangeInTransit::Forward { base64 });
+        mail = mangled(&mail, MtaRewrite::Forward { base64 });
         assert!(matches!(found(&mail), Err(Error::ForwardedTooDeep { limit: MAX_FORWARDED })));
     }
 }
@@ -447,8 +447,7 @@ fn a_mail_that_a_library_forwards_is_found() {
 #[test]
 fn a_mail_forwarded_as_a_file_is_found_however_its_name_is_written() {
     for name in FILE_NAMES {
-        let (found, out) =
-            found(&mangled(&packed(&sealed()), ChangeInTransit::ForwardAsFile { name })).unwrap();
+        let (found, out) = found(&mangled(&packed(&sealed()), MtaRewrite::ForwardAsFile { name })).unwrap();
         assert!(found.forwarded == 1 && out == sealed(), "{name}");
     }
 }

@@ -56,7 +56,7 @@ pub(super) fn recoded(mail: &[u8], sealed: &[u8], how: TransferEncoding) -> Vec<
 
 /// What happens to a mail on its way.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum ChangeInTransit {
+pub(super) enum MtaRewrite {
     RefoldHeaders,
     RewriteMessageId,
     ManyHeaders,
@@ -81,7 +81,7 @@ pub(super) const FILE_NAMES: [&str; 5] = [
     "filename=\"=?utf-8?B?RndkOiBLw7xuZGlndW5nLmU=?= =?utf-8?Q?ml?=\"",
 ];
 
-pub(super) fn mangled(mail: &[u8], how: ChangeInTransit) -> Vec<u8> {
+pub(super) fn mangled(mail: &[u8], how: MtaRewrite) -> Vec<u8> {
     let lines = |change: &dyn Fn(&[u8]) -> Vec<u8>| -> Vec<u8> {
         mail.split_inclusive(|byte| *byte == b'\n').flat_map(change).collect()
     };
@@ -107,29 +107,27 @@ pub(super) fn mangled(mail: &[u8], how: ChangeInTransit) -> Vec<u8> {
         [start.as_bytes(), body, format!("\r\n--fwd{}--\r\n", mail.len()).as_bytes()].concat()
     };
     match how {
-        ChangeInTransit::RefoldHeaders => lines(&|line| {
+        MtaRewrite::RefoldHeaders => lines(&|line| {
             if !prefixed(line, "Content-Type:") {
                 return line.to_vec();
             }
             String::from_utf8_lossy(line).replace(": ", ":\r\n\t (a \\) comment (nested))\r\n ").into_bytes()
         }),
-        ChangeInTransit::RewriteMessageId => lines(&|line| match prefixed(line, "Message-ID:") {
+        MtaRewrite::RewriteMessageId => lines(&|line| match prefixed(line, "Message-ID:") {
             true => b"Message-ID: <another@relay.example>\r\n".to_vec(),
             false => line.to_vec(),
         }),
-        ChangeInTransit::ManyHeaders => {
+        MtaRewrite::ManyHeaders => {
             let headers: String =
                 (0..10_000).map(|n| format!("X-Hop-{n}: {}\r\n\tfolded\r\n", n * n)).collect();
             [headers.as_bytes(), mail].concat()
         }
-        ChangeInTransit::MixedCase => {
-            lines(&|line| match prefixed(line, "Content-") && !line.contains(&b'=') {
-                true => line.to_ascii_uppercase(),
-                false => line.to_vec(),
-            })
-        }
-        ChangeInTransit::LineFeedsOnly => everywhere("\r\n", "\n"),
-        ChangeInTransit::FooterPart => {
+        MtaRewrite::MixedCase => lines(&|line| match prefixed(line, "Content-") && !line.contains(&b'=') {
+            true => line.to_ascii_uppercase(),
+            false => line.to_vec(),
+        }),
+        MtaRewrite::LineFeedsOnly => everywhere("\r\n", "\n"),
+        MtaRewrite::FooterPart => {
             let tail = b"\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Transfer-Encoding: 8bit\r\n\r\nScanned \xC3\xBC\r\n";
             let Some(at) = mail.windows(3).rposition(|window| window == b"\n--") else {
                 return mail.to_vec();
@@ -138,15 +136,15 @@ pub(super) fn mangled(mail: &[u8], how: ChangeInTransit) -> Vec<u8> {
             let boundary = last.strip_suffix(b"--").unwrap_or(last);
             [&mail[..=at], boundary, tail, last, b"\r\n"].concat()
         }
-        ChangeInTransit::FooterText => [mail, b"\r\n-- \r\nThis list is run by nobody.\r\n"].concat(),
-        ChangeInTransit::NewBoundary => everywhere("=_fairpost_", "----=_Part 7?/'_"),
-        ChangeInTransit::MboxLine => [b"From sender@example.org Mon Nov 23 12:00:00 2026\n", mail].concat(),
-        ChangeInTransit::Forward { base64: false } => forwarded("Content-Type: message/rfc822\r\n", mail),
-        ChangeInTransit::Forward { base64: true } => {
+        MtaRewrite::FooterText => [mail, b"\r\n-- \r\nThis list is run by nobody.\r\n"].concat(),
+        MtaRewrite::NewBoundary => everywhere("=_fairpost_", "----=_Part 7?/'_"),
+        MtaRewrite::MboxLine => [b"From sender@example.org Mon Nov 23 12:00:00 2026\n", mail].concat(),
+        MtaRewrite::Forward { base64: false } => forwarded("Content-Type: message/rfc822\r\n", mail),
+        MtaRewrite::Forward { base64: true } => {
             let (_, body) = encoded(mail, TransferEncoding::Base64 { width: 76, blank_lines: false });
             forwarded("Content-Type: message/rfc822\r\nContent-Transfer-Encoding: base64\r\n", &body)
         }
-        ChangeInTransit::ForwardAsFile { name } => {
+        MtaRewrite::ForwardAsFile { name } => {
             let (_, body) = encoded(mail, TransferEncoding::Base64 { width: 72, blank_lines: false });
             let headers = format!(
                 "Content-Type: application/octet-stream\r\nContent-Transfer-Encoding: base64\r\n\
@@ -154,26 +152,26 @@ pub(super) fn mangled(mail: &[u8], how: ChangeInTransit) -> Vec<u8> {
             );
             forwarded(&headers, &body)
         }
-        ChangeInTransit::LoseMediaType => everywhere(MEDIA_TYPE, "application/octet-stream"),
-        ChangeInTransit::Rename => everywhere("message.fairpost\"", "attachment-1.bin\""),
+        MtaRewrite::LoseMediaType => everywhere(MEDIA_TYPE, "application/octet-stream"),
+        MtaRewrite::Rename => everywhere("message.fairpost\"", "attachment-1.bin\""),
     }
 }
 
-pub(super) fn any_mangle() -> impl Strategy<Value = ChangeInTransit> {
+pub(super) fn any_mangle() -> impl Strategy<Value = MtaRewrite> {
     prop_oneof![
-        Just(ChangeInTransit::RefoldHeaders),
-        Just(ChangeInTransit::RewriteMessageId),
-        Just(ChangeInTransit::ManyHeaders),
-        Just(ChangeInTransit::MixedCase),
-        Just(ChangeInTransit::LineFeedsOnly),
-        Just(ChangeInTransit::FooterPart),
-        Just(ChangeInTransit::FooterText),
-        Just(ChangeInTransit::NewBoundary),
-        Just(ChangeInTransit::MboxLine),
-        any::<bool>().prop_map(|base64| ChangeInTransit::Forward { base64 }),
-        prop::sample::select(FILE_NAMES.to_vec()).prop_map(|name| ChangeInTransit::ForwardAsFile { name }),
-        Just(ChangeInTransit::LoseMediaType),
-        Just(ChangeInTransit::Rename),
+        Just(MtaRewrite::RefoldHeaders),
+        Just(MtaRewrite::RewriteMessageId),
+        Just(MtaRewrite::ManyHeaders),
+        Just(MtaRewrite::MixedCase),
+        Just(MtaRewrite::LineFeedsOnly),
+        Just(MtaRewrite::FooterPart),
+        Just(MtaRewrite::FooterText),
+        Just(MtaRewrite::NewBoundary),
+        Just(MtaRewrite::MboxLine),
+        any::<bool>().prop_map(|base64| MtaRewrite::Forward { base64 }),
+        prop::sample::select(FILE_NAMES.to_vec()).prop_map(|name| MtaRewrite::ForwardAsFile { name }),
+        Just(MtaRewrite::LoseMediaType),
+        Just(MtaRewrite::Rename),
     ]
 }
 

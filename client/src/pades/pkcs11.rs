@@ -14,7 +14,7 @@ use super::signing_key::Algorithm;
 use super::{Error, der};
 
 /// A key on a token, and the session to it if there is one.
-pub(super) struct Token {
+pub(super) struct HsmKey {
     module: PathBuf,
     token_label: String,
     key_label: String,
@@ -45,7 +45,7 @@ impl Drop for Library {
     }
 }
 
-impl Token {
+impl HsmKey {
     pub(super) fn new(module: &Path, token_label: &str, key_label: &str, pin: &str) -> Self {
         Self {
             module: module.to_owned(),

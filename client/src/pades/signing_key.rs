@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 use super::Error;
 use super::der::{self, elements, oid};
 use super::http::TIMEOUT;
-use super::pkcs11::Token;
+use super::pkcs11::HsmKey;
 use crate::pem;
 
 /// The kinds of key that seal.
@@ -45,7 +45,7 @@ pub struct PdfSigningKey(Place);
 enum Place {
     Rsa(Arc<RsaKeyPair>),
     P256(Arc<EcdsaKeyPair>),
-    Pkcs11(Arc<Mutex<Token>>),
+    Pkcs11(Arc<Mutex<HsmKey>>),
 }
 
 impl fmt::Debug for PdfSigningKey {
@@ -101,7 +101,7 @@ impl PdfSigningKey {
     /// Connects on first use, and again after a failure. A PIN that the token rejects is not tried a second time,
     /// because that would lock the token.
     pub fn pkcs11(module: &Path, token_label: &str, key_label: &str, pin: &str) -> Self {
-        Self(Place::Pkcs11(Arc::new(Mutex::new(Token::new(module, token_label, key_label, pin)))))
+        Self(Place::Pkcs11(Arc::new(Mutex::new(HsmKey::new(module, token_label, key_label, pin)))))
     }
 
     /// The subjectPublicKey of its certificate; unknown for a key in an HSM.

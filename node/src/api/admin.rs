@@ -23,7 +23,7 @@ use super::admission::Admission;
 use super::auth::Authenticator;
 use super::error::GrpcResult;
 use super::{alarms, error, feature_level, misbehavior, revocation};
-use crate::consensus::TransferDeclined;
+use crate::consensus::LeaderTransferError;
 use crate::host::fair_semaphore::off_thread;
 use crate::host::log_output;
 use crate::keys::Passphrase;
@@ -36,7 +36,7 @@ const LONGEST_FILTER: usize = 1024;
 pub struct AdminService {
     pub gate: Authenticator,
     pub own: LocalStatus,
-    pub metrics: crate::telemetry::Exporter,
+    pub metrics: crate::telemetry::PrometheusExporter,
     pub index: u16,
     pub admission: Arc<Admission>,
     /// Held by the thread that opens or closes the share.
@@ -111,7 +111,7 @@ impl Admin for AdminService {
         info!(%by, successor, ?rest, "transferring leadership at an operator's request");
         let handed = consensus.step_down(rest, Some(u64::from(to))).await;
         handed.map_err(|declined| match declined {
-            TransferDeclined::NotLeader => {
+            LeaderTransferError::NotLeader => {
                 error::precondition("not_leader", format!("{} is not the leader", self.own.name), &[])
             }
             declined => error::precondition("not_taken", declined.to_string(), &[]),

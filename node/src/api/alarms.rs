@@ -9,7 +9,7 @@ use super::{error, misbehavior};
 use crate::host::clock;
 use crate::telemetry::LocalStatus;
 use crate::telemetry::alarm_acknowledgements::Acknowledgement;
-use crate::telemetry::cluster_health::Kind;
+use crate::telemetry::cluster_health::AlarmKind;
 
 /// The longest comment, in characters.
 const COMMENT: usize = 200;
@@ -22,8 +22,8 @@ pub(super) async fn acknowledge(
 ) -> GrpcResult<AcknowledgeAlarmResponse> {
     let by = gate.operator_alone(&request)?;
     let AcknowledgeAlarmRequest { member, alarm, until_millis, comment } = request.into_inner();
-    let kind = Kind::parse(&alarm).ok_or_else(|| {
-        let words = Kind::ALL.map(Kind::word).join(", ");
+    let kind = AlarmKind::parse(&alarm).ok_or_else(|| {
+        let words = AlarmKind::ALL.map(AlarmKind::word).join(", ");
         error::bad_field("alarm", "malformed", format!("unknown alarm kind {alarm:?}; the kinds are {words}"))
     })?;
     if kind.is_members() {

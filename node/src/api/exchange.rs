@@ -3,7 +3,7 @@
 pub mod early_load_shedding;
 pub mod epoch_router;
 mod request_forwarding;
-mod unverifiable_responses;
+mod response_quorum;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ use super::admission::layer::InFlightRequestPermit;
 use super::admission::{Admission, Client, ClientId, WorkPermit};
 use super::coordinator::{RequestCoordinator, VerifiedRequest};
 use super::error::{self, GrpcResult};
-use super::watch::Watchers;
+use super::watch::WatchStreamLimiter;
 use crate::host::clock;
 use crate::host::trace_spans::{TARGET, step};
 use crate::ledger::{DecidedMailRecord, RecordedMailOutcome};
@@ -47,7 +47,7 @@ const URGENT: ids::Span = ids::Span::from_seconds(60);
 pub struct ExchangeService {
     contact: RequestCoordinator,
     admission: Arc<Admission>,
-    watchers: Watchers,
+    watchers: WatchStreamLimiter,
     identity: Arc<SigningKey>,
     limit: Duration,
 }
@@ -66,7 +66,7 @@ impl ExchangeService {
     pub fn new(
         contact: RequestCoordinator,
         admission: Arc<Admission>,
-        watchers: Watchers,
+        watchers: WatchStreamLimiter,
         identity: Arc<SigningKey>,
         limit: Duration,
     ) -> Self {

@@ -30,7 +30,7 @@ const RETRY: Duration = Duration::from_secs(1);
 pub struct HistoryService {
     /// Admits former members too: they learn here that they may erase their shares.
     gate: Authenticator,
-    history: history_replication::Handle,
+    history: history_replication::HistoryReplicator,
     exports: Arc<ConcurrencyLimit<KeyId>>,
     halted: watch::Receiver<bool>,
 }
@@ -38,7 +38,7 @@ pub struct HistoryService {
 impl HistoryService {
     pub fn new(
         gate: Authenticator,
-        history: history_replication::Handle,
+        history: history_replication::HistoryReplicator,
         halted: watch::Receiver<bool>,
     ) -> Self {
         Self { gate, history, exports: ConcurrencyLimit::new(EXPORTS.0, EXPORTS.1), halted }

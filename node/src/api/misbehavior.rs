@@ -6,7 +6,7 @@ use fairpost_proto::ids::KeyId;
 use tonic::Status;
 
 use super::error;
-use crate::signing::misbehavior::{Handle, Kind};
+use crate::signing::misbehavior::{MisbehaviorKind, MisbehaviorReporter};
 use crate::signing::refusals::RefusalRecord;
 
 pub(super) fn member(view: &View, name: &str) -> Result<KeyId, Status> {
@@ -19,7 +19,7 @@ pub(super) fn member(view: &View, name: &str) -> Result<KeyId, Status> {
 }
 
 /// Whom this node blames: everybody, or only one, with the evidence.
-pub(super) fn all(view: &View, blame: &Handle, only: Option<KeyId>) -> Blames {
+pub(super) fn all(view: &View, blame: &MisbehaviorReporter, only: Option<KeyId>) -> Blames {
     let name =
         |key: KeyId| view.member_by_key(key).map_or_else(String::new, |(_, member)| member.name.clone());
     let wanted = |key: KeyId| only.is_none_or(|only| only == key);
@@ -46,16 +46,16 @@ pub(super) fn all(view: &View, blame: &Handle, only: Option<KeyId>) -> Blames {
     Blames { blames: blames.collect(), cleared: cleared.collect() }
 }
 
-const fn kind(kind: Kind) -> BlameKind {
+const fn kind(kind: MisbehaviorKind) -> BlameKind {
     match kind {
-        Kind::Leaves => BlameKind::Leaves,
-        Kind::Roots => BlameKind::Roots,
-        Kind::Entries => BlameKind::Entries,
-        Kind::Ballots => BlameKind::Ballots,
-        Kind::Share => BlameKind::Share,
-        Kind::Vote => BlameKind::Vote,
-        Kind::Statement => BlameKind::Statement,
-        Kind::Opening => BlameKind::Opening,
+        MisbehaviorKind::Leaves => BlameKind::Leaves,
+        MisbehaviorKind::Roots => BlameKind::Roots,
+        MisbehaviorKind::Entries => BlameKind::Entries,
+        MisbehaviorKind::Ballots => BlameKind::Ballots,
+        MisbehaviorKind::Share => BlameKind::Share,
+        MisbehaviorKind::Vote => BlameKind::Vote,
+        MisbehaviorKind::Statement => BlameKind::Statement,
+        MisbehaviorKind::Opening => BlameKind::Opening,
     }
 }
 

@@ -28,7 +28,7 @@ use super::auth::Authenticator;
 use super::coordinator::RequestCoordinator;
 use super::error::{self, GrpcResult};
 use super::exchange::limit;
-use crate::consensus::{LogComparison, MAX_SUSPICIONS, PeerLogPosition, sequencer};
+use crate::consensus::{MAX_SUSPICIONS, PeerLogComparison, PeerLogPosition, sequencer};
 use crate::host::shutdown::halted;
 use crate::host::trace_spans::{self, TARGET, step};
 use crate::ledger::{EpochResponsibleForMail, RecordedMailOutcome, voting_round};
@@ -40,7 +40,7 @@ use crate::messages::ReceivedVote;
 use crate::messages::quorum_certificate::OWN;
 use crate::recovery::log_fork::equivocation::LogHeaderLookup;
 use crate::recovery::log_reset;
-use crate::signing::{self, Handle};
+use crate::signing::{self, SigningHandle};
 use crate::store::{self, VerifiedVerdictSignature};
 
 /// The most items in one request.
@@ -60,7 +60,7 @@ pub struct PeerService {
     pub admission: Arc<Admission>,
     pub contact: RequestCoordinator,
     pub heads: LogHeaderLookup,
-    pub healing: log_reset::Handle,
+    pub healing: log_reset::LogResetHandle,
     pub calls: Arc<ConcurrencyLimit<u16>>,
     /// When it is true, streams that stay open end.
     pub halted: watch::Receiver<bool>,
@@ -98,7 +98,7 @@ impl PeerService {
         position: PeerLogPosition,
         lacking: Option<u64>,
         stood: Option<(u64, Digest)>,
-    ) -> Result<LogComparison, Status> {
+    ) -> Result<PeerLogComparison, Status> {
         let ledger = self.contact.ledger.clone();
         // Whoever names an entry needs a few bytes, and that may have megabytes.
         let compared = self.admission.share(member, move || {
@@ -110,7 +110,7 @@ impl PeerService {
                 }
                 _ => false,
             };
-            Ok::<_, store::Error>(LogComparison { committed, ..compared })
+            Ok::<_, store::Error>(PeerLogComparison { committed, ..compared })
         });
         compared.await?.map_err(error::internal)
     }
@@ -221,9 +221,9 @@ impl Peer for PeerService {
         }
         votes.truncate(MOST);
         acknowledgements.truncate(MOST);
-        let LogComparison { committed, parted } = match self.contact.consensus.locate(position).await {
+        let PeerLogComparison { committed, parted } = match self.contact.consensus.locate(position).await {
             Some(position) => self.compare(member, position, first, stood).await?,
-            None => LogComparison::default(),
+            None => PeerLogComparison::default(),
         };
         Ok(Response::new(GetVotesResponse {
             committed,
@@ -351,7 +351,7 @@ impl Peer for PeerService {
 }
 
 /// What members answer comes in like what they send by themselves.
-impl VoteReceiver for Handle {
+impl VoteReceiver for SigningHandle {
     fn hear_votes(&self, member: u16, votes: Vec<ReceivedVote>) {
         self.receive(member, votes);
     }
@@ -371,7 +371,7 @@ fn apart(sequences: Vec<u64>, held: impl Fn(&u64) -> bool) -> (Vec<u64>, Vec<u64
 type VotesAndAcks = (Vec<ReceivedVote>, Vec<Signed<QuorumCertificateAck>>);
 
 /// The votes on these entries, and the acknowledgements of their leaves, until it is enough for one answer.
-fn tell(witness: &Handle, sequences: Vec<u64>) -> Result<VotesAndAcks, signing::Error> {
+fn tell(witness: &SigningHandle, sequences: Vec<u64>) -> Result<VotesAndAcks, signing::Error> {
     let (mut votes, mut acknowledgements) = VotesAndAcks::default();
     for sequence in sequences {
         votes.extend(witness.votes(sequence)?);
@@ -396,7 +396,7 @@ enum Ready {
 }
 
 /// The exchange's token, or how it stands once it is certified, if that is in time.
-async fn ready(witness: Handle, id: ExchangeId, wait: Duration) -> (ExchangeId, Ready) {
+async fn ready(witness: SigningHandle, id: ExchangeId, wait: Duration) -> (ExchangeId, Ready) {
     if let Ok(Some((verdict, token))) = witness.token(&id) {
         return (id, Ready::Decided(verdict, token));
     }
@@ -414,12 +414,12 @@ async fn ready(witness: Handle, id: ExchangeId, wait: Duration) -> (ExchangeId, 
 
 /// What this node gives a member that asks for its share.
 #[cfg(test)]
-pub(crate) async fn given(witness: &Handle, id: ExchangeId) -> ShareResult {
+pub(crate) async fn given(witness: &SigningHandle, id: ExchangeId) -> ShareResult {
     let (id, ready) = ready(witness.clone(), id, LONGEST_WAIT).await;
     give(witness, id, ready)
 }
 
-fn give(witness: &Handle, id: ExchangeId, ready: Ready) -> ShareResult {
+fn give(witness: &SigningHandle, id: ExchangeId, ready: Ready) -> ShareResult {
     let none = ShareResult { exchange: id.as_bytes().to_vec(), ..ShareResult::default() };
     match ready {
         Ready::Decided(verdict, token) => {

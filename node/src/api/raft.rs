@@ -35,7 +35,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::auth::Authenticator;
 use super::error::GrpcResult;
-use crate::consensus::message_filter::Violation;
+use crate::consensus::message_filter::RaftProtocolViolation;
 use crate::consensus::transport::{Error, Transport};
 use crate::consensus::{self, Member};
 use crate::host::log_throttle::{LogThrottle, throttled};
@@ -44,13 +44,16 @@ use crate::members::grpc_clients::{self, connect, consensus_client};
 use crate::telemetry::cluster_health::explain;
 
 /// Whose messages were refused, and by which rule.
-type Refusals =
-    LogThrottle<(u64, Discriminant<consensus::PeerMessageError>, Option<Discriminant<Violation>>)>;
+type Refusals = LogThrottle<(
+    u64,
+    Discriminant<consensus::PeerMessageError>,
+    Option<Discriminant<RaftProtocolViolation>>,
+)>;
 
 pub struct RaftService {
     gate: Authenticator,
     group: ClusterId,
-    consensus: consensus::Handle,
+    consensus: consensus::RaftHandle,
     halted: watch::Receiver<bool>,
     refusals: Arc<Refusals>,
 }
@@ -60,7 +63,7 @@ impl RaftService {
     pub fn new(
         gate: Authenticator,
         group: ClusterId,
-        consensus: consensus::Handle,
+        consensus: consensus::RaftHandle,
         halted: watch::Receiver<bool>,
     ) -> Self {
         Self { gate, group, consensus, halted, refusals: Arc::default() }

@@ -32,7 +32,7 @@ use crate::reconfiguration::driver::ReconfigurationDriver;
 use crate::reconfiguration::epoch_files::ClusterSignedConfig;
 use crate::reconfiguration::handover::EpochHandover;
 use crate::reconfiguration::joining::{self, JoiningServer};
-use crate::reconfiguration::next_epoch::StateSharedAcrossEpochs;
+use crate::reconfiguration::next_epoch::SharedMemberState;
 use crate::reconfiguration::sign_next_config::ReconfigurationInitiator;
 use crate::reconfiguration::{fetch_previous_epoch_votes, sign_next_config};
 
@@ -44,8 +44,8 @@ pub struct ReconfigurationService {
     /// Admits whom any engine here admits.
     pub gate: Authenticator,
     pub engines: EpochRoutingTable,
-    pub succession: Arc<StateSharedAcrossEpochs>,
-    pub history: history_replication::Handle,
+    pub succession: Arc<SharedMemberState>,
+    pub history: history_replication::HistoryReplicator,
     /// Every old member announces the next epoch at once. Those that announce the same trust take turns, so that it is
     /// verified only once.
     pub(crate) announcements: KeyedLock<Digest>,

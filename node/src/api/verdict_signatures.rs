@@ -18,7 +18,7 @@ use super::auth::Authenticator;
 use super::error::{self, GrpcResult};
 use crate::members::wire::{exchange, token, token_copy};
 use crate::messages::{ReplicatedVerdictSignature, TOKENS};
-use crate::signing::verdict_signature_replication::Handle;
+use crate::signing::signature_replication::ReplicationHandle;
 
 /// How many calls of one member may be under way: it has one for each moment at which it makes tokens.
 const CALLS: usize = 32;
@@ -30,7 +30,7 @@ pub struct VerdictSignatureService {
     /// Whose turn it is to have a token checked.
     pub admission: Arc<Admission>,
     pub view: Arc<View>,
-    pub copies: Handle,
+    pub copies: ReplicationHandle,
     pub calls: Arc<ConcurrencyLimit<u16>>,
 }
 

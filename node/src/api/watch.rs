@@ -10,12 +10,13 @@
 //!
 //! # Relies on
 //!
-//! [`Handle::certified`](crate::signing::Handle::certified) wakes only the waiters of that exchange; nothing is polled.
+//! [`SigningHandle::certified`](crate::signing::SigningHandle::certified) wakes only the waiters of that exchange;
+//! nothing is polled.
 //!
 //! # Guarantees
 //!
-//! - Each watch takes a permit from [`Watchers`], which has a limit per party and a total limit; beyond them the call
-//!   is rejected. More connections, addresses or invented recipients do not give a party more permits
+//! - Each watch takes a permit from [`WatchStreamLimiter`], which has a limit per party and a total limit; beyond them
+//!   the call is rejected. More connections, addresses or invented recipients do not give a party more permits
 //!   ([`ClientQuotaKey`]).
 //! - A sender's recipients without a certificate count as one party, and each gets only a small part of its permits
 //!   (test `one_recipient_without_a_certificate_leaves_places_for_the_others`).
@@ -68,14 +69,14 @@ const GRACE: Duration = Duration::from_secs(10);
 /// Of the places that a sender's recipients without a certificate have together, one of them has this part at most.
 const PART: usize = 32;
 
-pub struct Watchers {
+pub struct WatchStreamLimiter {
     contact: RequestCoordinator,
     window: ConcurrencyWindow,
     places: Seats,
     halted: watch::Receiver<bool>,
 }
 
-impl Watchers {
+impl WatchStreamLimiter {
     pub fn new(
         contact: RequestCoordinator,
         admission: &Admission,

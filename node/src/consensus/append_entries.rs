@@ -10,7 +10,7 @@ use tracing::warn;
 
 use super::apply_backlog;
 use super::equivocation::{self, EquivocationCallback};
-use super::handle::{Handle, PeerMessageError, in_turn};
+use super::handle::{PeerMessageError, RaftHandle, in_turn};
 use super::message::{self, AppendRequest, AppendResponse, MessageHeader};
 use super::message_filter;
 use super::types::Vote;
@@ -18,7 +18,7 @@ use super::types::Vote;
 /// How many entries wait to be looked at.
 const SHOWN: usize = 16;
 
-impl Handle {
+impl RaftHandle {
     /// Answers entries, or a heartbeat, that the member `from` has proved to have sent.
     ///
     /// # Errors

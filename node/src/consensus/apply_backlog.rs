@@ -25,7 +25,7 @@ const ENTRY: usize = 256;
 
 /// The entries that came since the start and are not applied yet: the last of each message, and how many bytes it had.
 #[derive(Default)]
-pub(super) struct Backlog(Mutex<VecDeque<(u64, usize)>>);
+pub(super) struct UnappliedEntryBacklog(Mutex<VecDeque<(u64, usize)>>);
 
 /// What these entries take in memory.
 pub(super) fn size(entries: &[Entry]) -> usize {
@@ -36,7 +36,7 @@ pub(super) fn size(entries: &[Entry]) -> usize {
     entries.iter().map(size).sum()
 }
 
-impl Backlog {
+impl UnappliedEntryBacklog {
     /// Entries of this size were taken, up to this one.
     pub(super) fn add(&self, last: u64, bytes: usize) {
         let mut waiting = self.0.lock();

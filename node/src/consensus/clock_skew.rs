@@ -33,7 +33,7 @@ use fairpost_proto::ids::{Span, Timestamp};
 use parking_lot::Mutex;
 
 use super::log_store::Clock;
-use super::message_filter::Violation;
+use super::message_filter::RaftProtocolViolation;
 
 /// What was heard longer ago tells nothing.
 pub(super) const FRESH: Duration = Duration::from_secs(5);
@@ -155,9 +155,13 @@ impl ClockSkewTracker {
     }
 
     /// Whether a candidate's clock is near this node's.
-    pub(super) fn check_candidate(&self, theirs: Timestamp) -> Result<(), Violation> {
+    pub(super) fn check_candidate(&self, theirs: Timestamp) -> Result<(), RaftProtocolViolation> {
         let (ours, skew) = (self.now(), self.agreement.skew);
-        if ours.distance(theirs) > skew { Err(Violation::Clock { ours, theirs, skew }) } else { Ok(()) }
+        if ours.distance(theirs) > skew {
+            Err(RaftProtocolViolation::Clock { ours, theirs, skew })
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether this member's clock is too far from this node's, as far as is known: one of the two is wrong.
@@ -324,7 +328,7 @@ mod tests {
             assert_eq!(clocks.check_candidate(at(theirs)), Ok(()));
         }
         for theirs in [START - 10_001, START + 10_001] {
-            let refused = Violation::Clock { ours: at(START), theirs: at(theirs), skew: SKEW };
+            let refused = RaftProtocolViolation::Clock { ours: at(START), theirs: at(theirs), skew: SKEW };
             assert_eq!(clocks.check_candidate(at(theirs)), Err(refused));
         }
     }

@@ -50,13 +50,13 @@ struct Claimed {
 }
 
 /// What members have answered about later terms.
-pub(super) struct HigherTermFilter {
+pub(super) struct TermIncreaseLimiter {
     faulty: usize,
     election: Duration,
     members: BTreeMap<u64, Claimed>,
 }
 
-impl HigherTermFilter {
+impl TermIncreaseLimiter {
     /// Where so many members may be compromised, and an election takes at most so long to be called.
     pub(super) const fn new(faulty: usize, election: Duration) -> Self {
         Self { faulty, election, members: BTreeMap::new() }
@@ -129,18 +129,21 @@ mod tests {
 
     #[test]
     fn what_f_plus_one_say_is_believed_at_once() {
-        let (mut claims, now) = (HigherTermFilter::new(1, ELECTION), Instant::now());
+        let (mut claims, now) = (TermIncreaseLimiter::new(1, ELECTION), Instant::now());
         assert!(claims.accept_term(2, (900, 2), false, now), "its first");
         assert!(!claims.accept_term(2, (901, 2), false, now), "it alone, again");
         assert!(claims.accept_term(3, (7, 4), false, now));
         assert!(claims.accept_term(3, (8, 4), false, now), "two: there was such a term");
         assert!(!claims.accept_term(2, (902, 2), false, now), "nobody else knows of it");
-        assert!(HigherTermFilter::new(0, ELECTION).accept_term(2, (1, 1), false, now), "where nobody lies");
+        assert!(
+            TermIncreaseLimiter::new(0, ELECTION).accept_term(2, (1, 1), false, now),
+            "where nobody lies"
+        );
     }
 
     /// After which seconds a member is believed that claims a later term each second from `first` to `last`.
     fn believed(
-        claims: &mut HigherTermFilter,
+        claims: &mut TermIncreaseLimiter,
         start: Instant,
         [first, last]: [u32; 2],
         disturbs: bool,
@@ -154,7 +157,7 @@ mod tests {
 
     #[test]
     fn a_liar_is_believed_ever_more_seldom() {
-        let (mut claims, start) = (HigherTermFilter::new(1, ELECTION), Instant::now());
+        let (mut claims, start) = (TermIncreaseLimiter::new(1, ELECTION), Instant::now());
         let seconds = believed(&mut claims, start, [0, 150], false);
         assert_eq!(seconds, [0, 4, 12, 28, 60, 92, 124]);
         // Who is away for long was perhaps not lying.
@@ -164,7 +167,7 @@ mod tests {
 
     #[test]
     fn a_liar_leaves_time_for_a_snapshot() {
-        let (mut claims, start) = (HigherTermFilter::new(1, ELECTION), Instant::now());
+        let (mut claims, start) = (TermIncreaseLimiter::new(1, ELECTION), Instant::now());
         let seconds = believed(&mut claims, start, [0, 13_000], true);
         // After an hour there are more than twenty minutes between, and soon more than an hour.
         assert_eq!(seconds, [0, 4, 12, 28, 60, 124, 252, 508, 1020, 2044, 4092, 8188, 12_284]);

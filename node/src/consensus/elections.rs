@@ -40,7 +40,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{debug, info};
 
 use super::backoff::MAX_FACTOR;
-use super::handle::{Handle, PeerMessageError};
+use super::handle::{PeerMessageError, RaftHandle};
 use super::message::{self, ElectionRequest, ElectionResponse, MessageHeader};
 use super::message_filter;
 use super::network::Network;
@@ -55,12 +55,12 @@ const MOST_BEHIND: u64 = 8;
 
 /// Whom this node follows, or has voted for, and when it last heard of that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct LastLeaderContact {
+pub(super) struct LastHeardFromLeader {
     pub(super) vote: Vote,
     heard: Option<Instant>,
 }
 
-impl LastLeaderContact {
+impl LastHeardFromLeader {
     /// Whether a leader was heard within its lease, or somebody was voted for just now.
     fn is_fresh(&self, lease: Duration, heartbeat: Duration) -> bool {
         let fresh = if self.vote.committed { lease } else { heartbeat };
@@ -68,7 +68,7 @@ impl LastLeaderContact {
     }
 }
 
-impl Handle {
+impl RaftHandle {
     /// Answers a candidate's call that the member `from` has proved to have sent.
     ///
     /// # Errors
@@ -179,8 +179,8 @@ impl Handle {
         self.inner().backoff.lock().factor(std::time::Instant::now())
     }
 
-    pub(super) async fn followed_since(&self) -> Result<LastLeaderContact, PeerMessageError> {
-        self.read_state(|state| LastLeaderContact {
+    pub(super) async fn followed_since(&self) -> Result<LastHeardFromLeader, PeerMessageError> {
+        self.read_state(|state| LastHeardFromLeader {
             vote: *state.vote_ref(),
             heard: state.vote_last_modified(),
         })
@@ -206,7 +206,7 @@ impl Handle {
 }
 
 /// Calls elections when they are due, until Raft stops.
-pub(super) async fn run<T: Transport>(handle: Handle, network: Network<T>) {
+pub(super) async fn run<T: Transport>(handle: RaftHandle, network: Network<T>) {
     let mut metrics = handle.raft().server_metrics();
     let stopped = async { while metrics.changed().await.is_ok() {} };
     // Who waits for an election keeps the databases open, and the next start may need them at once.
@@ -216,7 +216,7 @@ pub(super) async fn run<T: Transport>(handle: Handle, network: Network<T>) {
     }
 }
 
-async fn call_when_due<T: Transport>(handle: Handle, network: Network<T>) {
+async fn call_when_due<T: Transport>(handle: RaftHandle, network: Network<T>) {
     let mut tail = UnappliedLogEntries::default();
     // When this node asked last, and how often in vain.
     let (mut asked, mut vain) = (Instant::now(), 0_u32);
@@ -263,11 +263,11 @@ async fn call_when_due<T: Transport>(handle: Handle, network: Network<T>) {
 /// Waits until an election is due, where this node asked at `asked` whether it would be elected, and so often in vain. None if Raft has
 /// stopped.
 async fn silence<T: Transport>(
-    handle: &Handle,
+    handle: &RaftHandle,
     network: &Network<T>,
     asked: Instant,
     vain: u32,
-) -> Option<LastLeaderContact> {
+) -> Option<LastHeardFromLeader> {
     let options = handle.options();
     let alone = handle.inner().grants.others(handle.id()).is_empty();
     let drawn = rand::thread_rng().gen_range(options.election_min..=options.election_max);
@@ -308,7 +308,7 @@ async fn silence<T: Transport>(
 
 /// The highest term of those who would vote so, if they are a majority. They get more time after each `vain` try.
 async fn would_elect<T: Transport>(
-    handle: &Handle,
+    handle: &RaftHandle,
     network: &Network<T>,
     request: &ElectionRequest,
     vain: u32,
@@ -339,7 +339,7 @@ async fn would_elect<T: Transport>(
 }
 
 /// Has all others show their clocks, in a question that is no call: it names the term that is.
-async fn ask_clocks<T: Transport>(handle: &Handle, network: &Network<T>, now: Vote) {
+async fn ask_clocks<T: Transport>(handle: &RaftHandle, network: &Network<T>, now: Vote) {
     let vote = Vote::new(now.leader_id.term, handle.id());
     // With the last entry it would be refused if the leader has a higher id: that entry is later than this vote.
     let request = ElectionRequest { vote, last_log_id: None };
@@ -355,7 +355,7 @@ async fn ask_clocks<T: Transport>(handle: &Handle, network: &Network<T>, now: Vo
 
 /// Waits for a heartbeat's time and for Raft's answer; and if that takes longer, has the others hear of this leader meanwhile, for as long as
 /// an election may take.
-async fn keep_heard<T: Transport>(handle: &Handle, network: &Network<T>, vote: Vote) {
+async fn keep_heard<T: Transport>(handle: &RaftHandle, network: &Network<T>, vote: Vote) {
     let heartbeat = handle.options().heartbeat;
     sleep_until(ticker::next(heartbeat)).await;
     let mut answer = std::pin::pin!(handle.followed_since());

@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
-use super::election_limits::{CandidateRateLimiter, HigherTermFilter};
-use super::handle::Handle;
+use super::election_limits::{CandidateRateLimiter, TermIncreaseLimiter};
+use super::handle::RaftHandle;
 use super::leader_suspicion::{LeaderComplaintTracker, LeadershipBanReason};
-use super::message_filter::Violation;
+use super::message_filter::RaftProtocolViolation;
 use super::metrics;
 use super::signed_election_votes::VoterSet;
 use super::types::{LogId, Vote};
@@ -30,7 +30,7 @@ struct Inner {
     electorate: VoterSet,
     known: Mutex<LeaderComplaintTracker>,
     candidates: Mutex<CandidateRateLimiter>,
-    claims: Mutex<HigherTermFilter>,
+    claims: Mutex<TermIncreaseLimiter>,
     news: watch::Sender<()>,
 }
 
@@ -47,13 +47,13 @@ impl FailureDetector {
             electorate,
             known: Mutex::new(LeaderComplaintTracker::new(faulty, longest)),
             candidates: Mutex::new(CandidateRateLimiter::new(shortest, longest)),
-            claims: Mutex::new(HigherTermFilter::new(faulty, longest)),
+            claims: Mutex::new(TermIncreaseLimiter::new(faulty, longest)),
             news: watch::Sender::new(()),
         }))
     }
 
     /// Whether to take anything from this leader, which was elected.
-    pub(super) fn check_leader(&self, leader: u64, term: u64) -> Result<(), Violation> {
+    pub(super) fn check_leader(&self, leader: u64, term: u64) -> Result<(), RaftProtocolViolation> {
         let own = leader == self.0.own;
         let mut known = self.0.known.lock();
         let before = known.drops();
@@ -82,15 +82,16 @@ impl FailureDetector {
     }
 
     /// Whether this member may be voted for in an election.
-    pub(super) fn check_candidate(&self, candidate: u64, term: u64) -> Result<(), Violation> {
+    pub(super) fn check_candidate(&self, candidate: u64, term: u64) -> Result<(), RaftProtocolViolation> {
         let checked = self.0.known.lock().check_candidate(candidate, Instant::now());
         checked.map_err(|doubt| refused(candidate, term, doubt))
     }
 
     /// Whether it is this member's turn to get a vote.
-    pub(super) fn check_turn(&self, candidate: u64) -> Result<(), Violation> {
+    pub(super) fn check_turn(&self, candidate: u64) -> Result<(), RaftProtocolViolation> {
         let checked = self.0.candidates.lock().check(candidate, Instant::now());
-        checked.map_err(|left| Violation::TooSoon { node: candidate, left_millis: left.as_millis() })
+        checked
+            .map_err(|left| RaftProtocolViolation::TooSoon { node: candidate, left_millis: left.as_millis() })
     }
 
     /// This member was given a vote in a new term.
@@ -105,16 +106,21 @@ impl FailureDetector {
 
     /// What openraft is told of the later vote that this member has answered with, if that is believed: that somebody stands
     /// for election then, and never that somebody is elected. `sends` says whether an election would break off a snapshot.
-    pub(super) fn accept_term(&self, member: u64, vote: &Vote, sends: bool) -> Result<Vote, Violation> {
+    pub(super) fn accept_term(
+        &self,
+        member: u64,
+        vote: &Vote,
+        sends: bool,
+    ) -> Result<Vote, RaftProtocolViolation> {
         let (term, node) = (vote.leader_id.term, vote.leader_id.node_id);
         if node == self.0.own {
-            return Err(Violation::Claimed { term, node: member });
+            return Err(RaftProtocolViolation::Claimed { term, node: member });
         }
         let now = Instant::now();
         // Where leaders were dropped lately, it may be this member that the others lack.
         let disturbs = sends && !self.0.known.lock().dropped_lately(now);
         if !self.0.claims.lock().accept_term(member, (term, node), disturbs, now) {
-            return Err(Violation::Claimed { term, node: member });
+            return Err(RaftProtocolViolation::Claimed { term, node: member });
         }
         Ok(Vote::new(term, node))
     }
@@ -152,11 +158,13 @@ impl FailureDetector {
     }
 }
 
-fn refused(node: u64, term: u64, doubt: LeadershipBanReason) -> Violation {
+fn refused(node: u64, term: u64, doubt: LeadershipBanReason) -> RaftProtocolViolation {
     match doubt {
-        LeadershipBanReason::Convicted => Violation::Convicted { node },
-        LeadershipBanReason::Suspected { found } => Violation::Suspected { node, term, found },
-        LeadershipBanReason::Dropped { left } => Violation::Dropped { node, left_millis: left.as_millis() },
+        LeadershipBanReason::Convicted => RaftProtocolViolation::Convicted { node },
+        LeadershipBanReason::Suspected { found } => RaftProtocolViolation::Suspected { node, term, found },
+        LeadershipBanReason::Dropped { left } => {
+            RaftProtocolViolation::Dropped { node, left_millis: left.as_millis() }
+        }
     }
 }
 
@@ -167,24 +175,29 @@ fn refused(node: u64, term: u64, doubt: LeadershipBanReason) -> Violation {
 /// `committed` here counts only where the leader has made these itself, in this very term: it can't have another log. Others
 /// may be in their place because an earlier leader lied to this node about what was committed. A time ahead of this node's
 /// clock may be the clock's fault.
-fn is_lie(vote: &Vote, broken: &Violation, committed: Option<&LogId>) -> bool {
+fn is_lie(vote: &Vote, broken: &RaftProtocolViolation, committed: Option<&LogId>) -> bool {
     match broken {
-        Violation::NotConsecutive { .. }
-        | Violation::WrongTerm { .. }
-        | Violation::TooGreat { .. }
-        | Violation::NotSigned { .. }
-        | Violation::Members { .. } => true,
-        Violation::Rewrites { .. } => {
+        RaftProtocolViolation::NotConsecutive { .. }
+        | RaftProtocolViolation::WrongTerm { .. }
+        | RaftProtocolViolation::TooGreat { .. }
+        | RaftProtocolViolation::NotSigned { .. }
+        | RaftProtocolViolation::Members { .. } => true,
+        RaftProtocolViolation::Rewrites { .. } => {
             committed.is_some_and(|committed| committed.leader_id == vote.leader_id)
         }
         _ => false,
     }
 }
 
-impl Handle {
+impl RaftHandle {
     /// Has this node suspect a leader that broke a rule with this vote, if only a liar breaks it and this node follows it in that
     /// term: so it was elected, and shown so. Gives the violation.
-    pub(super) fn broken(&self, vote: &Vote, broken: Violation, committed: Option<&LogId>) -> Violation {
+    pub(super) fn broken(
+        &self,
+        vote: &Vote,
+        broken: RaftProtocolViolation,
+        committed: Option<&LogId>,
+    ) -> RaftProtocolViolation {
         if is_lie(vote, &broken, committed) {
             self.accuse(vote.leader_id.node_id, vote.leader_id.term, &broken);
         }
@@ -306,15 +319,18 @@ pub(super) mod tests {
         doubts.hear(&[suspicion(3, 4, 2, 7)], None).unwrap();
         assert!(!news.has_changed().unwrap(), "it is known");
         doubts.hear(&[suspicion(4, 4, 2, 7)], None).unwrap();
-        assert_eq!(doubts.check_leader(2, 7), Err(Violation::Suspected { node: 2, term: 7, found: 2 }));
-        assert!(matches!(doubts.check_candidate(2, 8), Err(Violation::Dropped { node: 2, .. })));
+        assert_eq!(
+            doubts.check_leader(2, 7),
+            Err(RaftProtocolViolation::Suspected { node: 2, term: 7, found: 2 })
+        );
+        assert!(matches!(doubts.check_candidate(2, 8), Err(RaftProtocolViolation::Dropped { node: 2, .. })));
     }
 
     #[test]
     fn a_claim_makes_nobody_leader() {
         let lease = Duration::from_secs(1);
         let doubts = FailureDetector::new(1, electorate(1, 4), lease / 2, lease);
-        let claimed = |term| Err(Violation::Claimed { term, node: 2 });
+        let claimed = |term| Err(RaftProtocolViolation::Claimed { term, node: 2 });
         let believe = |term, node| doubts.accept_term(2, &Vote::new_committed(term, node), false);
         assert_eq!(believe(9, 1), claimed(9), "least of all this node");
         assert_eq!(believe(9, 3), Ok(Vote::new(9, 3)));

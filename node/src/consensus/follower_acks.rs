@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tracing::warn;
 
-use super::message_filter::Violation;
+use super::message_filter::RaftProtocolViolation;
 use super::types::{LogId, Vote};
 
 /// A node ends its own term only so often: a member that lies would have all others take turns. Meanwhile such a member is as one that is away.
@@ -39,7 +39,7 @@ struct Lost {
     noticed: Instant,
     /// The vote with which it led.
     vote: Vote,
-    problem: Violation,
+    problem: RaftProtocolViolation,
 }
 
 impl FollowerAcks {
@@ -50,7 +50,7 @@ impl FollowerAcks {
     }
 
     /// Whether the term of the leader with this vote goes on.
-    pub(super) fn check_term(&self, vote: Vote) -> Result<(), Violation> {
+    pub(super) fn check_term(&self, vote: Vote) -> Result<(), RaftProtocolViolation> {
         match &*self.0.lost.lock() {
             Some(lost) if lost.vote == vote => Err(lost.problem.clone()),
             _ => Ok(()),
@@ -66,12 +66,13 @@ impl FollowerAcks {
     }
 
     /// Whether this member may lack an entry of the log of the leader with this vote.
-    pub(super) fn check(&self, member: u64, vote: Vote, lacks: LogId) -> Result<(), Violation> {
+    pub(super) fn check(&self, member: u64, vote: Vote, lacks: LogId) -> Result<(), RaftProtocolViolation> {
         match self.0.members.lock().get(&member) {
             Some((of, last)) if *of == vote && lacks.index <= *last => {}
             _ => return Ok(()),
         }
-        let (noticed, problem) = (Instant::now(), Violation::Forgotten { node: member, index: lacks.index });
+        let (noticed, problem) =
+            (Instant::now(), RaftProtocolViolation::Forgotten { node: member, index: lacks.index });
         let mut lost = self.0.lost.lock();
         if lost.as_ref().is_none_or(|lost| noticed.duration_since(lost.noticed) >= PAUSE) {
             warn!(

@@ -15,7 +15,7 @@ use tokio::sync::{MutexGuard, mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tracing::error;
 
-use super::apply_backlog::Backlog;
+use super::apply_backlog::UnappliedEntryBacklog;
 use super::backoff::Backoff;
 use super::clock_skew::{CannotLeadReason, ClockSkewTracker};
 use super::codec::{self, Encode};
@@ -24,7 +24,7 @@ use super::failure_detector::FailureDetector;
 use super::leader_transfer::{TransferTracker, TransferTransport};
 use super::log_store::{self, LogStore};
 use super::message::{self, MessageHeader};
-use super::message_filter::Violation;
+use super::message_filter::RaftProtocolViolation;
 use super::metrics;
 use super::network::{OutgoingSnapshots, PeerErrors};
 use super::node::Options;
@@ -71,7 +71,7 @@ pub enum PeerMessageError {
     #[error("malformed message: {0}")]
     Malformed(#[from] codec::Error),
     #[error("refused message: {0}")]
-    Guarded(#[from] Violation),
+    Guarded(#[from] RaftProtocolViolation),
     #[error(transparent)]
     Snapshot(#[from] snapshot::Error),
     #[error("the snapshot transfer was interrupted: {0}")]
@@ -95,9 +95,9 @@ pub enum PeerMessageError {
 
 /// Raft on this node. Clones are the same Raft.
 #[derive(Clone)]
-pub struct Handle(Arc<HandleState>);
+pub struct RaftHandle(Arc<SharedRaftState>);
 
-pub(super) struct HandleState {
+pub(super) struct SharedRaftState {
     pub(super) options: Options,
     pub(super) raft: Raft<TypeConfig>,
     pub(super) log: LogStore,
@@ -106,7 +106,7 @@ pub(super) struct HandleState {
     /// The last entry that this node had, while its machine has not come as far again.
     pub(super) lost: watch::Receiver<Option<LogId>>,
     pub(super) sending: OutgoingSnapshots,
-    pub(super) backlog: Backlog,
+    pub(super) backlog: UnappliedEntryBacklog,
     /// Held by the one snapshot that is being taken in.
     pub(super) taking: tokio::sync::Mutex<()>,
     /// Held by each of a leader's messages, and by a snapshot that was verified, while it is compared with what is committed here, until
@@ -137,14 +137,14 @@ pub(super) struct HandleState {
     pub(super) contradicted: watch::Sender<bool>,
 }
 
-impl std::fmt::Debug for Handle {
+impl std::fmt::Debug for RaftHandle {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Handle").field("id", &self.0.options.id).finish_non_exhaustive()
     }
 }
 
-impl Handle {
-    pub(super) fn new(inner: HandleState) -> Self {
+impl RaftHandle {
+    pub(super) fn new(inner: SharedRaftState) -> Self {
         Self(Arc::new(inner))
     }
 
@@ -399,7 +399,7 @@ impl Handle {
         &self.0.raft
     }
 
-    pub(super) fn inner(&self) -> &HandleState {
+    pub(super) fn inner(&self) -> &SharedRaftState {
         &self.0
     }
 

@@ -41,7 +41,7 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::codec::Reader;
-use super::handle::{Handle, PeerMessageError};
+use super::handle::{PeerMessageError, RaftHandle};
 use super::message::{self, ElectionRequest, ElectionResponse, MessageHeader};
 use super::message_filter;
 use super::signed_election_votes;
@@ -52,7 +52,7 @@ use super::types::{Member, Vote};
 
 /// Why no other member has taken the lead.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum TransferDeclined {
+pub enum LeaderTransferError {
     #[error("this server is not the leader")]
     NotLeader,
     /// Whoever was asked could not take it, or did not answer.
@@ -127,7 +127,7 @@ impl Passed {
     }
 }
 
-impl Handle {
+impl RaftHandle {
     /// Has this node leave the lead to others for so long, and this member lead next, or whoever can soonest. Gives who leads; none if nobody
     /// has taken the lead: then this node falls silent, and another is elected. If a member that was named does not take it, all stays as
     /// it was.
@@ -135,15 +135,19 @@ impl Handle {
     /// # Errors
     ///
     /// If this node does not lead, or the member that was named does not take the lead.
-    pub async fn step_down(&self, rest: Duration, to: Option<u64>) -> Result<Option<u64>, TransferDeclined> {
+    pub async fn step_down(
+        &self,
+        rest: Duration,
+        to: Option<u64>,
+    ) -> Result<Option<u64>, LeaderTransferError> {
         let _turn = self.inner().handing.lock().await;
         if !self.is_leader() {
-            return Err(TransferDeclined::NotLeader);
+            return Err(LeaderTransferError::NotLeader);
         }
         self.rest(Some(rest));
         match (self.pass_on(to).await, to) {
             (Ok(leader), _) => Ok(Some(leader)),
-            (Err(declined @ TransferDeclined::By(_)), Some(_)) => {
+            (Err(declined @ LeaderTransferError::By(_)), Some(_)) => {
                 self.allow_leadership();
                 Err(declined)
             }
@@ -158,16 +162,16 @@ impl Handle {
     }
 
     /// Hands the lead to whoever can take it soonest, if this node is to leave it to others. Gives who leads.
-    pub(super) async fn hand_over(&self) -> Result<u64, TransferDeclined> {
+    pub(super) async fn hand_over(&self) -> Result<u64, LeaderTransferError> {
         let _turn = self.inner().handing.lock().await;
-        if self.is_resting() { self.pass_on(None).await } else { Err(TransferDeclined::NotLeader) }
+        if self.is_resting() { self.pass_on(None).await } else { Err(LeaderTransferError::NotLeader) }
     }
 
-    async fn pass_on(&self, to: Option<u64>) -> Result<u64, TransferDeclined> {
-        let stopped = |refusal: PeerMessageError| TransferDeclined::By(refusal.to_string());
+    async fn pass_on(&self, to: Option<u64>) -> Result<u64, LeaderTransferError> {
+        let stopped = |refusal: PeerMessageError| LeaderTransferError::By(refusal.to_string());
         let vote = self.followed_since().await.map_err(stopped)?.vote;
         if !vote.committed || vote.leader_id.node_id != self.id() {
-            return Err(TransferDeclined::NotLeader);
+            return Err(LeaderTransferError::NotLeader);
         }
         let mut declined = Vec::new();
         let successors = to.map_or_else(|| self.successors(), |to| vec![to]);
@@ -190,9 +194,9 @@ impl Handle {
                 Ok(leader)
             }
             _ if declined.is_empty() => {
-                Err(TransferDeclined::By("no other member is available to become leader".into()))
+                Err(LeaderTransferError::By("no other member is available to become leader".into()))
             }
-            _ => Err(TransferDeclined::By(declined.join("; "))),
+            _ => Err(LeaderTransferError::By(declined.join("; "))),
         }
     }
 

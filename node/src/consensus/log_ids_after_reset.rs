@@ -32,12 +32,12 @@ pub const fn within(number: u64) -> u64 {
 
 /// Where a member's log and ledger stand when an era begins, as the machine stores it.
 #[derive(Clone, Debug)]
-pub struct PositionAfterLogReset {
+pub struct RaftStateAfterReset {
     pub position: Bytes,
     pub membership: Bytes,
 }
 
-impl PositionAfterLogReset {
+impl RaftStateAfterReset {
     /// For these members, where this one has the entry at which the era begins, or lacks it.
     ///
     /// # Errors

@@ -53,9 +53,9 @@ use tracing::warn;
 pub(super) use self::truncation::contradict;
 use super::codec::{self, Encode, Reader};
 use super::log_size::{LogRetention, LogSize};
-use super::signed_election_votes::SignedVotesOfTerm;
+use super::signed_election_votes::ElectionVotes;
 use super::types::{Entry, LogId, StorageError, StorageIOError, TypeConfig, Vote};
-use crate::store::{self, ColumnFamilySpec, Database, Durability, Handle, ScanOrder, WriteOps};
+use crate::store::{self, ColumnFamilySpec, Database, Durability, ScanOrder, WriteOps, WriterHandle};
 
 const ENTRIES: ColumnFamilySpec = ColumnFamilySpec::unfiltered("entries");
 /// Heads of entries that were cut off, by index and digest.
@@ -105,12 +105,12 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 #[derive(Clone)]
 pub struct LogStore {
     db: Database,
-    writer: Handle,
+    writer: WriterHandle,
     clock: Clock,
     extent: Arc<Mutex<LogSize>>,
     /// Up to where entries are committed; it is written with the next ones.
     committed: Arc<Mutex<Option<LogId>>>,
-    severed: Arc<RwLock<truncation::TruncatedEntryHeaders>>,
+    severed: Arc<RwLock<truncation::HeadersOfTruncatedEntries>>,
     set_back: Arc<watch::Sender<bool>>,
 }
 
@@ -128,7 +128,7 @@ impl LogStore {
     /// # Errors
     ///
     /// If the log cannot be read.
-    pub fn open(db: Database, writer: Handle, clock: Clock, keep: LogRetention) -> Result<Self, Error> {
+    pub fn open(db: Database, writer: WriterHandle, clock: Clock, keep: LogRetention) -> Result<Self, Error> {
         let mut extent = LogSize::new(keep);
         for stored in db.range(ENTRIES, &[], None, ScanOrder::Ascending)? {
             let (key, value) = stored?;
@@ -137,7 +137,7 @@ impl LogStore {
             extent.add(index, bytes, seen(index, value)?);
         }
         let (severed, extent) = (
-            Arc::new(RwLock::new(truncation::TruncatedEntryHeaders::read(&db)?)),
+            Arc::new(RwLock::new(truncation::HeadersOfTruncatedEntries::read(&db)?)),
             Arc::new(Mutex::new(extent)),
         );
         let (committed, set_back) = (Arc::default(), Arc::default());
@@ -284,13 +284,13 @@ impl LogStore {
     }
 
     /// What shows that this node was elected, if it was.
-    pub(super) fn grants(&self) -> Result<Option<SignedVotesOfTerm>, Error> {
+    pub(super) fn grants(&self) -> Result<Option<ElectionVotes>, Error> {
         self.meta(GRANTS)
     }
 
     /// Has what shows that this node was elected written, synced, and does not wait for that: openraft gives each vote little time. The vote that
     /// makes this node leader is written behind it.
-    pub(super) async fn put_grants(&self, held: &SignedVotesOfTerm) -> Result<(), Error> {
+    pub(super) async fn put_grants(&self, held: &ElectionVotes) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         ops.put(META, GRANTS, held.encode().map_err(|source| damaged(GRANTS, source))?);
         // A write that fails stops the node.

@@ -55,7 +55,7 @@ pub(super) type InstallResponse = SnapshotResponse<u64>;
 
 /// What comes before a snapshot's bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct InstallRequest {
+pub(super) struct InstallSnapshotMessage {
     pub(super) vote: Vote,
     pub(super) meta: SnapshotMeta,
     /// What shows that the vote was granted.
@@ -226,7 +226,7 @@ impl Encode for ElectionResponse {
     }
 }
 
-impl Encode for InstallRequest {
+impl Encode for InstallSnapshotMessage {
     fn write(&self, to: &mut BytesMut) -> Result<(), Error> {
         self.vote.write(to)?;
         self.meta.last_log_id.write(to)?;
@@ -302,8 +302,8 @@ mod tests {
         assert_eq!(decode::<ElectionRequest>(encode(&sent).unwrap()), Ok(sent));
         let meta =
             SnapshotMeta { snapshot_id: "one".into(), last_log_id: Some(log_id(5)), ..Default::default() };
-        let sent = InstallRequest { vote, meta, shown: Bytes::from_static(b"grants") };
-        assert_eq!(decode::<InstallRequest>(encode(&sent).unwrap()), Ok(sent));
+        let sent = InstallSnapshotMessage { vote, meta, shown: Bytes::from_static(b"grants") };
+        assert_eq!(decode::<InstallSnapshotMessage>(encode(&sent).unwrap()), Ok(sent));
     }
 
     #[test]

@@ -49,7 +49,9 @@ use fairpost_proto::ids::{Span, Timestamp};
 use fairpost_proto::log_entry;
 use openraft::EntryPayload;
 
-use super::message::{AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, InstallRequest};
+use super::message::{
+    AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, InstallSnapshotMessage,
+};
 use super::types::{LogId, Vote};
 
 /// The greatest term and index that is taken. No cluster gets there by counting.
@@ -61,7 +63,7 @@ pub const AHEAD: u64 = 1 << 20;
 
 /// The rule that a message breaks.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Violation {
+pub enum RaftProtocolViolation {
     #[error("node {found} sent a message in the name of node {expected}")]
     NotTheSender { expected: u64, found: u64 },
     #[error(
@@ -139,18 +141,22 @@ pub enum Violation {
 }
 
 /// Checks that a term is not far beyond `own`.
-pub(super) fn check_ahead(own: u64, found: u64) -> Result<(), Violation> {
+pub(super) fn check_ahead(own: u64, found: u64) -> Result<(), RaftProtocolViolation> {
     let latest = own.saturating_add(AHEAD).min(MAX_NUMBER);
-    if found > latest { Err(Violation::FarAhead { latest, found }) } else { Ok(()) }
+    if found > latest { Err(RaftProtocolViolation::FarAhead { latest, found }) } else { Ok(()) }
 }
 
 /// Checks what a follower says to these entries.
-pub(super) fn check_appended(request: &AppendRequest, answer: &AppendResponse) -> Result<(), Violation> {
+pub(super) fn check_appended(
+    request: &AppendRequest,
+    answer: &AppendResponse,
+) -> Result<(), RaftProtocolViolation> {
     match answer {
         AppendResponse::HigherVote(vote) => {
             check_ahead(request.vote.leader_id.term, vote.leader_id.term)?;
             let (sent, found) = (request.vote.leader_id, vote.leader_id);
-            let not_later = Violation::NotLater { sent: sent.to_string(), found: found.to_string() };
+            let not_later =
+                RaftProtocolViolation::NotLater { sent: sent.to_string(), found: found.to_string() };
             if found > sent { Ok(()) } else { Err(not_later) }
         }
         AppendResponse::PartialSuccess(found) => {
@@ -160,35 +166,38 @@ pub(super) fn check_appended(request: &AppendRequest, answer: &AppendResponse) -
             }
             let sent = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
             let shown = |id: Option<LogId>| id.map_or("none".to_owned(), |id| id.to_string());
-            Err(Violation::NotSent { sent: shown(sent), found: shown(*found) })
+            Err(RaftProtocolViolation::NotSent { sent: shown(sent), found: shown(*found) })
         }
-        AppendResponse::Conflict if request.prev_log_id.is_none() => Err(Violation::BeforeFirst),
+        AppendResponse::Conflict if request.prev_log_id.is_none() => Err(RaftProtocolViolation::BeforeFirst),
         AppendResponse::Success | AppendResponse::Conflict => Ok(()),
     }
 }
 
 /// Checks what a voter says to a candidate.
-pub(super) fn check_elected(request: &ElectionRequest, answer: &ElectionResponse) -> Result<(), Violation> {
+pub(super) fn check_elected(
+    request: &ElectionRequest,
+    answer: &ElectionResponse,
+) -> Result<(), RaftProtocolViolation> {
     check_numbers("the voter's last log ID", answer.last_log_id.as_ref())?;
     check_ahead(request.vote.leader_id.term, answer.vote.leader_id.term)
 }
 
 /// Checks that no entry is stamped later than `latest`.
-pub(super) fn check_times(request: &AppendRequest, latest: Timestamp) -> Result<(), Violation> {
+pub(super) fn check_times(request: &AppendRequest, latest: Timestamp) -> Result<(), RaftProtocolViolation> {
     for entry in &request.entries {
         // What is no entry of the ledger's has no time, and changes nothing.
         if let EntryPayload::Normal(proposal) = &entry.payload
             && let Some(found) = log_entry::head(&proposal.0).map(|head| head.payload().time)
             && found > latest
         {
-            return Err(Violation::Ahead { index: entry.log_id.index, latest, found });
+            return Err(RaftProtocolViolation::Ahead { index: entry.log_id.index, latest, found });
         }
     }
     Ok(())
 }
 
 /// Checks entries, or a heartbeat, of a leader.
-pub(super) fn check_append(from: u64, request: &AppendRequest) -> Result<(), Violation> {
+pub(super) fn check_append(from: u64, request: &AppendRequest) -> Result<(), RaftProtocolViolation> {
     elected(from, &request.vote)?;
     check_numbers("the committed log ID", request.leader_commit.as_ref())?;
     let mut last = request.prev_log_id;
@@ -197,7 +206,7 @@ pub(super) fn check_append(from: u64, request: &AppendRequest) -> Result<(), Vio
         let found = entry.log_id.index;
         let next = last.map_or(Some(0), |last| last.index.checked_add(1));
         if next != Some(found) {
-            return Err(Violation::NotConsecutive { expected: next.unwrap_or(u64::MAX), found });
+            return Err(RaftProtocolViolation::NotConsecutive { expected: next.unwrap_or(u64::MAX), found });
         }
         check_term(&request.vote, last.as_ref(), Some(&entry.log_id))?;
         last = Some(entry.log_id);
@@ -206,7 +215,10 @@ pub(super) fn check_append(from: u64, request: &AppendRequest) -> Result<(), Vio
 }
 
 /// Checks that entries, or a heartbeat, leave what is committed in its place.
-pub(super) fn check_history(committed: Option<&LogId>, request: &AppendRequest) -> Result<(), Violation> {
+pub(super) fn check_history(
+    committed: Option<&LogId>,
+    request: &AppendRequest,
+) -> Result<(), RaftProtocolViolation> {
     let entries = request.entries.iter().map(|entry| &entry.log_id);
     entries
         .chain(&request.prev_log_id)
@@ -215,37 +227,46 @@ pub(super) fn check_history(committed: Option<&LogId>, request: &AppendRequest) 
 }
 
 /// Checks that a snapshot leaves what is committed in its place.
-pub(super) fn check_replaced(committed: Option<&LogId>, request: &InstallRequest) -> Result<(), Violation> {
+pub(super) fn check_replaced(
+    committed: Option<&LogId>,
+    request: &InstallSnapshotMessage,
+) -> Result<(), RaftProtocolViolation> {
     request.meta.last_log_id.iter().try_for_each(|id| in_order(committed, id))
 }
 
-fn in_order(committed: Option<&LogId>, found: &LogId) -> Result<(), Violation> {
+fn in_order(committed: Option<&LogId>, found: &LogId) -> Result<(), RaftProtocolViolation> {
     let Some(committed) = committed else { return Ok(()) };
     let (before, at) = (found.leader_id.cmp(&committed.leader_id), found.index.cmp(&committed.index));
     // The log is in order of leaders as well as of indexes.
     if (before.is_gt() && at.is_le()) || (before.is_lt() && at.is_ge()) {
-        return Err(Violation::Rewrites { committed: committed.to_string(), found: found.to_string() });
+        return Err(RaftProtocolViolation::Rewrites {
+            committed: committed.to_string(),
+            found: found.to_string(),
+        });
     }
     Ok(())
 }
 
 /// Checks a candidate's call.
-pub(super) fn check_vote(from: u64, request: &ElectionRequest) -> Result<(), Violation> {
+pub(super) fn check_vote(from: u64, request: &ElectionRequest) -> Result<(), RaftProtocolViolation> {
     sender(from, &request.vote)?;
     if request.vote.committed {
-        return Err(Violation::AlreadyElected { term: request.vote.leader_id.term, found: from });
+        return Err(RaftProtocolViolation::AlreadyElected { term: request.vote.leader_id.term, found: from });
     }
     check_term(&request.vote, None, request.last_log_id.as_ref())
 }
 
 /// Checks a leader's offer of its lead.
-pub(super) fn check_offer(from: u64, request: &ElectionRequest) -> Result<(), Violation> {
+pub(super) fn check_offer(from: u64, request: &ElectionRequest) -> Result<(), RaftProtocolViolation> {
     elected(from, &request.vote)?;
     check_term(&request.vote, None, request.last_log_id.as_ref())
 }
 
 /// Checks what a leader says of a snapshot.
-pub(super) fn check_install(from: u64, request: &InstallRequest) -> Result<(), Violation> {
+pub(super) fn check_install(
+    from: u64,
+    request: &InstallSnapshotMessage,
+) -> Result<(), RaftProtocolViolation> {
     elected(from, &request.vote)?;
     let last = request.meta.last_log_id.as_ref();
     let membership = request.meta.last_membership.log_id();
@@ -253,37 +274,37 @@ pub(super) fn check_install(from: u64, request: &InstallRequest) -> Result<(), V
     check_term(&request.vote, membership.as_ref(), last)
 }
 
-fn bounded(what: &'static str, found: u64) -> Result<(), Violation> {
-    if found > MAX_NUMBER { Err(Violation::TooGreat { what, found }) } else { Ok(()) }
+fn bounded(what: &'static str, found: u64) -> Result<(), RaftProtocolViolation> {
+    if found > MAX_NUMBER { Err(RaftProtocolViolation::TooGreat { what, found }) } else { Ok(()) }
 }
 
-fn check_numbers(what: &'static str, entry: Option<&LogId>) -> Result<(), Violation> {
+fn check_numbers(what: &'static str, entry: Option<&LogId>) -> Result<(), RaftProtocolViolation> {
     let Some(entry) = entry else { return Ok(()) };
     bounded(what, entry.index)?;
     bounded(what, entry.leader_id.term)
 }
 
-fn sender(from: u64, vote: &Vote) -> Result<(), Violation> {
+fn sender(from: u64, vote: &Vote) -> Result<(), RaftProtocolViolation> {
     bounded("the term", vote.leader_id.term)?;
     match vote.leader_id.node_id {
-        expected if expected != from => Err(Violation::NotTheSender { expected, found: from }),
+        expected if expected != from => Err(RaftProtocolViolation::NotTheSender { expected, found: from }),
         _ => Ok(()),
     }
 }
 
-fn elected(from: u64, vote: &Vote) -> Result<(), Violation> {
+fn elected(from: u64, vote: &Vote) -> Result<(), RaftProtocolViolation> {
     sender(from, vote)?;
-    let not_elected = Violation::NotElected { term: vote.leader_id.term, found: from };
+    let not_elected = RaftProtocolViolation::NotElected { term: vote.leader_id.term, found: from };
     if vote.committed { Ok(()) } else { Err(not_elected) }
 }
 
 /// The entry's leader comes not before `last`'s and not after the sender.
-fn check_term(vote: &Vote, last: Option<&LogId>, entry: Option<&LogId>) -> Result<(), Violation> {
+fn check_term(vote: &Vote, last: Option<&LogId>, entry: Option<&LogId>) -> Result<(), RaftProtocolViolation> {
     let Some(entry) = entry else { return Ok(()) };
     check_numbers("the entry's log ID", Some(entry))?;
     let last = last.map(|last| last.leader_id).unwrap_or_default();
     if entry.leader_id < last || entry.leader_id > vote.leader_id {
-        return Err(Violation::WrongTerm {
+        return Err(RaftProtocolViolation::WrongTerm {
             index: entry.index,
             found: entry.leader_id.to_string(),
             last: last.to_string(),
@@ -333,24 +354,30 @@ pub(super) mod tests {
         assert_eq!(claim(Some(log_id(3, 8))), Ok(()));
         let earlier = [None, Some(log_id(1, 7)), Some(log_id(1, 8)), Some(log_id(0, u64::MAX))];
         for id in earlier.into_iter().chain([Some(log_id(3, 9))]) {
-            assert!(matches!(claim(id), Err(Violation::NotSent { .. })), "{id:?}");
+            assert!(matches!(claim(id), Err(RaftProtocolViolation::NotSent { .. })), "{id:?}");
         }
         assert_eq!(check_appended(&sent, &AppendResponse::Conflict), Ok(()));
         let first = append(None, &[log_id(0, 0)]);
-        assert_eq!(check_appended(&first, &AppendResponse::Conflict), Err(Violation::BeforeFirst));
+        assert_eq!(
+            check_appended(&first, &AppendResponse::Conflict),
+            Err(RaftProtocolViolation::BeforeFirst)
+        );
         assert!(matches!(
             check_appended(&append(None, &[]), &AppendResponse::PartialSuccess(Some(log_id(1, 1)))),
-            Err(Violation::NotSent { .. })
+            Err(RaftProtocolViolation::NotSent { .. })
         ));
         let higher = |term| check_appended(&sent, &AppendResponse::HigherVote(Vote::new(term, 1)));
         assert_eq!(higher(3 + AHEAD), Ok(()));
         let (latest, found) = (3 + AHEAD, u64::MAX);
-        assert_eq!(higher(found), Err(Violation::FarAhead { latest, found }));
+        assert_eq!(higher(found), Err(RaftProtocolViolation::FarAhead { latest, found }));
         let asked = ElectionRequest { vote: Vote::new(3, 2), last_log_id: None };
         let voted =
             |term| ElectionResponse { vote: Vote::new(term, 1), vote_granted: false, last_log_id: None };
         assert_eq!(check_elected(&asked, &voted(4)), Ok(()));
-        assert_eq!(check_elected(&asked, &voted(found)), Err(Violation::FarAhead { latest, found }));
+        assert_eq!(
+            check_elected(&asked, &voted(found)),
+            Err(RaftProtocolViolation::FarAhead { latest, found })
+        );
         assert_eq!(check_ahead(MAX_NUMBER, MAX_NUMBER), Ok(()));
         check_ahead(MAX_NUMBER, MAX_NUMBER + 1).unwrap_err();
     }
@@ -384,7 +411,7 @@ pub(super) mod tests {
         request.entries.pop();
         request.entries.push(stamped(70_001));
         let found = Timestamp::from_millis(70_001).unwrap();
-        let ahead = Err(Violation::Ahead { index: 9, latest, found });
+        let ahead = Err(RaftProtocolViolation::Ahead { index: 9, latest, found });
         assert_eq!(check_times(&request, latest), ahead);
         request.entries.push(Entry { log_id: log_id(3, 10), payload: EntryPayload::Blank });
         assert_eq!(check_times(&request, latest), ahead, "whatever follows it");
@@ -398,10 +425,10 @@ pub(super) mod tests {
 
     #[test]
     fn nobody_speaks_for_another() {
-        let refused = Err(Violation::NotTheSender { expected: 2, found: 1 });
+        let refused = Err(RaftProtocolViolation::NotTheSender { expected: 2, found: 1 });
         assert_eq!(check_append(1, &append(None, &[])), refused);
         assert_eq!(check_vote(1, &ElectionRequest { vote: Vote::new(4, 2), last_log_id: None }), refused);
-        let install = InstallRequest {
+        let install = InstallSnapshotMessage {
             vote: Vote::new_committed(3, 2),
             meta: SnapshotMeta::default(),
             shown: Bytes::new(),
@@ -412,25 +439,37 @@ pub(super) mod tests {
     #[test]
     fn leaders_are_elected_and_candidates_are_not() {
         let unelected = AppendRequest { vote: Vote::new(3, 2), ..append(None, &[]) };
-        assert_eq!(check_append(2, &unelected), Err(Violation::NotElected { term: 3, found: 2 }));
+        assert_eq!(check_append(2, &unelected), Err(RaftProtocolViolation::NotElected { term: 3, found: 2 }));
         let elected = ElectionRequest { vote: Vote::new_committed(3, 2), last_log_id: None };
-        assert_eq!(check_vote(2, &elected), Err(Violation::AlreadyElected { term: 3, found: 2 }));
-        let unelected =
-            InstallRequest { vote: Vote::new(3, 2), meta: SnapshotMeta::default(), shown: Bytes::new() };
-        assert_eq!(check_install(2, &unelected), Err(Violation::NotElected { term: 3, found: 2 }));
+        assert_eq!(check_vote(2, &elected), Err(RaftProtocolViolation::AlreadyElected { term: 3, found: 2 }));
+        let unelected = InstallSnapshotMessage {
+            vote: Vote::new(3, 2),
+            meta: SnapshotMeta::default(),
+            shown: Bytes::new(),
+        };
+        assert_eq!(
+            check_install(2, &unelected),
+            Err(RaftProtocolViolation::NotElected { term: 3, found: 2 })
+        );
     }
 
     #[test]
     fn entries_leave_no_hole() {
         let hole = append(Some(log_id(1, 7)), &[log_id(1, 8), log_id(1, 10)]);
-        assert_eq!(check_append(2, &hole), Err(Violation::NotConsecutive { expected: 9, found: 10 }));
+        assert_eq!(
+            check_append(2, &hole),
+            Err(RaftProtocolViolation::NotConsecutive { expected: 9, found: 10 })
+        );
         let start = append(None, &[log_id(1, 1)]);
-        assert_eq!(check_append(2, &start), Err(Violation::NotConsecutive { expected: 0, found: 1 }));
+        assert_eq!(
+            check_append(2, &start),
+            Err(RaftProtocolViolation::NotConsecutive { expected: 0, found: 1 })
+        );
     }
 
     #[test]
     fn numbers_from_which_openraft_could_not_count_on_are_refused() {
-        let refused = |what, found| Err(Violation::TooGreat { what, found });
+        let refused = |what, found| Err(RaftProtocolViolation::TooGreat { what, found });
         let entry = "the entry's log ID";
         let end = append(Some(log_id(1, u64::MAX)), &[log_id(1, 0)]);
         assert_eq!(check_append(2, &end), refused(entry, u64::MAX));
@@ -446,13 +485,13 @@ pub(super) mod tests {
         assert_eq!(check_vote(2, &elect(3, u64::MAX)), refused(entry, u64::MAX));
         assert_eq!(check_vote(2, &elect(MAX_NUMBER, MAX_NUMBER)), Ok(()));
         let meta = SnapshotMeta { last_log_id: Some(log_id(1, u64::MAX)), ..Default::default() };
-        let install = InstallRequest { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
+        let install = InstallSnapshotMessage { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
         assert_eq!(check_install(2, &install), refused(entry, u64::MAX));
         let commit = AppendRequest { leader_commit: Some(log_id(u64::MAX, 1)), ..append(None, &[]) };
         assert_eq!(check_append(2, &commit), refused("the committed log ID", u64::MAX));
         let last_membership = StoredMembership::new(Some(log_id(1, u64::MAX)), Default::default());
         let meta = SnapshotMeta { last_membership, ..Default::default() };
-        let install = InstallRequest { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
+        let install = InstallSnapshotMessage { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
         assert_eq!(check_install(2, &install), refused("the membership entry's log ID", u64::MAX));
         let asked = elect(3, 1);
         for id in [log_id(u64::MAX, 1), log_id(1, u64::MAX)] {
@@ -471,20 +510,21 @@ pub(super) mod tests {
             assert_eq!(check_history(None, &append(Some(id), &[])), Ok(()));
         }
         for id in [log_id(3, 7), log_id(3, 0), log_id(1, 7), log_id(1, 8)] {
-            assert!(matches!(check(id), Err(Violation::Rewrites { .. })), "{id}");
+            assert!(matches!(check(id), Err(RaftProtocolViolation::Rewrites { .. })), "{id}");
             let commit = AppendRequest { leader_commit: Some(id), ..append(None, &[]) };
             assert!(check_history(Some(&committed), &commit).is_err(), "{id}");
             assert!(check_history(Some(&committed), &append(None, &[id])).is_err(), "{id}");
             let meta = SnapshotMeta { last_log_id: Some(id), ..Default::default() };
-            let install = InstallRequest { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
+            let install =
+                InstallSnapshotMessage { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
             assert!(check_replaced(Some(&committed), &install).is_err(), "{id}");
         }
     }
 
     #[test]
     fn terms_go_neither_back_nor_beyond_the_leader() {
-        let wrong = |checked: Result<(), Violation>| match checked {
-            Err(Violation::WrongTerm { index, .. }) => Some(index),
+        let wrong = |checked: Result<(), RaftProtocolViolation>| match checked {
+            Err(RaftProtocolViolation::WrongTerm { index, .. }) => Some(index),
             _ => None,
         };
         assert_eq!(wrong(check_append(2, &append(Some(log_id(2, 7)), &[log_id(1, 8)]))), Some(8));
@@ -497,10 +537,16 @@ pub(super) mod tests {
         meta.last_log_id = Some(log_id(1, 9));
         let vote = Vote::new_committed(3, 2);
         assert_eq!(
-            wrong(check_install(2, &InstallRequest { vote, meta: meta.clone(), shown: Bytes::new() })),
+            wrong(check_install(
+                2,
+                &InstallSnapshotMessage { vote, meta: meta.clone(), shown: Bytes::new() }
+            )),
             Some(9)
         );
         meta.last_log_id = Some(log_id(4, 9));
-        assert_eq!(wrong(check_install(2, &InstallRequest { vote, meta, shown: Bytes::new() })), Some(9));
+        assert_eq!(
+            wrong(check_install(2, &InstallSnapshotMessage { vote, meta, shown: Bytes::new() })),
+            Some(9)
+        );
     }
 }

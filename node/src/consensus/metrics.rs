@@ -1,12 +1,12 @@
 //! Raft's metrics.
 //!
-//! Leadership and log positions are sampled ([`Handle::sample`]); the rest is counted where it happens.
+//! Leadership and log positions are sampled ([`RaftHandle::sample`]); the rest is counted where it happens.
 
 use std::time::Duration;
 
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 
-use super::{Error, Handle};
+use super::{Error, RaftHandle};
 
 /// Why a proposal failed: the values of the label `reason`.
 const FAILURES: [&str; 4] = ["not_leader", "unavailable", "too_large", "fatal"];
@@ -63,7 +63,7 @@ pub(super) fn round_trip(member: &str, took: Duration) {
     histogram!("fairpost_peer_rtt_seconds", "member" => member.to_owned()).record(took);
 }
 
-impl Handle {
+impl RaftHandle {
     /// Has all metrics of these members, this one left out, there from the start; and the skew that their clocks are allowed.
     pub fn expect<'a>(&self, others: impl Iterator<Item = &'a str>) {
         for member in others {

@@ -5,7 +5,7 @@
 //! The leader proposes an entry. Once a majority has it on disk it is committed, and every server applies it to its
 //! [`state_machine_trait`] in the same order. Entries are opaque bytes here; the ledger interprets them.
 //!
-//! Only this module uses openraft. Its interfaces are [`Handle`] for the server, [`state_machine_trait`] for the
+//! Only this module uses openraft. Its interfaces are [`RaftHandle`] for the server, [`state_machine_trait`] for the
 //! ledger, [`transport`] for the network, and the `log` database ([`LogStore`]).
 //!
 //! Raft tolerates only crashes, but members may be Byzantine. So no result that leaves the cluster depends on Raft: a
@@ -19,7 +19,7 @@
 //!
 //! # Guarantees
 //!
-//! - An outcome returned by [`Handle::propose`] survives the crash of any minority (test
+//! - An outcome returned by [`RaftHandle::propose`] survives the crash of any minority (test
 //!   `a_cluster_survives_its_leader`).
 //! - What was acknowledged to a peer survives a kill of this process (test `what_was_acknowledged_survives_a_kill`).
 //! - No message from a peer causes a panic or a gap in the log (tests in `message` and [`message_filter`]).
@@ -69,13 +69,13 @@ mod tests;
 pub use codec::Error as CodecError;
 pub use equivocation::EquivocationCallback;
 pub use failure_detector::MAX_SUSPICIONS;
-pub use handle::{Error, Handle, PeerMessageError};
-pub use leader_transfer::TransferDeclined;
+pub use handle::{Error, PeerMessageError, RaftHandle};
+pub use leader_transfer::LeaderTransferError;
 pub use log_size::LogRetention;
 pub use log_store::{Clock, Error as LogError, LogStore};
 pub use network::CHUNK_BYTES;
 pub use node::{Options, start};
 pub use signed_election_votes::VoterSet;
 pub use snapshot::Error as SnapshotError;
-pub use status::{LogComparison, PeerLogPosition, Status};
+pub use status::{PeerLogComparison, PeerLogPosition, RaftStatus};
 pub use types::{Leader, Member, Proposal};

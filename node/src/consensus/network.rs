@@ -32,10 +32,10 @@ use super::failure_detector::FailureDetector;
 use super::follower_acks::FollowerAcks;
 use super::leader_transfer::{TransferTracker, TransferTransport};
 use super::message::{
-    self, AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, InstallRequest, InstallResponse,
-    MessageHeader,
+    self, AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, InstallResponse,
+    InstallSnapshotMessage, MessageHeader,
 };
-use super::message_filter::{self, Violation};
+use super::message_filter::{self, RaftProtocolViolation};
 use super::metrics;
 use super::signed_election_votes::ElectionVoteTracker;
 use super::snapshot::{self, SnapshotData};
@@ -217,7 +217,7 @@ fn garbled(error: &codec::Error) -> Failure {
 }
 
 /// An answer, or a message of this node's own, that breaks a rule.
-fn broken(violation: &Violation) -> Failure {
+fn broken(violation: &RaftProtocolViolation) -> Failure {
     failed(&Error::Refused(violation.to_string()))
 }
 
@@ -318,7 +318,7 @@ impl<T> Connection<T> {
 
     /// The later vote that this member names, as far as it is believed. Of one that is not believed openraft never hears: as if the
     /// member had not answered.
-    fn later(&self, vote: &Vote) -> Result<Vote, Violation> {
+    fn later(&self, vote: &Vote) -> Result<Vote, RaftProtocolViolation> {
         let sends = self.network.sending.taken().is_some();
         self.network.known.doubts.accept_term(self.to, vote, sends)
     }
@@ -421,7 +421,7 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
         let shown = self.network.known.grants.shown(vote.leader_id.node_id, vote.leader_id.term);
         let shown = shown.map_err(|violation| NetworkError::new(&violation))?;
         let last = snapshot.meta.last_log_id;
-        let head = message::encode(&InstallRequest { vote, meta: snapshot.meta, shown });
+        let head = message::encode(&InstallSnapshotMessage { vote, meta: snapshot.meta, shown });
         let head = head.map_err(|error| NetworkError::new(&error))?;
         let SnapshotData::Made(source) = *snapshot.snapshot else {
             let foreign =

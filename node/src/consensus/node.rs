@@ -8,12 +8,12 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
-use super::apply_backlog::Backlog;
+use super::apply_backlog::UnappliedEntryBacklog;
 use super::backoff::Backoff;
 use super::clock_skew::{ClockSkewTracker, SkewPolicy};
 use super::failure_detector::FailureDetector;
 use super::follower_acks::FollowerAcks;
-use super::handle::{self, Error, Handle};
+use super::handle::{self, Error, RaftHandle};
 use super::leader_transfer::TransferTracker;
 use super::log_store::LogStore;
 use super::network::{self, Network, OutgoingSnapshots, PeerErrors};
@@ -90,7 +90,7 @@ impl Options {
 /// Starts Raft among these members, with this log, machine and transport.
 ///
 /// Before it returns, entries known to be committed that the machine has not stored are applied to it. A machine that
-/// lacks entries which the log has no more gets them by snapshot, later: see [`Handle::recovering`].
+/// lacks entries which the log has no more gets them by snapshot, later: see [`RaftHandle::recovering`].
 ///
 /// # Errors
 ///
@@ -101,7 +101,7 @@ pub async fn start<M: ReplicatedStateMachine, T: Transport>(
     log: LogStore,
     machine: Arc<M>,
     transport: T,
-) -> Result<Handle, Error> {
+) -> Result<RaftHandle, Error> {
     let config = Arc::new(options.config()?);
     let fatal = |error: String| Error::Fatal(error);
     let (applied, _) =
@@ -143,7 +143,7 @@ pub async fn start<M: ReplicatedStateMachine, T: Transport>(
     let backoff = Mutex::new(Backoff::new(options.election_min, options.election_max));
     let (taking, appending) = (tokio::sync::Mutex::new(()), tokio::sync::Mutex::new(()));
     let (told, shown) = (OnceLock::new(), OnceLock::new());
-    let inner = handle::HandleState {
+    let inner = handle::SharedRaftState {
         options,
         raft,
         log,
@@ -151,7 +151,7 @@ pub async fn start<M: ReplicatedStateMachine, T: Transport>(
         leader,
         lost,
         sending,
-        backlog: Backlog::default(),
+        backlog: UnappliedEntryBacklog::default(),
         taking,
         appending,
         accepted: Mutex::default(),
@@ -170,7 +170,7 @@ pub async fn start<M: ReplicatedStateMachine, T: Transport>(
         offer: network.offer(),
         contradicted: watch::Sender::new(false),
     };
-    let handle = Handle::new(inner);
+    let handle = RaftHandle::new(inner);
     tokio::spawn(step_down::watch(handle.clone()));
     tokio::spawn(elections::run(handle.clone(), network));
     if recovering.borrow().is_some() {
@@ -180,7 +180,7 @@ pub async fn start<M: ReplicatedStateMachine, T: Transport>(
 }
 
 /// Waits until the machine has come as far as this node's log was, and has it take part again.
-async fn recover(handle: Handle, recovering: watch::Sender<Option<LogId>>) {
+async fn recover(handle: RaftHandle, recovering: watch::Sender<Option<LogId>>) {
     let lost = *recovering.borrow();
     let (raft, log) = (handle.raft().clone(), handle.inner().log.clone());
     let far = raft

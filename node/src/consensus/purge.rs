@@ -30,7 +30,7 @@ use tokio::sync::watch;
 use tokio::time::sleep_until;
 use tracing::{debug, warn};
 
-use super::{Handle, metrics};
+use super::{RaftHandle, metrics};
 use crate::host::ticker;
 
 /// How often it is looked whether there is too much log.
@@ -54,11 +54,11 @@ pub trait PurgeLimit: Send + Sync + 'static {
 }
 
 pub struct Options {
-    pub consensus: Handle,
+    pub consensus: RaftHandle,
     pub needed: Arc<dyn PurgeLimit>,
 }
 
-pub struct Service {
+pub struct LogCompactionTask {
     options: Options,
     /// Those who have taken a snapshot, by member.
     behind: BTreeMap<u64, Behind>,
@@ -96,7 +96,7 @@ enum Look {
     Purged(u64),
 }
 
-impl Service {
+impl LogCompactionTask {
     pub const fn new(options: Options) -> Self {
         Self { options, behind: BTreeMap::new() }
     }

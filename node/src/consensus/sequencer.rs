@@ -40,7 +40,7 @@ use tokio::sync::{Mutex, MutexGuard, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Span, debug_span};
 
-use super::{Handle as Raft, metrics};
+use super::{RaftHandle as Raft, metrics};
 use crate::host::clock;
 use crate::host::trace_spans::TARGET;
 use crate::store::Ledger;
@@ -82,7 +82,7 @@ pub struct Options {
 }
 
 #[derive(Clone)]
-pub struct Handle {
+pub struct SequencerHandle {
     raft: Raft,
     rooms: MemberQuotas,
     /// Bounded by the rooms.
@@ -90,7 +90,7 @@ pub struct Handle {
     ordering: Arc<Mutex<()>>,
 }
 
-pub struct Service {
+pub struct SequencerTask {
     options: Options,
     queue: mpsc::UnboundedReceiver<QueuedCommandBatch>,
     waiting: FairQueue,
@@ -117,13 +117,17 @@ impl Stamps {
 /// How long an entry that is under way may take to be applied, before the commands are handed in again.
 const APPLY_TIME: Duration = Duration::from_secs(1);
 
-impl Service {
-    pub fn new(options: Options) -> (Self, Handle) {
+impl SequencerTask {
+    pub fn new(options: Options) -> (Self, SequencerHandle) {
         let (sender, queue) = mpsc::unbounded_channel();
         let rooms = MemberQuotas::new(options.view.members().len());
         let ordering = Arc::default();
-        let handle =
-            Handle { raft: options.raft.clone(), rooms, queue: sender, ordering: Arc::clone(&ordering) };
+        let handle = SequencerHandle {
+            raft: options.raft.clone(),
+            rooms,
+            queue: sender,
+            ordering: Arc::clone(&ordering),
+        };
         (Self { options, queue, waiting: FairQueue::default(), stamps: Stamps::default(), ordering }, handle)
     }
 
@@ -247,7 +251,7 @@ impl From<super::Error> for Error {
     }
 }
 
-impl Handle {
+impl SequencerHandle {
     /// Has commands of this node's own ordered and decided; gives what became of each.
     pub async fn order(&self, commands: Vec<Command>) -> Result<Vec<CommandResult>, Error> {
         let own = u16::try_from(self.raft.id()).map_err(|_| Error::Full)?;

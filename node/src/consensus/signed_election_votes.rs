@@ -46,7 +46,7 @@ use tokio::sync::watch;
 use super::codec::{self, Encode, Reader};
 use super::log_store::{self, LogStore};
 use super::message::AppendRequest;
-use super::message_filter::Violation;
+use super::message_filter::RaftProtocolViolation;
 use super::types::{Entry, Member, Membership, Vote};
 
 /// More grants than any view has members.
@@ -141,12 +141,12 @@ fn voters(members: &[fairpost_proto::cluster_view::Member]) -> BTreeMap<u64, Vot
 
 /// The grants of one term.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct SignedVotesOfTerm {
+pub(super) struct ElectionVotes {
     pub(super) term: u64,
     pub(super) grants: BTreeMap<u64, Bytes>,
 }
 
-impl Encode for SignedVotesOfTerm {
+impl Encode for ElectionVotes {
     fn write(&self, to: &mut BytesMut) -> Result<(), codec::Error> {
         to.put_u64(self.term);
         to.put_slice(&write_list(&self.grants)?);
@@ -201,7 +201,7 @@ struct Inner {
     electorate: VoterSet,
     log: LogStore,
     /// Those that this node was given.
-    held: watch::Sender<SignedVotesOfTerm>,
+    held: watch::Sender<ElectionVotes>,
     /// Held while they are copied and queued for the disk: what is written last is the most.
     queuing: tokio::sync::Mutex<()>,
     /// The last leader that has shown a majority's.
@@ -251,7 +251,7 @@ impl ElectionVoteTracker {
     }
 
     /// This node's grant: it lets `candidate` lead in this term. To be called once Raft has voted so.
-    pub(super) fn give(&self, candidate: u64, term: u64) -> Result<Bytes, Violation> {
+    pub(super) fn give(&self, candidate: u64, term: u64) -> Result<Bytes, RaftProtocolViolation> {
         let grant = self.expected(candidate, term)?;
         let identity = &self.0.electorate.identity;
         let signer = cert_chain::key_id(&identity.verifying_key());
@@ -267,7 +267,8 @@ impl ElectionVoteTracker {
         term: u64,
         grant: Bytes,
     ) -> Result<(), super::transport::Error> {
-        let refused = |violation: Violation| super::transport::Error::Refused(violation.to_string());
+        let refused =
+            |violation: RaftProtocolViolation| super::transport::Error::Refused(violation.to_string());
         self.holds(own, term, voter, &grant).map_err(refused)?;
         let own_grant = self.give(own, term).map_err(refused)?;
         let is_taken = self.0.held.send_if_modified(|held| {
@@ -275,7 +276,7 @@ impl ElectionVoteTracker {
                 return false;
             }
             if term > held.term {
-                *held = SignedVotesOfTerm { term, grants: BTreeMap::from([(own, own_grant)]) };
+                *held = ElectionVotes { term, grants: BTreeMap::from([(own, own_grant)]) };
             }
             held.grants.insert(voter, grant);
             true
@@ -290,24 +291,24 @@ impl ElectionVoteTracker {
     }
 
     /// What this node, `own`, shows as leader of this term.
-    pub(super) fn shown(&self, own: u64, term: u64) -> Result<Bytes, Violation> {
+    pub(super) fn shown(&self, own: u64, term: u64) -> Result<Bytes, RaftProtocolViolation> {
         let held = self.0.held.borrow();
         if held.term == term {
-            return write_list(&held.grants).map_err(|error| Violation::Grant(error.to_string()));
+            return write_list(&held.grants).map_err(|error| RaftProtocolViolation::Grant(error.to_string()));
         }
         drop(held);
         // A cluster of one elects itself.
         let alone = BTreeMap::from([(own, self.give(own, term)?)]);
-        write_list(&alone).map_err(|error| Violation::Grant(error.to_string()))
+        write_list(&alone).map_err(|error| RaftProtocolViolation::Grant(error.to_string()))
     }
 
     /// What this node has been granted in this term, its own grant included, once an honest member's must be among it. Waits for
     /// ever if that does not come about.
-    pub(super) async fn corroborated_grants(&self, term: u64) -> Result<Bytes, Violation> {
+    pub(super) async fn corroborated_grants(&self, term: u64) -> Result<Bytes, RaftProtocolViolation> {
         let (mut held, faulty) = (self.0.held.subscribe(), self.0.electorate.faulty);
         let enough = held.wait_for(|held| held.term == term && held.grants.len() > faulty).await;
-        let held = enough.map_err(|error| Violation::Grant(error.to_string()))?;
-        write_list(&held.grants).map_err(|error| Violation::Grant(error.to_string()))
+        let held = enough.map_err(|error| RaftProtocolViolation::Grant(error.to_string()))?;
+        write_list(&held.grants).map_err(|error| RaftProtocolViolation::Grant(error.to_string()))
     }
 
     /// Whether an honest member must be among those that, as shown, let this candidate lead.
@@ -316,33 +317,33 @@ impl ElectionVoteTracker {
     }
 
     /// That a majority lets the leader of this vote lead.
-    pub(super) fn check(&self, vote: &Vote, shown: &Bytes) -> Result<(), Violation> {
+    pub(super) fn check(&self, vote: &Vote, shown: &Bytes) -> Result<(), RaftProtocolViolation> {
         if *self.0.elected.lock() == Some(*vote) {
             return Ok(());
         }
         let (candidate, term) = (vote.leader_id.node_id, vote.leader_id.term);
         let (expected, found) = (self.0.electorate.majority(), self.count(candidate, term, shown)?);
         if found < expected {
-            return Err(Violation::NotGranted { term, node: candidate, expected, found });
+            return Err(RaftProtocolViolation::NotGranted { term, node: candidate, expected, found });
         }
         *self.0.elected.lock() = Some(*vote);
         Ok(())
     }
 
     /// How many members let this candidate lead, as shown; all that is shown holds.
-    fn count(&self, candidate: u64, term: u64, shown: &Bytes) -> Result<usize, Violation> {
+    fn count(&self, candidate: u64, term: u64, shown: &Bytes) -> Result<usize, RaftProtocolViolation> {
         if shown.is_empty() {
             return Ok(0);
         }
         let mut list = Reader::new(shown.clone());
         let grants = read_list(&mut list).and_then(|grants| list.end().map(|()| grants));
-        let grants = grants.map_err(|error| Violation::Grant(error.to_string()))?;
+        let grants = grants.map_err(|error| RaftProtocolViolation::Grant(error.to_string()))?;
         grants.iter().try_for_each(|(voter, grant)| self.holds(candidate, term, *voter, grant))?;
         Ok(grants.len())
     }
 
     /// This node's word, as leader of this term, that `successor` is to lead next.
-    pub(super) fn transfer(&self, successor: u64, term: u64) -> Result<Bytes, Violation> {
+    pub(super) fn transfer(&self, successor: u64, term: u64) -> Result<Bytes, RaftProtocolViolation> {
         let identity = &self.0.electorate.identity;
         let signer = cert_chain::key_id(&identity.verifying_key());
         let transfer = self.named(successor, term)?;
@@ -356,31 +357,31 @@ impl ElectionVoteTracker {
         term: u64,
         successor: u64,
         transfer: &[u8],
-    ) -> Result<(), Violation> {
+    ) -> Result<(), RaftProtocolViolation> {
         let (expected, identity) = (self.named(successor, term)?, self.voter(leader)?.identity);
         let checked = Signed::<Transfer>::parse(transfer)
             .map_err(leader_transfer::Error::from)
             .and_then(|signed| leader_transfer::check(&signed, expected, &identity));
-        checked.map_err(|error| Violation::Transfer(error.to_string()))
+        checked.map_err(|error| RaftProtocolViolation::Transfer(error.to_string()))
     }
 
-    fn named(&self, successor: u64, term: u64) -> Result<Transfer, Violation> {
+    fn named(&self, successor: u64, term: u64) -> Result<Transfer, RaftProtocolViolation> {
         let VoterSet { cluster, epoch, .. } = self.0.electorate;
         let successor = cert_chain::key_id(&self.voter(successor)?.identity);
         Ok(Transfer { cluster, epoch, term, successor })
     }
 
     /// That these are the view's members, all of them voters.
-    pub(super) fn check_members(&self, found: &Membership) -> Result<(), Violation> {
+    pub(super) fn check_members(&self, found: &Membership) -> Result<(), RaftProtocolViolation> {
         let expected = self.0.electorate.members();
         let all: BTreeSet<u64> = expected.keys().copied().collect();
         let same = found.get_joint_config() == &vec![all]
             && found.nodes().map(|(id, member)| (*id, member.clone())).eq(expected);
-        if same { Ok(()) } else { Err(Violation::Members { found: format!("{found}") }) }
+        if same { Ok(()) } else { Err(RaftProtocolViolation::Members { found: format!("{found}") }) }
     }
 
     /// That each entry of the ledger's is signed by the leader in whose term it stands in the log.
-    pub(super) fn check_heads(&self, request: &AppendRequest) -> Result<(), Violation> {
+    pub(super) fn check_heads(&self, request: &AppendRequest) -> Result<(), RaftProtocolViolation> {
         for Entry { log_id, payload } in &request.entries {
             // What is no entry of the ledger's changes nothing, whoever made it.
             let EntryPayload::Normal(proposal) = payload else { continue };
@@ -388,29 +389,35 @@ impl ElectionVoteTracker {
             let leader = log_id.leader_id.node_id;
             let identity = self.voter(leader)?.identity;
             if cert_chain::key_id(&identity) != *head.signer() || head.verify(&identity).is_err() {
-                return Err(Violation::NotSigned { index: log_id.index, leader });
+                return Err(RaftProtocolViolation::NotSigned { index: log_id.index, leader });
             }
         }
         Ok(())
     }
 
-    fn expected(&self, candidate: u64, term: u64) -> Result<VoteGrant, Violation> {
+    fn expected(&self, candidate: u64, term: u64) -> Result<VoteGrant, RaftProtocolViolation> {
         let VoterSet { cluster, epoch, .. } = self.0.electorate;
         let candidate = cert_chain::key_id(&self.voter(candidate)?.identity);
         Ok(VoteGrant { cluster, epoch, term, candidate })
     }
 
-    fn voter(&self, id: u64) -> Result<&Voter, Violation> {
-        self.0.electorate.voters.get(&id).ok_or(Violation::NoMember { found: id })
+    fn voter(&self, id: u64) -> Result<&Voter, RaftProtocolViolation> {
+        self.0.electorate.voters.get(&id).ok_or(RaftProtocolViolation::NoMember { found: id })
     }
 
-    fn holds(&self, candidate: u64, term: u64, voter: u64, bytes: &[u8]) -> Result<(), Violation> {
+    fn holds(
+        &self,
+        candidate: u64,
+        term: u64,
+        voter: u64,
+        bytes: &[u8],
+    ) -> Result<(), RaftProtocolViolation> {
         let expected = self.expected(candidate, term)?;
         let identity = self.voter(voter)?.identity;
         let checked = Signed::<VoteGrant>::parse(bytes)
             .map_err(election_vote::Error::from)
             .and_then(|signed| election_vote::check(&signed, expected, &identity));
-        checked.map_err(|error| Violation::Grant(error.to_string()))
+        checked.map_err(|error| RaftProtocolViolation::Grant(error.to_string()))
     }
 }
 
@@ -454,7 +461,7 @@ pub(super) mod tests {
         write_list(&voters.into_iter().map(grant).collect()).unwrap()
     }
 
-    async fn grants(folder: &std::path::Path, own: u64) -> (ElectionVoteTracker, crate::store::Handle) {
+    async fn grants(folder: &std::path::Path, own: u64) -> (ElectionVoteTracker, crate::store::WriterHandle) {
         let db = open(folder, LogStore::COLUMNS).await;
         let (writer, _) = Writer::start(db.clone(), DatabaseKind::Log, |_| {}).unwrap();
         let log = LogStore::open(db, writer.clone(), fixed_clock(1), LogRetention::default()).unwrap();
@@ -467,17 +474,20 @@ pub(super) mod tests {
         let (grants, _) = grants(folder.path(), 1).await;
         let vote = Vote::new_committed(7, 2);
         let check = |shown: Bytes| grants.check(&vote, &shown);
-        let too_few = |found| Err(Violation::NotGranted { term: 7, node: 2, expected: 3, found });
+        let too_few = |found| Err(RaftProtocolViolation::NotGranted { term: 7, node: 2, expected: 3, found });
         assert_eq!(check(granted([2, 3], 2, 7)), too_few(2));
         assert_eq!(check(granted([], 2, 7)), too_few(0));
         for other in [granted([2, 3, 4], 3, 7), granted([2, 3, 4], 2, 6), granted([2, 3, 5], 2, 7)] {
-            assert!(matches!(check(other), Err(Violation::Grant(_) | Violation::NoMember { .. })));
+            assert!(matches!(
+                check(other),
+                Err(RaftProtocolViolation::Grant(_) | RaftProtocolViolation::NoMember { .. })
+            ));
         }
         let mut twice = BytesMut::from(&granted([2, 3], 2, 7)[..]);
         let again = twice.clone();
         twice[0] = 3;
         twice.put_slice(&again[1..again.len() / 2 + 1]);
-        assert!(matches!(check(twice.freeze()), Err(Violation::Grant(_))), "one grant, twice");
+        assert!(matches!(check(twice.freeze()), Err(RaftProtocolViolation::Grant(_))), "one grant, twice");
         // A grant under another member's number.
         let mut renamed = BytesMut::from(&granted([1, 2, 3], 2, 7)[..]);
         renamed[1..9].copy_from_slice(&0_u64.to_be_bytes());
@@ -489,7 +499,7 @@ pub(super) mod tests {
         let mut longer = BytesMut::from(&granted([1, 2, 3], 2, 9)[..]);
         longer.put_u8(0);
         let longer = grants.check(&Vote::new_committed(9, 2), &longer.freeze());
-        assert!(matches!(longer, Err(Violation::Grant(_))), "{longer:?}");
+        assert!(matches!(longer, Err(RaftProtocolViolation::Grant(_))), "{longer:?}");
     }
 
     #[tokio::test]
@@ -589,7 +599,8 @@ pub(super) mod tests {
         let voters = |ids: &[u64]| vec![ids.iter().copied().collect::<BTreeSet<u64>>()];
         let check = |voters, members| grants.check_members(&Membership::new(voters, members));
         assert_eq!(check(voters(&[1, 2, 3, 4]), members.clone()), Ok(()));
-        let wrong = |outcome| assert!(matches!(outcome, Err(Violation::Members { .. })), "{outcome:?}");
+        let wrong =
+            |outcome| assert!(matches!(outcome, Err(RaftProtocolViolation::Members { .. })), "{outcome:?}");
         wrong(check(voters(&[1, 2, 3]), members.clone()));
         wrong(check([voters(&[1, 2, 3, 4]), voters(&[1])].concat(), members.clone()));
         let mut moved = members.clone();

@@ -14,8 +14,8 @@ use tokio::sync::{MutexGuard, watch};
 use tokio::time::timeout;
 use tracing::info;
 
-use super::handle::{Handle, PeerMessageError, in_turn};
-use super::message::{self, InstallRequest, InstallResponse};
+use super::handle::{PeerMessageError, RaftHandle, in_turn};
+use super::message::{self, InstallResponse, InstallSnapshotMessage};
 use super::message_filter;
 use super::network::{self, CHUNK_BYTES};
 use super::snapshot::{SnapshotChunkDecoder, SnapshotData, SnapshotItem};
@@ -26,7 +26,7 @@ use super::{metrics, state_machine};
 /// How long the next part of a snapshot may take to come.
 const NEXT_PART_TIME: Duration = Duration::from_secs(30);
 
-impl Handle {
+impl RaftHandle {
     /// How much of a snapshot is here already, for the leader that is about to send one.
     #[must_use]
     pub fn held(&self) -> Bytes {
@@ -51,7 +51,7 @@ impl Handle {
             Some(chunk) => small(chunk)?,
             None => return Err(PeerMessageError::BrokenOff("no snapshot data received".into())),
         };
-        let head: InstallRequest = message::decode(head)?;
+        let head: InstallSnapshotMessage = message::decode(head)?;
         message_filter::check_install(from, &head).map_err(|broken| self.broken(&head.vote, broken, None))?;
         self.inner().grants.check(&head.vote, &head.shown)?;
         self.inner().doubts.check_leader(from, head.vote.leader_id.term)?;
@@ -62,7 +62,7 @@ impl Handle {
         let (held, committed) = self.standing().await?;
         message_filter::check_replaced(committed.as_ref(), &head)
             .map_err(|broken| self.broken(&head.vote, broken, committed.as_ref()))?;
-        let InstallRequest { vote, meta, .. } = head;
+        let InstallSnapshotMessage { vote, meta, .. } = head;
         // Votes of one term may be neither: then Raft's own rule refuses it, too.
         if vote.partial_cmp(&held).is_none_or(Ordering::is_lt) {
             return Ok(message::encode(&InstallResponse::new(held))?);

@@ -89,7 +89,8 @@ impl SnapshotRecords {
     }
 
     /// Says that a quorum has vouched for what comes. Until it is here, or breaks off, this node suspects no leader because nothing comes
-    /// about ([`Handle::suspect`](super::Handle::suspect)), as long as the machine `lacks` it: it may come from the log as well.
+    /// about ([`RaftHandle::suspect`](super::RaftHandle::suspect)), as long as the machine `lacks` it: it may come from
+    /// the log as well.
     pub fn accept(&self, lacks: impl Fn() -> bool + Send + Sync + 'static) {
         // Once is enough.
         let _ = self.accepted.set(Box::new(lacks));

@@ -9,10 +9,10 @@ use tracing::warn;
 
 use super::codec::Encode as _;
 use super::types::LogId;
-use super::{Handle, LogStore, log_ids_after_reset};
+use super::{LogStore, RaftHandle, log_ids_after_reset};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Status {
+pub struct RaftStatus {
     /// leader, follower, candidate, learner or shutdown.
     pub role: &'static str,
     pub term: u64,
@@ -28,7 +28,7 @@ pub struct Status {
     pub purged_index: u64,
 }
 
-/// Where another's log ends, or a snapshot: [`Handle::locate`].
+/// Where another's log ends, or a snapshot: [`RaftHandle::locate`].
 #[derive(Debug)]
 pub struct PeerLogPosition {
     log: LogStore,
@@ -41,7 +41,7 @@ pub struct PeerLogPosition {
 
 /// How another's log that ends at a position stands to the one here.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LogComparison {
+pub struct PeerLogComparison {
     /// Whether the log is committed here up to that position.
     pub committed: bool,
     /// Whether the other can't get any more what it lacks: something else is in its place there, or before it.
@@ -56,11 +56,11 @@ impl PeerLogPosition {
 
     /// Compares the logs, where the other lacks what is applied here from the index `lacking` on, if anything. It blocks: of an entry with
     /// megabytes all is read.
-    pub fn compare(&self, lacking: Option<u64>) -> LogComparison {
+    pub fn compare(&self, lacking: Option<u64>) -> PeerLogComparison {
         let held = self.log.id(self.end.index);
         let held = held.inspect_err(|error| warn!(%error, "failed to read the Raft log")).ok();
         let committed = self.committed.filter(|committed| self.end.index <= committed.index);
-        LogComparison {
+        PeerLogComparison {
             committed: match (held, committed) {
                 (Some(Some(held)), Some(_)) => held == self.end,
                 // What is purged nobody goes on from.
@@ -75,12 +75,12 @@ impl PeerLogPosition {
     }
 }
 
-impl Handle {
-    pub fn status(&self) -> Status {
+impl RaftHandle {
+    pub fn status(&self) -> RaftStatus {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow();
         let silent = *self.inner().unheard.borrow();
-        Status {
+        RaftStatus {
             role: match metrics.state {
                 ServerState::Leader => "leader",
                 ServerState::Follower => "follower",

@@ -13,14 +13,14 @@ use tokio::time::sleep_until;
 use tracing::{info, warn};
 
 use super::clock_skew::CannotLeadReason;
-use super::handle::Handle;
+use super::handle::RaftHandle;
 use crate::host::ticker;
 
 /// How often it is looked while another leads.
 const REST: Duration = Duration::from_secs(1);
 
 /// Watches until Raft stops.
-pub(super) async fn watch(handle: Handle) {
+pub(super) async fn watch(handle: RaftHandle) {
     let (mut leader, mut set_back) = (handle.watch_leader(), handle.log().watch_rollback());
     let mut resting = handle.inner().resting.subscribe();
     let mut tail = UnappliedLogEntries::default();
@@ -55,7 +55,7 @@ pub(super) async fn watch(handle: Handle) {
 }
 
 /// Whether another node leads: then it does not matter.
-fn follows(handle: &Handle) -> bool {
+fn follows(handle: &RaftHandle) -> bool {
     handle.leader().is_some_and(|leader| leader.id != handle.id())
 }
 
@@ -68,7 +68,7 @@ pub(super) struct UnappliedLogEntries {
 
 impl UnappliedLogEntries {
     /// The latest time in it.
-    pub(super) fn latest(&mut self, handle: &Handle) -> Option<Timestamp> {
+    pub(super) fn latest(&mut self, handle: &RaftHandle) -> Option<Timestamp> {
         let (now, applied) = {
             let metrics = handle.raft().metrics();
             let metrics = metrics.borrow();

@@ -24,11 +24,11 @@ pub enum Error {
 /// # Relies on
 ///
 /// The connection proves to each side who the other is: what comes back is the member's own answer, and the
-/// other side's [`Handle`](super::Handle) is given the id of the member that really sent.
+/// other side's [`RaftHandle`](super::RaftHandle) is given the id of the member that really sent.
 ///
 /// Answers are awaited for a limited time: Raft drops the future when it has waited long enough.
 pub trait Transport: Clone + Send + Sync + 'static {
-    /// Carries entries, or a heartbeat, to [`Handle::append_entries`](super::Handle::append_entries).
+    /// Carries entries, or a heartbeat, to [`RaftHandle::append_entries`](super::RaftHandle::append_entries).
     fn append_entries(
         &self,
         to: u64,
@@ -36,7 +36,7 @@ pub trait Transport: Clone + Send + Sync + 'static {
         request: Bytes,
     ) -> impl Future<Output = Result<Bytes, Error>> + Send;
 
-    /// Carries a candidate's call to [`Handle::vote`](super::Handle::vote).
+    /// Carries a candidate's call to [`RaftHandle::vote`](super::RaftHandle::vote).
     fn vote(
         &self,
         to: u64,
@@ -44,8 +44,8 @@ pub trait Transport: Clone + Send + Sync + 'static {
         request: Bytes,
     ) -> impl Future<Output = Result<Bytes, Error>> + Send;
 
-    /// Carries the question whether the member would vote so to [`Handle::pre_vote`](super::Handle::pre_vote). Where nothing else is said it runs an
-    /// earlier version.
+    /// Carries the question whether the member would vote so to [`RaftHandle::pre_vote`](super::RaftHandle::pre_vote).
+    /// Where nothing else is said it runs an earlier version.
     fn pre_vote(
         &self,
         to: u64,
@@ -56,7 +56,8 @@ pub trait Transport: Clone + Send + Sync + 'static {
         std::future::ready(Err(Error::Unsupported))
     }
 
-    /// Carries an offer of the lead to [`Handle::take_lead`](super::Handle::take_lead). Where nothing else is said it runs an earlier version.
+    /// Carries an offer of the lead to [`RaftHandle::take_lead`](super::RaftHandle::take_lead). Where nothing else is
+    /// said it runs an earlier version.
     fn take_lead(
         &self,
         to: u64,
@@ -67,15 +68,15 @@ pub trait Transport: Clone + Send + Sync + 'static {
         std::future::ready(Err(Error::Unsupported))
     }
 
-    /// Asks how much of a snapshot the member has already: [`Handle::held`](super::Handle::held). Where nothing else is said it runs an earlier
-    /// version.
+    /// Asks how much of a snapshot the member has already: [`RaftHandle::held`](super::RaftHandle::held). Where nothing
+    /// else is said it runs an earlier version.
     fn held(&self, to: u64, member: &Member) -> impl Future<Output = Result<Bytes, Error>> + Send {
         let _ = (to, member);
         std::future::ready(Err(Error::Unsupported))
     }
 
     /// Carries a snapshot, in chunks of at most [`CHUNK_BYTES`](super::CHUNK_BYTES), to
-    /// [`Handle::install_snapshot`](super::Handle::install_snapshot).
+    /// [`RaftHandle::install_snapshot`](super::RaftHandle::install_snapshot).
     fn install_snapshot(
         &self,
         to: u64,

@@ -3,14 +3,15 @@
 //! # Specification
 //!
 //! A leader may send heartbeats but commit nothing, censor some clients, or give false answers. So it is judged by its
-//! progress: within the [progress timeout](consensus::Handle::progress_timeout), a valid command must get its quorum
-//! certificate, or be rejected for a reason that this server can confirm (`settles`).
+//! progress: within the [progress timeout](consensus::RaftHandle::progress_timeout), a valid command must get its
+//! quorum certificate, or be rejected for a reason that this server can confirm (`settles`).
 //!
 //! - The timer runs only while this process does, and only for the oldest pending command ([`super::progress_timers`]).
 //! - After half of the timeout, the server that received the command starts a probe and asks the other members to do so
 //!   too: `f + 1` suspicions are needed, and each member suspects only on its own evidence.
 //! - During a probe a member validates the command and keeps resubmitting it. At the timeout it suspects the leader,
-//!   unless the leader has changed or is sending it a snapshot that it needs ([`suspect`](consensus::Handle::suspect)).
+//!   unless the leader has changed or is sending it a snapshot that it needs
+//!   ([`suspect`](consensus::RaftHandle::suspect)).
 //! - A probe ends with the certificate or the confirmed rejection, or after `LONGEST` timeouts. It continues if the
 //!   client disconnects.
 //! - A member runs at most `EACH` probes per requester, and per exchange and verdict one of its own and one requested
@@ -46,7 +47,7 @@ use crate::members::MemberClients;
 /// How many trials may be under way for each member.
 const EACH: usize = 4;
 
-pub type LeaderProbes = leader_timeout::ProbeLimiter<u16, Key, EACH>;
+pub type LeaderProbes = leader_timeout::LeaderCheckLimiter<u16, Key, EACH>;
 
 /// What a trial is about, and whether the command is this node's own. A trial that another asked for does not stand in for that of an own
 /// command, which asks the others: else a leader could forestall it.
@@ -190,7 +191,7 @@ fn check(
 }
 
 /// Passes suspicions on to the other members as this node hears of them, and again, ever more seldom: some may have missed them.
-pub async fn pass_on(consensus: consensus::Handle, peers: Arc<MemberClients>) {
+pub async fn pass_on(consensus: consensus::RaftHandle, peers: Arc<MemberClients>) {
     let tell = |suspicions| peers.suspect(SuspectRequest { suspicions, command: Vec::new() });
     leader_timeout::pass_on(consensus, tell).await;
 }

@@ -102,19 +102,19 @@ pub fn admit(
 pub struct RequestCoordinator {
     pub view: Arc<View>,
     pub ledger: Ledger,
-    pub consensus: consensus::Handle,
-    pub sequencer: sequencer::Handle,
+    pub consensus: consensus::RaftHandle,
+    pub sequencer: sequencer::SequencerHandle,
     pub peers: Arc<MemberClients>,
-    pub witness: signing::Handle,
+    pub witness: signing::SigningHandle,
     pub collector: SignatureShareCollector,
     /// Hears of exchanges for which too few give their shares.
-    pub rounds: voting_rounds::Handle,
+    pub rounds: voting_rounds::NewRoundTrigger,
     /// Has the leader suspected that brings nothing about.
     pub trials: LeaderProbes,
     pub timers: progress_timers::ProgressTimers,
     /// Whether parties' requests are taken.
     pub drain: DrainState,
-    pub space: disk_space::Handle,
+    pub space: disk_space::DiskSpaceHandle,
     /// Counts the commands that wait to be ordered.
     pub waiting: PendingCommandCount,
 }

@@ -13,9 +13,9 @@ const FEWEST: usize = 10;
 const FURTHEST: Duration = Duration::from_secs(30 * 86_400);
 
 #[derive(Debug, Default)]
-pub(super) struct Forecast(VecDeque<(Instant, u64)>);
+pub(super) struct DiskFullForecast(VecDeque<(Instant, u64)>);
 
-impl Forecast {
+impl DiskFullForecast {
     pub(super) fn add(&mut self, now: Instant, free: u64) {
         if self.0.back().is_some_and(|(last, _)| now.duration_since(*last) < EVERY) {
             return;
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     fn told(free: impl Iterator<Item = u64>) -> Option<u64> {
-        let (mut forecast, now) = (Forecast::default(), Instant::now());
+        let (mut forecast, now) = (DiskFullForecast::default(), Instant::now());
         for (minute, free) in (0..).zip(free) {
             forecast.add(now + EVERY * minute, free);
             forecast.add(now + EVERY * minute + EVERY / 2, 0);

@@ -2,7 +2,7 @@
 
 use metrics::{Unit, describe_gauge, gauge};
 
-use super::{DiskSpace, Handle, LowDiskWritePolicy};
+use super::{DiskSpace, DiskSpaceHandle, LowDiskWritePolicy};
 
 const FREE: &str = "fairpost_disk_free_bytes";
 const SIZE: &str = "fairpost_disk_size_bytes";
@@ -30,7 +30,7 @@ pub fn describe() {
     gauge!(FULL).set(0.0);
 }
 
-pub(super) fn sample(space: &Handle) {
+pub(super) fn sample(space: &DiskSpaceHandle) {
     let DiskSpace { free, all } = *space.0.space.lock();
     gauge!(FREE).set(free as f64);
     gauge!(SIZE).set(all as f64);

@@ -45,7 +45,7 @@ use crate::host::shutdown::halted;
 use crate::host::ticker;
 use crate::members::error as refusal;
 use crate::store::{self, Database, DiskReserve, DiskSpace, Ledger, LowDiskWritePolicy};
-use forecast::Forecast;
+use forecast::DiskFullForecast;
 
 /// How often it is looked.
 const EVERY: Duration = Duration::from_millis(500);
@@ -79,14 +79,14 @@ struct Inner {
     /// Whether the file system can't reserve room.
     without: AtomicBool,
     space: Mutex<DiskSpace>,
-    forecast: Mutex<Forecast>,
+    forecast: Mutex<DiskFullForecast>,
 }
 
 /// Tells what this node takes in. Clones are the same.
 #[derive(Clone)]
-pub struct Handle(Arc<Inner>);
+pub struct DiskSpaceHandle(Arc<Inner>);
 
-impl Handle {
+impl DiskSpaceHandle {
     /// Looks how much room there is, and lends the reserve to the databases if they need it: before they are opened.
     pub fn begin(reserve: DiskReserve) -> Result<Self, store::Error> {
         let space = reserve.space()?;
@@ -163,10 +163,10 @@ impl Handle {
     }
 }
 
-pub struct Service {
-    pub space: Handle,
+pub struct DiskSpaceMonitor {
+    pub space: DiskSpaceHandle,
     /// Raft: a node without room does not lead.
-    pub consensus: consensus::Handle,
+    pub consensus: consensus::RaftHandle,
     /// Whether it leads for another reason.
     pub drain: DrainState,
     /// Says whether the disk takes writes.
@@ -177,7 +177,7 @@ pub struct Service {
     pub fails: watch::Sender<bool>,
 }
 
-impl Service {
+impl DiskSpaceMonitor {
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
         if self.space.takes() != LowDiskWritePolicy::All {
             self.follow(self.space.takes());

@@ -17,11 +17,11 @@ use rand::rngs::OsRng;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
-use super::fetch_plan::{self, DownloadSourceMember};
-use super::{Error, Handle, Peer};
+use super::fetch_plan::{self, DownloadSource};
+use super::{Error, HistoryReplicator, Peer};
 use crate::host::{background_work, clock};
 use crate::members::grpc_clients::within;
-use crate::store::{self, ArchivedLogEntry, EpochImportStatus, LogExtensionPolicy};
+use crate::store::{self, AppendPolicy, ArchivedLogEntry, EpochImportStatus};
 
 /// How long a source may take to answer, and how many bytes a second it must send beyond that.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -36,13 +36,13 @@ fn invalid(problem: impl ToString) -> Error {
 
 /// One epoch from one member.
 pub(super) struct PastEpochDownload<'a> {
-    pub(super) history: &'a Handle,
+    pub(super) history: &'a HistoryReplicator,
     pub(super) store: store::PastEpochStore,
     pub(super) trust: Arc<Trust>,
     pub(super) view: &'a View,
     pub(super) peer: &'a Peer,
     pub(super) offer: &'a Holding,
-    pub(super) source: DownloadSourceMember,
+    pub(super) source: DownloadSource,
 }
 
 impl PastEpochDownload<'_> {
@@ -131,11 +131,7 @@ impl PastEpochDownload<'_> {
         self.history.check_room()?;
         let (store, view) = (self.store.clone(), self.view.clone());
         let put = move || {
-            store.put_entries(
-                &view,
-                origin.as_deref().map_or(LogExtensionPolicy::No, LogExtensionPolicy::From),
-                entries,
-            )
+            store.put_entries(&view, origin.as_deref().map_or(AppendPolicy::No, AppendPolicy::From), entries)
         };
         Ok(background_work::spawn_for(self.offer.verdicts, put).await??)
     }

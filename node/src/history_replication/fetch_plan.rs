@@ -53,7 +53,7 @@ pub(super) fn starting_points(own: &ArchivedEpochMetadata) -> impl Iterator<Item
 
 /// A member to fetch from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct DownloadSourceMember {
+pub(super) struct DownloadSource {
     /// Its place among the offers.
     pub(super) place: usize,
     /// What this member has once it has everything from there.
@@ -69,7 +69,7 @@ pub(super) fn sources(
     trust: &Trust,
     own: &ArchivedEpochMetadata,
     offers: &[&Holding],
-) -> Vec<DownloadSourceMember> {
+) -> Vec<DownloadSource> {
     let faults = trust.view().quorum().f();
     let archived = || offers.iter().filter(|offer| offer.state() == HoldingState::Archived);
     let log = |offer: &Holding| (offer.has_log, offer.sequence, offer.log_root.clone());
@@ -94,12 +94,8 @@ pub(super) fn sources(
         let brings_log = offer.has_log && own.origin.is_none();
         if has_more || may_append && (completeness > own.completeness || brings_log) {
             let completeness = if may_append { completeness } else { own.completeness };
-            let source = DownloadSourceMember {
-                place,
-                completeness,
-                may_append,
-                may_replace: is_agreed && !is_own_agreed,
-            };
+            let source =
+                DownloadSource { place, completeness, may_append, may_replace: is_agreed && !is_own_agreed };
             sources.push(((is_agreed, offer.has_log, completeness, offer.verdicts, offer.proofs), source));
         }
     }
@@ -170,7 +166,7 @@ mod tests {
             let found = sources(&trust, &own, &[&none, &ledger, &offer(state, 1, 5)]);
             assert_eq!(
                 found,
-                [DownloadSourceMember { place: 2, completeness, may_append: true, may_replace: false }]
+                [DownloadSource { place: 2, completeness, may_append: true, may_replace: false }]
             );
         }
     }

@@ -3,7 +3,7 @@
 use fairpost_api::v1::HoldingState;
 use metrics::{describe_gauge, gauge};
 
-use super::{Handle, holders};
+use super::{HistoryReplicator, holders};
 
 const MISSING: &str = "fairpost_history_epochs_missing";
 const HOLDERS: &str = "fairpost_history_fewest_holders";
@@ -19,7 +19,7 @@ pub fn describe() {
     describe_gauge!(BACKLOG, "Verdicts left to fetch in the past epoch that this member is replicating.");
 }
 
-impl Handle {
+impl HistoryReplicator {
     /// Sets the gauges.
     pub fn sample(&self) {
         let (own, quorum) = (self.holdings().epochs, self.trust().view().quorum());

@@ -5,10 +5,10 @@
 //! | task | file |
 //! |---|---|
 //! | ask the other members which epochs they have, and learn the newest view | `peers` |
-//! | archive this member's ledger after the handover, or copy a 0.1.0-2 archive | `import_local_epochs` |
+//! | archive this member's ledger after the handover, or copy a 0.1.0-2 archive | `archive_local_data` |
 //! | choose a member with a more complete copy of an epoch | `fetch_plan` |
 //! | fetch from it, and verify the data | `fetch` |
-//! | enforce retention in the archived ledgers, and bound their number | `archived_ledger_cleanup` |
+//! | enforce retention in the archived ledgers, and bound their number | `archive_cleanup` |
 //! | run these tasks, and delete signed statements after the retention period | `service` |
 //!
 //! # Guarantees
@@ -16,7 +16,7 @@
 //! - Data from another member is verified before it is stored (e2e test `a_byzantine_source_cannot_spoil_history`).
 //! - A member eventually has as many verdicts and proofs as any honest member that it can reach.
 //! - An epoch may retire only when a quorum of the current members has a copy, and this member has archived its own
-//!   ledger ([`Handle::may_retire`]; e2e test `a_lazy_operator_loses_no_mail`).
+//!   ledger ([`HistoryReplicator::may_retire`]; e2e test `a_lazy_operator_loses_no_mail`).
 //!
 //! # Details
 //!
@@ -25,10 +25,10 @@
 //! - A member answers requests about past epochs from its history, and forwards those that it cannot answer.
 //! - The retention period is measured by the time of the newest ledger.
 
-mod archived_ledger_cleanup;
+mod archive_cleanup;
+mod archive_local_data;
 mod fetch;
 mod fetch_plan;
-mod import_local_epochs;
 pub mod metrics;
 mod peers;
 mod service;
@@ -52,9 +52,9 @@ use tracing::{error, info};
 
 use crate::reconfiguration::directory_layout::remove;
 use crate::store::{self, EpochImportStatus, LegacyArchive, MemoryBudget};
+pub use archive_local_data::RunningEpochStores;
+pub(crate) use archive_local_data::{entry_of, kept_of};
 pub use fetch_plan::{completeness, holders};
-pub use import_local_epochs::RunningEpochStores;
-pub(crate) use import_local_epochs::{entry_of, kept_of};
 pub use peers::Peer;
 
 /// A file in the data directory: the store is set aside at the next start.
@@ -91,7 +91,7 @@ pub struct Options {
 
 /// This member's history. Clones are the same.
 #[derive(Clone)]
-pub struct Handle(Arc<Inner>);
+pub struct HistoryReplicator(Arc<Inner>);
 
 struct Inner {
     options: Options,
@@ -119,7 +119,7 @@ struct Progress {
     expected: u64,
 }
 
-impl Handle {
+impl HistoryReplicator {
     /// Opens the store if there is one. Damage is no reason not to start: the others have the same.
     pub fn open(options: Options) -> Result<Self, Error> {
         let (data, memory) = (&options.data, &options.memory);

@@ -13,7 +13,7 @@ use fairpost_proto::trust::{self, Trust};
 use futures::future::join_all;
 use tonic::transport::Channel;
 
-use super::Handle;
+use super::HistoryReplicator;
 use crate::members::grpc_clients::{answered, connect};
 use crate::store::{self, EpochImportStatus};
 
@@ -56,7 +56,7 @@ impl Peer {
     }
 }
 
-impl Handle {
+impl HistoryReplicator {
     /// Adopts this trust if it extends the newest one known.
     pub fn learn(&self, trust: &Trust) {
         self.0.options.newest.send_if_modified(|newest| {

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::fetch::PastEpochDownload;
-use super::{DAMAGE_MARKER, DAMAGED_STORE, Error, Handle, Peer, Progress, fetch_plan, remove};
+use super::{DAMAGE_MARKER, DAMAGED_STORE, Error, HistoryReplicator, Peer, Progress, fetch_plan, remove};
 use crate::host::{background_work, stagger};
 use crate::keys::atomic_file;
 use crate::store::{DiskSpace, EpochImportStatus};
@@ -43,7 +43,7 @@ impl<K: Ord> Backoff<K> {
     }
 }
 
-impl Handle {
+impl HistoryReplicator {
     /// Returns only if the process must restart, to replace a damaged store.
     pub async fn run(self) {
         self.list_peers();
@@ -193,7 +193,7 @@ impl Handle {
         let sources =
             fetch_plan::sources(&trust, &own, &offers.iter().map(|(_, offer)| *offer).collect::<Vec<_>>());
         let key = |peer: &Peer| (epoch, peer.member.key_id());
-        let is_due = |source: &fetch_plan::DownloadSourceMember| {
+        let is_due = |source: &fetch_plan::DownloadSource| {
             offers.get(source.place).is_some_and(|(peer, _)| backoff.is_due(&key(peer)))
         };
         let Some(source) = sources.into_iter().find(is_due) else { return false };

@@ -25,7 +25,7 @@ use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 use crate::host::log_throttle::{LogBurstLimiter, PAUSE};
 
 /// This process's: there is one log.
-static FILTER: OnceLock<Filter> = OnceLock::new();
+static FILTER: OnceLock<LogLevelFilter> = OnceLock::new();
 
 /// The log targets of version 0.1.0-2 that have another name, with that name.
 const RENAMED_MODULES: [(&str, &str); 6] = [
@@ -46,7 +46,7 @@ pub enum OutputFormat {
 }
 
 /// What is logged, and how to change that.
-pub(crate) struct Filter {
+pub(crate) struct LogLevelFilter {
     pub(crate) configured: String,
     now: Mutex<String>,
     handle: reload::Handle<EnvFilter, Registry>,
@@ -61,7 +61,7 @@ pub fn to_stderr(filter: &str, form: OutputFormat) -> Result<LogLayer, ParseErro
     Ok(logs)
 }
 
-fn logs<W>(filter: &str, form: OutputFormat, writer: W) -> Result<(LogLayer, Filter), ParseError>
+fn logs<W>(filter: &str, form: OutputFormat, writer: W) -> Result<(LogLayer, LogLevelFilter), ParseError>
 where
     W: for<'w> MakeWriter<'w> + Send + Sync + 'static,
 {
@@ -82,7 +82,7 @@ where
         }
     };
     let (configured, now) = (filter.to_owned(), Mutex::new(filter.to_owned()));
-    Ok((logs, Filter { configured, now, handle, is_detailed }))
+    Ok((logs, LogLevelFilter { configured, now, handle, is_detailed }))
 }
 
 /// Parses a filter, which may still use the module names of [`RENAMED_MODULES`].
@@ -103,7 +103,7 @@ fn is_detailed(filter: &EnvFilter) -> bool {
     filter.max_level_hint().is_none_or(|most| most > LevelFilter::INFO)
 }
 
-impl Filter {
+impl LogLevelFilter {
     pub(crate) fn set(&self, filter: &str) -> Result<(), String> {
         let parsed = parse(filter).map_err(|problem| problem.to_string())?;
         let is_detailed = is_detailed(&parsed);
@@ -120,7 +120,7 @@ impl Filter {
 }
 
 /// The filter of this process's log, unless whoever started the node has a log of its own.
-pub(crate) fn filter() -> Option<&'static Filter> {
+pub(crate) fn filter() -> Option<&'static LogLevelFilter> {
     FILTER.get()
 }
 

@@ -66,9 +66,9 @@ macro_rules! step {
 }
 pub(crate) use step;
 
-pub struct Exporter(SdkTracerProvider);
+pub struct OtlpExporter(SdkTracerProvider);
 
-impl Exporter {
+impl OtlpExporter {
     /// Has one of so many requests of the node with this name traced, for this collector. Must be called in a Tokio runtime.
     pub fn start(node: String, collector: SocketAddr, one_in: u32) -> Result<Self, ExporterBuildError> {
         let exporter = SpanExporter::builder()

@@ -3,7 +3,8 @@
 //! # Specification
 //!
 //! As in the cluster ([`crate::coordinator::leader_progress_probes`]), a leader is judged by its progress: a valid
-//! message must appear in this server's log within the [progress timeout](crate::consensus::Handle::progress_timeout).
+//! message must appear in this server's log within the [progress
+//! timeout](crate::consensus::RaftHandle::progress_timeout).
 //!
 //! - When half of the timeout has passed for this server's own message, or an operator's, it asks the other members to
 //!   probe too: `f + 1` suspicions are needed, and each member suspects only on its own evidence.
@@ -36,7 +37,7 @@ use super::state_machine::KeyCeremonyStateMachine;
 const EACH: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ProbeOrigin {
+pub enum LeaderCheckRequester {
     Own,
     /// What operators gave this node.
     Operators,
@@ -44,13 +45,13 @@ pub enum ProbeOrigin {
     Member(u16),
 }
 
-impl ProbeOrigin {
+impl LeaderCheckRequester {
     const fn is_member(self) -> bool {
         matches!(self, Self::Member(_))
     }
 }
 
-pub type LeaderProbes = leader_timeout::ProbeLimiter<ProbeOrigin, Key, EACH>;
+pub type LeaderProbes = leader_timeout::LeaderCheckLimiter<LeaderCheckRequester, Key, EACH>;
 
 /// What a trial is about, and whether a member asked for it: that does not stand in for one which asks the others.
 type Key = (Digest, bool);
@@ -62,7 +63,7 @@ impl LeaderProbes {
     }
 
     /// Begins a trial of a message if it counts, unless there is one, or no place for it.
-    pub(super) fn begin(&self, orderer: &MessageProposer, account: ProbeOrigin, bytes: Vec<u8>) {
+    pub(super) fn begin(&self, orderer: &MessageProposer, account: LeaderCheckRequester, bytes: Vec<u8>) {
         let Some(place) = self.places.take(account) else { return };
         let key = (Digest::of(&bytes), account.is_member());
         let Some(running) = self.running.take(key) else { return };
@@ -79,7 +80,7 @@ impl LeaderProbes {
     }
 }
 
-async fn run(orderer: &MessageProposer, account: ProbeOrigin, message: &Message) {
+async fn run(orderer: &MessageProposer, account: LeaderCheckRequester, message: &Message) {
     let (consensus, mut waited) = (&orderer.consensus, Duration::ZERO);
     if !account.is_member() {
         let (followed, half) = (consensus.followed(), consensus.progress_timeout() / 2);

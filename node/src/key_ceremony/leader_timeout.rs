@@ -19,13 +19,13 @@ pub(crate) const RETRY: Duration = Duration::from_millis(200);
 
 /// The trials of this node: so many for each that asks, and one about each thing. Clones are the same.
 #[derive(Clone)]
-pub struct ProbeLimiter<Who, What, const EACH: usize> {
+pub struct LeaderCheckLimiter<Who, What, const EACH: usize> {
     pub(crate) places: Arc<ConcurrencyLimit<Who>>,
     pub(crate) running: Arc<ConcurrencyLimit<What>>,
 }
 
 impl<Who: Copy + Eq + Hash, What: Copy + Eq + Hash, const EACH: usize> Default
-    for ProbeLimiter<Who, What, EACH>
+    for LeaderCheckLimiter<Who, What, EACH>
 {
     fn default() -> Self {
         Self {
@@ -36,7 +36,7 @@ impl<Who: Copy + Eq + Hash, What: Copy + Eq + Hash, const EACH: usize> Default
 }
 
 /// Suspects each leader that is followed for as long as the patience, of which the present one has had some. For ever.
-pub(crate) async fn measure(consensus: &consensus::Handle, waited: Duration) {
+pub(crate) async fn measure(consensus: &consensus::RaftHandle, waited: Duration) {
     let mut leader = consensus.watch_leader();
     let mut waited = waited;
     loop {
@@ -56,7 +56,7 @@ pub(crate) async fn measure(consensus: &consensus::Handle, waited: Duration) {
 
 /// Passes suspicions on to the other members as this node hears of them, and again, ever more seldom: some may have missed them.
 pub(crate) async fn pass_on<T: Future<Output = ()>>(
-    consensus: consensus::Handle,
+    consensus: consensus::RaftHandle,
     tell: impl Fn(Vec<Vec<u8>>) -> T,
 ) {
     let mut news = consensus.watch_suspicions();

@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 use tracing::{debug, error, info, warn};
 
-use super::leader_progress_probe::ProbeOrigin;
+use super::leader_progress_probe::LeaderCheckRequester;
 use super::peers::Peers;
 use super::service::MessageProposer;
 use super::state_machine::{KeyCeremonyStateMachine, State};
@@ -98,7 +98,7 @@ async fn act(options: Options) -> Result<CeremonyResult, Error> {
                 Action::Send(message) => {
                     let digest = Digest::of(&message);
                     if sent.insert(digest) {
-                        orderer.order_with_retry(ProbeOrigin::Own, message.clone());
+                        orderer.order_with_retry(LeaderCheckRequester::Own, message.clone());
                         under_way.push(send(orderer.clone(), digest, message));
                     }
                 }
@@ -132,7 +132,7 @@ fn keep(file: &state_file::StateFile, kept: Option<&MemberSecrets>) -> Result<()
 
 /// Sends a message once, and comes back when it was ordered, or when it is time to try again.
 async fn send(orderer: MessageProposer, digest: Digest, message: Vec<u8>) -> Digest {
-    match orderer.submit(ProbeOrigin::Own, message, false).await {
+    match orderer.submit(LeaderCheckRequester::Own, message, false).await {
         Ok(refusal) if refusal.is_empty() => {}
         Ok(refusal) => {
             // The log of whoever leads may be ahead of this node's; then this is not said again.

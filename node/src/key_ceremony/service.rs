@@ -18,7 +18,7 @@ use futures::stream::BoxStream;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use super::leader_progress_probe::{LeaderProbes, ProbeOrigin};
+use super::leader_progress_probe::{LeaderCheckRequester, LeaderProbes};
 use super::leader_timeout;
 use super::state_machine::KeyCeremonyStateMachine;
 use super::transcript::{TranscriptServer, TranscriptSource};
@@ -34,12 +34,12 @@ const WAITING: usize = 64;
 /// Has messages ordered: here if this node leads, else by the one that does. Clones are the same.
 #[derive(Clone)]
 pub struct MessageProposer {
-    pub consensus: consensus::Handle,
+    pub consensus: consensus::RaftHandle,
     pub log: KeyCeremonyStateMachine,
     pub peers: Arc<dyn PeerTransport>,
     pub(crate) trials: LeaderProbes,
     /// Whose messages are read: of each account one at a time, since that takes a thread its time, and there may come any number.
-    reading: FairSemaphore<ProbeOrigin, ()>,
+    reading: FairSemaphore<LeaderCheckRequester, ()>,
     /// The most bytes that a message has.
     most: usize,
 }
@@ -56,7 +56,7 @@ pub trait PeerTransport: Send + Sync + 'static {
 impl MessageProposer {
     /// This node's part in the log, the log's state, and the way to the others.
     pub fn new(
-        consensus: consensus::Handle,
+        consensus: consensus::RaftHandle,
         log: KeyCeremonyStateMachine,
         peers: Arc<dyn PeerTransport>,
     ) -> Self {
@@ -77,7 +77,7 @@ impl MessageProposer {
     /// Does what takes its time with a message, when it is this account's turn. Fails if too many wait on it.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
-        account: ProbeOrigin,
+        account: LeaderCheckRequester,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, String> {
         let turn =
@@ -86,7 +86,7 @@ impl MessageProposer {
     }
 
     /// Sees to it that a message that counts is ordered, whoever leads.
-    pub fn order_with_retry(&self, account: ProbeOrigin, message: Vec<u8>) {
+    pub fn order_with_retry(&self, account: LeaderCheckRequester, message: Vec<u8>) {
         self.trials.begin(self, account, message);
     }
 
@@ -99,7 +99,7 @@ impl MessageProposer {
     ) -> Result<(), leader_suspicion::Error> {
         self.consensus.hear_suspicions(suspicions)?;
         if !message.is_empty() {
-            self.order_with_retry(ProbeOrigin::Member(member), message);
+            self.order_with_retry(LeaderCheckRequester::Member(member), message);
         }
         Ok(())
     }
@@ -116,7 +116,7 @@ impl MessageProposer {
     /// leads, or who does gave no answer.
     pub async fn submit(
         &self,
-        account: ProbeOrigin,
+        account: LeaderCheckRequester,
         message: Vec<u8>,
         passed_on: bool,
     ) -> Result<String, String> {
@@ -131,7 +131,7 @@ impl MessageProposer {
         self.peers.submit(leader, message).await
     }
 
-    async fn order(&self, account: ProbeOrigin, bytes: Vec<u8>) -> Result<String, String> {
+    async fn order(&self, account: LeaderCheckRequester, bytes: Vec<u8>) -> Result<String, String> {
         let log = self.log.clone();
         // What does not count is not worth a place in the log.
         let judged = self.read(account, move || match Message::parse(&bytes) {
@@ -151,7 +151,7 @@ impl MessageProposer {
     }
 }
 
-pub enum Stage {
+pub enum CeremonyStage {
     Running {
         orderer: MessageProposer,
         /// Why this node can't go on, if it can't.
@@ -167,16 +167,16 @@ pub enum Stage {
 pub struct CeremonyService {
     gate: Authenticator,
     name: String,
-    stage: Stage,
+    stage: CeremonyStage,
     transcripts: TranscriptServer,
 }
 
 impl CeremonyService {
     /// The service of the node with this name, for those whom the gate lets in.
-    pub fn new(gate: Authenticator, name: String, stage: Stage) -> Self {
+    pub fn new(gate: Authenticator, name: String, stage: CeremonyStage) -> Self {
         let transcripts = TranscriptServer::new(match &stage {
-            Stage::Running { orderer, .. } => TranscriptSource::Log(orderer.log.clone()),
-            Stage::Finished { transcript, .. } => TranscriptSource::File(transcript.clone()),
+            CeremonyStage::Running { orderer, .. } => TranscriptSource::Log(orderer.log.clone()),
+            CeremonyStage::Finished { transcript, .. } => TranscriptSource::File(transcript.clone()),
         });
         Self { gate, name, stage, transcripts }
     }
@@ -187,9 +187,12 @@ impl Service for CeremonyService {
     type GetTranscriptStream = BoxStream<'static, Result<TranscriptPart, Status>>;
 
     async fn submit(&self, request: Request<SubmitRequest>) -> GrpcResult<SubmitResponse> {
-        let account = self.gate.operator(&request)?.map_or(ProbeOrigin::Operators, ProbeOrigin::Member);
+        let account = self
+            .gate
+            .operator(&request)?
+            .map_or(LeaderCheckRequester::Operators, LeaderCheckRequester::Member);
         let SubmitRequest { message, passed_on } = request.into_inner();
-        let Stage::Running { orderer, .. } = &self.stage else { return Err(is_over()) };
+        let CeremonyStage::Running { orderer, .. } = &self.stage else { return Err(is_over()) };
         let (found, most) = (message.len(), orderer.most);
         if found > most {
             return Err(Status::invalid_argument(format!(
@@ -200,7 +203,7 @@ impl Service for CeremonyService {
             orderer.order_with_retry(account, message.clone());
         }
         // What a member sends is not passed on unread: it would be read on this node's account.
-        let passed_on = passed_on || account != ProbeOrigin::Operators;
+        let passed_on = passed_on || account != LeaderCheckRequester::Operators;
         let refusal = orderer.submit(account, message, passed_on).await.map_err(Status::unavailable)?;
         Ok(Response::new(SubmitResponse { refusal }))
     }
@@ -208,7 +211,7 @@ impl Service for CeremonyService {
     async fn suspect(&self, request: Request<CeremonySuspectRequest>) -> GrpcResult<CeremonySuspectResponse> {
         let member = self.gate.member(&request)?;
         let CeremonySuspectRequest { suspicions, message } = request.into_inner();
-        let Stage::Running { orderer, .. } = &self.stage else { return Err(is_over()) };
+        let CeremonyStage::Running { orderer, .. } = &self.stage else { return Err(is_over()) };
         if message.len() > orderer.most || suspicions.len() > MAX_SUSPICIONS {
             return Err(Status::invalid_argument(format!(
                 "the key ceremony message has {} bytes and {} reports of a faulty leader; the limits are {} and \
@@ -227,14 +230,14 @@ impl Service for CeremonyService {
         self.gate.operator(&request)?;
         let node = self.name.clone();
         Ok(Response::new(match &self.stage {
-            Stage::Finished { trust, has_share, .. } => CeremonyProgress {
+            CeremonyStage::Finished { trust, has_share, .. } => CeremonyProgress {
                 node,
                 step: CeremonyStep::Done.into(),
                 trust: trust.clone(),
                 has_share: *has_share,
                 ..CeremonyProgress::default()
             },
-            Stage::Running { orderer, lost } => {
+            CeremonyStage::Running { orderer, lost } => {
                 let leader = orderer.consensus.leader().and_then(|leader| leader.member);
                 CeremonyProgress {
                     node,

@@ -12,7 +12,7 @@ use fairpost_proto::upgrade::{self, ApprovedUpgrade};
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 use super::revocation_check::revoked;
-use super::{AppliedEntryRecord, CommandEffect, DecidedMailRecord, LedgerState, decide, voting_round};
+use super::{AppliedEntryRecord, CommandDecision, DecidedMailRecord, LedgerState, decide, voting_round};
 use crate::messages::signer::{SignerError, signed_by};
 
 /// The exchanges decided so far.
@@ -184,13 +184,13 @@ impl<E: MailOutcomeLookup> Batch<'_, E> {
             return Ok(CommandOutcome::UnderRevoked(certificate));
         }
         Ok(match decide(self.view.parameters(), verdict, &checked, time) {
-            CommandEffect::Decided(leaf) => self.add(leaf, &demand.nro, demand.evidence.as_deref()),
-            CommandEffect::Stands(verdict) => {
+            CommandDecision::Decided(leaf) => self.add(leaf, &demand.nro, demand.evidence.as_deref()),
+            CommandDecision::Stands(verdict) => {
                 let sequence = standing.map_or(self.state.sequence, |standing| standing.sequence);
                 CommandOutcome::Decided { verdict, sequence }
             }
-            CommandEffect::TooLate { .. } => CommandOutcome::TooLate { time },
-            CommandEffect::TooEarly { .. } => CommandOutcome::TooEarly { time },
+            CommandDecision::TooLate { .. } => CommandOutcome::TooLate { time },
+            CommandDecision::TooEarly { .. } => CommandOutcome::TooEarly { time },
         })
     }
 

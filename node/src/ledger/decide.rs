@@ -7,7 +7,7 @@ use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 /// What a command does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CommandEffect {
+pub enum CommandDecision {
     /// The exchange gets its verdict: this leaf.
     Decided(Leaf),
     /// It has one already, which stands.
@@ -27,16 +27,16 @@ pub fn decide(
     standing: Option<Verdict>,
     command: &VerifiedEvidence,
     time: Timestamp,
-) -> CommandEffect {
+) -> CommandDecision {
     if let Some(verdict) = standing {
-        return CommandEffect::Stands(verdict);
+        return CommandDecision::Stands(verdict);
     }
     let expires = command.terms().expires;
     let due = expires.plus(parameters.grace);
     match command.verdict {
-        Verdict::Released if time >= expires => CommandEffect::TooLate { expires },
-        Verdict::Expired if time < due => CommandEffect::TooEarly { due },
-        verdict => CommandEffect::Decided(Leaf {
+        Verdict::Released if time >= expires => CommandDecision::TooLate { expires },
+        Verdict::Expired if time < due => CommandDecision::TooEarly { due },
+        verdict => CommandDecision::Decided(Leaf {
             exchange: command.exchange,
             round: VotingRound::FIRST,
             verdict,

@@ -37,7 +37,7 @@ struct Beginning {
 
 /// What the members of the epoch before know, [as they tell it](crate::reconfiguration::state_transfer).
 pub trait PreviousEpochState: Send + Sync {
-    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> OlderMailOwner;
+    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus;
     /// Whether they need not be asked any more.
     fn are_complete(&self) -> bool;
     /// Asks them about this exchange, once. It may stay unknown.
@@ -46,7 +46,7 @@ pub trait PreviousEpochState: Send + Sync {
 
 /// Whose an exchange is that was created in an earlier epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OlderMailOwner {
+pub enum InheritedMailStatus {
     Unknown,
     /// An earlier epoch has decided it, or may have without anybody remembering.
     Earlier,
@@ -183,7 +183,7 @@ impl EpochTimeRange {
     /// Any quorum that has voted for an exchange has an honest member in common with a quorum that leaves it.
     fn was_left(&self, exchange: &ExchangeId, created: Timestamp) -> bool {
         if self.has_closings() {
-            return self.ownership(exchange, created) == OlderMailOwner::Inherited;
+            return self.ownership(exchange, created) == InheritedMailStatus::Inherited;
         }
         let leave = self.before.borrow().values().filter(|claims| claims.leaves(exchange, created)).count();
         self.begins.get().is_some_and(|begins| leave >= begins.quorum)
@@ -208,7 +208,7 @@ impl EpochTimeRange {
     /// Whether so many of the `members` before keep this exchange that no quorum can leave it any more.
     pub fn is_kept_before(&self, exchange: &ExchangeId, created: Timestamp, members: usize) -> bool {
         if self.has_closings() {
-            return self.ownership(exchange, created) == OlderMailOwner::Earlier;
+            return self.ownership(exchange, created) == InheritedMailStatus::Earlier;
         }
         let keep = self.before.borrow().values().filter(|claims| !claims.leaves(exchange, created)).count();
         self.begins.get().is_some_and(|begins| members.saturating_sub(keep) < begins.quorum)
@@ -273,24 +273,24 @@ impl EpochTimeRange {
         self.closings.get()?.upgrade()
     }
 
-    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> OlderMailOwner {
-        self.closings().map_or(OlderMailOwner::Unknown, |closings| closings.ownership(exchange, created))
+    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus {
+        self.closings().map_or(InheritedMailStatus::Unknown, |closings| closings.ownership(exchange, created))
     }
 
     /// None unless the exchange of this NRO was created before a hand-over by closings.
-    pub fn ownership_of(&self, nro: &[u8]) -> Option<OlderMailOwner> {
+    pub fn ownership_of(&self, nro: &[u8]) -> Option<InheritedMailStatus> {
         let (exchange, created) = self.closings.get().and_then(|_| terms(nro))?;
         (self.owner(created) == EpochResponsibleForMail::Before).then(|| self.ownership(&exchange, created))
     }
 
-    /// Whether an exchange may be [unknown](OlderMailOwner::Unknown).
+    /// Whether an exchange may be [unknown](InheritedMailStatus::Unknown).
     pub fn lacks_closings(&self) -> bool {
         self.has_closings() && !self.has_taken_over()
     }
 
     /// Asks the epoch before about the exchange of this NRO, if that is necessary.
     pub async fn consult(&self, nro: &[u8]) {
-        if self.ownership_of(nro) == Some(OlderMailOwner::Unknown)
+        if self.ownership_of(nro) == Some(InheritedMailStatus::Unknown)
             && let Some((closings, (exchange, _))) = self.closings().zip(terms(nro))
         {
             closings.consult(exchange).await;

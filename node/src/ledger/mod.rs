@@ -41,15 +41,16 @@ pub mod voting_round;
 mod voting_round_tests;
 
 pub use apply::{AppliedEntry, CommandOutcome, InvalidEntry, MailOutcomeLookup, RecordedMailOutcome, apply};
-pub use decide::{CommandEffect, decide};
+pub use decide::{CommandDecision, decide};
 pub use mail_to_epoch_assignment::{
-    EpochEndTime, EpochHandoverStage, EpochResponsibleForMail, EpochTimeRange, OlderMailOwner,
+    EpochEndTime, EpochHandoverStage, EpochResponsibleForMail, EpochTimeRange, InheritedMailStatus,
     PreviousEpochState, created,
 };
 pub use record::{AppliedEntryRecord, DecidedMailRecord, Error, LedgerState};
 pub(crate) use record::{read_place, read_time};
 pub use revocation_check::revoked;
 pub use snapshot_rebuild::{
-    ClaimedLedgerPosition, LedgerPosition, LedgerRebuilder, MerkleRootAtEntry, Progress, VerifiedEntryRecord,
+    LedgerPosition, LedgerRebuilder, MerkleRootAtEntry, RebuildProgress, UnverifiedSnapshotPosition,
+    VerifiedEntryRecord,
 };
 pub use voted_mail_index::VoteIndexFile;

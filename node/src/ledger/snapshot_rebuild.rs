@@ -89,7 +89,7 @@ impl LedgerPosition {
 
 /// Where a snapshot says that everybody's ledger stood.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClaimedLedgerPosition {
+pub struct UnverifiedSnapshotPosition {
     /// When Raft's log was committed, and applied, up to this position
     /// ([`AppliedEntry::position`](crate::consensus::state_machine_trait::AppliedPosition::position)),
     pub position: Bytes,
@@ -100,7 +100,7 @@ pub struct ClaimedLedgerPosition {
 }
 
 /// Where the next record goes on.
-pub struct Progress {
+pub struct RebuildProgress {
     log: MerkleFrontier,
     /// Sequence, index and time of the last block.
     last: (u64, u64, Timestamp),
@@ -113,7 +113,7 @@ pub struct Progress {
     place: u32,
 }
 
-impl Progress {
+impl RebuildProgress {
     /// Behind the entry of this block, after which the ledger stood so.
     pub fn behind(state: LedgerState, last: &AppliedEntryRecord) -> Self {
         let place = u32::try_from(last.leaves.len()).unwrap_or(u32::MAX);
@@ -132,7 +132,7 @@ pub struct LedgerRebuilder {
     state: LedgerState,
     retention: Span,
     latest: Timestamp,
-    progress: Progress,
+    progress: RebuildProgress,
 }
 
 /// A block that holds so far.
@@ -156,17 +156,17 @@ impl LedgerRebuilder {
         let state = LedgerState::parse(state)?;
         let LedgerState { log, head, history, .. } = LedgerState::empty();
         let (last, awaited) = ((0, 0, Timestamp::EPOCH), VecDeque::new());
-        let progress = Progress { log, last, led: (head, history), raised: None, awaited, place: 0 };
+        let progress = RebuildProgress { log, last, led: (head, history), raised: None, awaited, place: 0 };
         Ok(Self { state, retention, latest, progress })
     }
 
     /// Goes on where other records have come to. Whether they belong to this ledger, the end will show.
-    pub fn resume_from(&mut self, progress: Progress) {
+    pub fn resume_from(&mut self, progress: RebuildProgress) {
         self.progress = progress;
     }
 
     /// How far it has come, for the next one.
-    pub fn into_progress(self) -> Progress {
+    pub fn into_progress(self) -> RebuildProgress {
         self.progress
     }
 

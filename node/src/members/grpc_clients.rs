@@ -33,9 +33,9 @@ use tonic::{Request, Response, Status};
 use tracing::debug;
 
 use super::send_queues::{self, ForwardedCommand, OutgoingVote, SignatureShareRequest};
-use super::{CallFuture, LogResetStatus, Members, VoteReceiver, wire};
+use super::{CallFuture, LogResetStatus, PeerRpcClient, VoteReceiver, wire};
 use crate::host::trace_spans::RemoteSpanContext;
-use crate::ledger::ClaimedLedgerPosition;
+use crate::ledger::UnverifiedSnapshotPosition;
 use crate::messages::{
     EVIDENCE, NewVotingRoundReply, QuorumCertificateBundle, ReceivedVote, ReplicatedVerdictSignature,
     SignatureShareReply, SignatureShareRequestError, TOKENS,
@@ -244,7 +244,7 @@ pub(crate) fn describe(status: &Status) -> String {
     format!("{:?}: {}", status.code(), status.message())
 }
 
-impl Members for MemberClients {
+impl PeerRpcClient for MemberClients {
     fn cast(&self, votes: Vec<ReceivedVote>) {
         for (member, index) in self.others() {
             if member.votes.try_send(OutgoingVote::Votes(votes.clone())).is_err() {
@@ -370,7 +370,7 @@ impl Members for MemberClients {
         })
     }
 
-    fn committed(&self, claim: ClaimedLedgerPosition) -> BoxFuture<'static, usize> {
+    fn committed(&self, claim: UnverifiedSnapshotPosition) -> BoxFuture<'static, usize> {
         let (position, history) = (claim.position.to_vec(), claim.history.as_bytes().to_vec());
         let request = GetVotesRequest { sequences: vec![], position, last: claim.sequence, history };
         let answers = self.ask_all(&request);

@@ -1,8 +1,8 @@
 //! All calls from this server to the other members.
 //!
-//! Callers depend on the trait [`Members`], of which tests implement only what they need. A new call needs a method
-//! here, a client in `grpc_clients`, and a handler in [`crate::api::peer`] or [`crate::api::verdict_signatures`]. Both
-//! sides convert messages with `wire`.
+//! Callers depend on the trait [`PeerRpcClient`], of which tests implement only what they need. A new call needs a
+//! method here, a client in `grpc_clients`, and a handler in [`crate::api::peer`] or
+//! [`crate::api::verdict_signatures`]. Both sides convert messages with `wire`.
 
 pub mod auth;
 pub mod error;
@@ -20,7 +20,7 @@ use fairpost_proto::voting_round::QuorumCertificateAck;
 use futures::future::BoxFuture;
 
 pub use self::grpc_clients::{EpochChannel, Error, MemberClients, for_epoch};
-use crate::ledger::ClaimedLedgerPosition;
+use crate::ledger::UnverifiedSnapshotPosition;
 use crate::messages::{
     NewVotingRoundReply, QuorumCertificateBundle, ReceivedVote, ReplicatedVerdictSignature,
     SignatureShareReply, SignatureShareRequestError,
@@ -49,7 +49,7 @@ pub struct LogResetStatus {
 }
 
 /// The other members, by their indices. What a method does by itself is what comes about where nobody is reached.
-pub trait Members: Send + Sync + 'static {
+pub trait PeerRpcClient: Send + Sync + 'static {
     /// Sends votes to all others. May drop them: whoever misses them asks.
     fn cast(&self, votes: Vec<ReceivedVote>) {
         drop(votes);
@@ -122,7 +122,7 @@ pub trait Members: Send + Sync + 'static {
     }
 
     /// How many of the others say that this is so by their own log and ledger.
-    fn committed(&self, claim: ClaimedLedgerPosition) -> BoxFuture<'static, usize> {
+    fn committed(&self, claim: UnverifiedSnapshotPosition) -> BoxFuture<'static, usize> {
         drop(claim);
         Box::pin(ready(0))
     }
@@ -145,7 +145,7 @@ fn unreached<T: Send + 'static>() -> CallFuture<T> {
 }
 
 #[cfg(test)]
-pub(crate) struct StubMembers;
+pub(crate) struct StubPeerRpcClient;
 
 #[cfg(test)]
-impl Members for StubMembers {}
+impl PeerRpcClient for StubPeerRpcClient {}

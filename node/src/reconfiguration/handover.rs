@@ -35,7 +35,7 @@ use crate::history_replication;
 use crate::host::shutdown::halted;
 use crate::ledger::EpochHandoverStage;
 use crate::members::{MemberClients, error};
-use crate::signing::{self, verdict_signature_replication};
+use crate::signing::{self, signature_replication};
 use crate::store::{self, Ledger};
 
 /// How long a server waits for the leader to stop, beyond the skew. By then no honest server has anything ordered.
@@ -64,13 +64,13 @@ pub struct Options {
     pub trust: Arc<Trust>,
     pub files: EpochFilePaths,
     pub ledger: Ledger,
-    pub witness: signing::Handle,
-    pub copies: verdict_signature_replication::Handle,
-    pub history: history_replication::Handle,
+    pub witness: signing::SigningHandle,
+    pub copies: signature_replication::ReplicationHandle,
+    pub history: history_replication::HistoryReplicator,
     /// If the epoch before hands over by closings.
     pub inheritance: Option<Arc<StateImporter>>,
-    pub consensus: consensus::Handle,
-    pub sequencer: sequencer::Handle,
+    pub consensus: consensus::RaftHandle,
+    pub sequencer: sequencer::SequencerHandle,
     pub peers: Arc<MemberClients>,
     pub credentials: Credentials,
     /// How this epoch has begun; none if it is the first.

@@ -7,7 +7,7 @@
 //!    the member's original address. Below that it has another port, since version 0.1.0-2 runs one process per epoch.
 //! 2. An approved change with that card creates the epoch's [directory](super::directory_layout)
 //!    ([`NextEpochPreparer::prepare`]).
-//! 3. The host is notified, and starts an engine there ([`StateSharedAcrossEpochs::changed`]).
+//! 3. The host is notified, and starts an engine there ([`SharedMemberState::changed`]).
 //!
 //! # Guarantees
 //!
@@ -72,7 +72,7 @@ pub enum Error {
 }
 
 /// What a member's epochs have in common.
-pub struct StateSharedAcrossEpochs {
+pub struct SharedMemberState {
     /// The member's configuration, which is that of its first epoch.
     pub config: Config,
     pub identity: Arc<SigningKey>,
@@ -85,7 +85,7 @@ pub struct StateSharedAcrossEpochs {
     writing: Mutex<()>,
 }
 
-impl StateSharedAcrossEpochs {
+impl SharedMemberState {
     pub fn new(config: Config, identity: Arc<SigningKey>) -> Self {
         let (changed, ports, joining, writing) = Default::default();
         Self { config, identity, changed, ports, joining, writing }
@@ -179,7 +179,7 @@ impl StateSharedAcrossEpochs {
 /// The epoch after that of one engine.
 #[derive(Clone)]
 pub struct NextEpochPreparer {
-    pub succession: Arc<StateSharedAcrossEpochs>,
+    pub succession: Arc<SharedMemberState>,
     /// The engine's configuration and trust.
     pub config: Config,
     pub trust: Arc<Trust>,
@@ -356,7 +356,7 @@ mod tests {
 
     fn successor(world: &World, config: Config) -> NextEpochPreparer {
         let succession =
-            Arc::new(StateSharedAcrossEpochs::new(config.clone(), Arc::new(world.identities[0].clone())));
+            Arc::new(SharedMemberState::new(config.clone(), Arc::new(world.identities[0].clone())));
         NextEpochPreparer { succession, config, trust: Arc::new(world.trust()) }
     }
 

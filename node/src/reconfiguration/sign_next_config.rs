@@ -128,7 +128,7 @@ pub struct ConfigSignatureShare {
 pub struct NextConfigSigner {
     pub trust: Arc<Trust>,
     pub identity: Arc<SigningKey>,
-    pub witness: signing::Handle,
+    pub witness: signing::SigningHandle,
     pub ledger: Ledger,
     pub files: EpochFilePaths,
     /// Held while it is written which view comes next.

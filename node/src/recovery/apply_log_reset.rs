@@ -25,9 +25,9 @@ use fairpost_proto::log_reset::{self, LedgerEntryId, ResetStartingPoint};
 use tracing::warn;
 
 use super::log_fork;
-use crate::consensus::log_ids_after_reset::PositionAfterLogReset;
+use crate::consensus::log_ids_after_reset::RaftStateAfterReset;
 use crate::consensus::{CodecError, LogStore, Member};
-use crate::ledger::{ClaimedLedgerPosition, LedgerState};
+use crate::ledger::{LedgerState, UnverifiedSnapshotPosition};
 use crate::signing::store::Store;
 use crate::store::Ledger;
 
@@ -103,7 +103,7 @@ async fn begin(
     let (number, first) = (beginning.era, first(beginning));
     let to = common(ledger, beginning)?;
     let is_whole = to == first.sequence;
-    let footing = PositionAfterLogReset::new(number, is_whole, voters.clone())?;
+    let footing = RaftStateAfterReset::new(number, is_whole, voters.clone())?;
     let leaves = ledger.state().sequence > to;
     warn!(
         era = number,
@@ -148,10 +148,10 @@ pub fn first(beginning: &ResetStartingPoint) -> LedgerEntryId {
 /// # Errors
 ///
 /// If a member's name is longer than any is.
-pub fn agreed(beginning: &ResetStartingPoint) -> Result<ClaimedLedgerPosition, CodecError> {
+pub fn agreed(beginning: &ResetStartingPoint) -> Result<UnverifiedSnapshotPosition, CodecError> {
     let LedgerEntryId { sequence, history } = first(beginning);
-    let position = PositionAfterLogReset::new(beginning.era, true, BTreeMap::new())?.position;
-    Ok(ClaimedLedgerPosition { position, sequence, history })
+    let position = RaftStateAfterReset::new(beginning.era, true, BTreeMap::new())?.position;
+    Ok(UnverifiedSnapshotPosition { position, sequence, history })
 }
 
 /// The last landmark that this ledger has, too.

@@ -48,13 +48,13 @@ const RETRY: Duration = Duration::from_secs(60);
 /// How many exchanges are looked at in one step.
 pub(crate) const STEP: usize = 256;
 
-pub struct Service {
+pub struct RetentionTask {
     ledger: Ledger,
     witness: Option<signing::store::Store>,
     retention: Span,
 }
 
-impl Service {
+impl RetentionTask {
     /// Drops from this ledger and this witness store what is older than `retention`.
     pub const fn new(ledger: Ledger, witness: signing::store::Store, retention: Span) -> Self {
         Self { ledger, witness: Some(witness), retention }

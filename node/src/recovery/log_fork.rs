@@ -71,7 +71,7 @@ use tracing::{debug, info, warn};
 use crate::consensus::LogStore;
 use crate::host::clock;
 use crate::ledger::{MailOutcomeLookup as _, voting_round};
-use crate::signing::store::{Store, TruncatedEntry};
+use crate::signing::store::{ForkedLogEntry, Store};
 use crate::store::Ledger;
 
 pub use crate::signing::LogDivergenceSignals;
@@ -107,7 +107,7 @@ pub(crate) struct DivergentLogTruncation {
     /// The ledger's last entry then.
     pub(crate) to: u64,
     /// What there was behind it, the last entry first.
-    pub(crate) left: Vec<TruncatedEntry>,
+    pub(crate) left: Vec<ForkedLogEntry>,
     /// The position in Raft's log, as the ledger stores it.
     pub(crate) position: Bytes,
 }
@@ -135,8 +135,8 @@ pub(crate) fn newest(
     to: u64,
     most: usize,
     ledger: &Ledger,
-    held: impl Fn(u64) -> Result<TruncatedEntry, Error>,
-) -> Result<(u64, Vec<TruncatedEntry>), Error> {
+    held: impl Fn(u64) -> Result<ForkedLogEntry, Error>,
+) -> Result<(u64, Vec<ForkedLogEntry>), Error> {
     let (mut left, mut bytes, mut last) = (Vec::new(), 0_usize, ledger.state().sequence);
     while last > to {
         let entry = held(last)?;
@@ -168,7 +168,7 @@ pub(crate) fn held(
     view: &View,
     ledger: &Ledger,
     log: &LogStore,
-) -> Result<(TruncatedEntry, bool), Error> {
+) -> Result<(ForkedLogEntry, bool), Error> {
     let purged = |missing| Error::Purged { to, missing };
     let block = ledger.block(sequence)?.ok_or_else(|| purged("a block of the forked branch"))?;
     let seen = log.first_seen(block.index)?.unwrap_or(block.time);
@@ -185,7 +185,7 @@ pub(crate) fn held(
     };
     let openings = entry.as_ref().map(open).unwrap_or_default();
     let commands = entry.map(|entry| operator_commands::of(view, entry)).unwrap_or_default();
-    Ok((TruncatedEntry { block, seen, exchanges, openings, commands }, is_whole))
+    Ok((ForkedLogEntry { block, seen, exchanges, openings, commands }, is_whole))
 }
 
 /// Has it on disk that this node goes back to the ledger's entry `to` when it starts again, and that entry as well.

@@ -54,7 +54,7 @@ use super::stall_detection::{ClusterObservation, LogResetVotes, StallDetector, S
 use crate::consensus::{self, LogStore};
 use crate::host::shutdown::halted;
 use crate::host::{clock, ticker};
-use crate::members::{LogResetStatus, Members};
+use crate::members::{LogResetStatus, PeerRpcClient};
 use crate::signing;
 use crate::store::Ledger;
 
@@ -101,9 +101,9 @@ pub struct Options {
     pub identity: Arc<SigningKey>,
     pub ledger: Ledger,
     pub log: LogStore,
-    pub witness: signing::Handle,
-    pub consensus: consensus::Handle,
-    pub members: Arc<dyn Members>,
+    pub witness: signing::SigningHandle,
+    pub consensus: consensus::RaftHandle,
+    pub members: Arc<dyn PeerRpcClient>,
     pub waiting: PendingCommandCount,
     /// Whether the disk has room for new exchanges.
     pub has_room: Box<dyn Fn() -> bool + Send + Sync>,
@@ -126,12 +126,12 @@ struct Inner {
 
 /// Who answers the other members. Clones are the same.
 #[derive(Clone)]
-pub struct Handle(Arc<Inner>);
+pub struct LogResetHandle(Arc<Inner>);
 
 /// Why a look failed, for the log.
 type Problem = Box<dyn std::error::Error + Send + Sync>;
 
-impl Handle {
+impl LogResetHandle {
     pub fn new(options: Options) -> Self {
         let running = options.beginning.as_ref().map_or(0, |beginning| beginning.era);
         gauge!("fairpost_era").set(f64::from(running));

@@ -16,13 +16,13 @@ use crate::{consensus, disk_space, signing};
 
 pub(super) struct Databases {
     pub(super) log: store::Database,
-    pub(super) log_writer: store::Handle,
+    pub(super) log_writer: store::WriterHandle,
     pub(super) ledger: Ledger,
     pub(super) witness: store::Database,
-    pub(super) witness_writer: store::Handle,
+    pub(super) witness_writer: store::WriterHandle,
     pub(super) folder: Arc<DataDir>,
     /// What the node takes in, by how much room there is.
-    pub(super) space: disk_space::Handle,
+    pub(super) space: disk_space::DiskSpaceHandle,
     /// Whether a write has failed because there was none.
     pub(super) full: Arc<AtomicBool>,
     threads: Vec<std::thread::JoinHandle<Result<(), store::Error>>>,
@@ -48,7 +48,8 @@ impl Databases {
             }
             stop.send_replace(Some(error.to_string()));
         };
-        let space = disk_space::Handle::begin(DiskReserve::new(&config.data, config.disk.reserve_bytes)?)?;
+        let space =
+            disk_space::DiskSpaceHandle::begin(DiskReserve::new(&config.data, config.disk.reserve_bytes)?)?;
         // First: what is left of a snapshot is removed with it, and may be what fills the disk.
         let home = LedgerOpenOptions::new(Arc::clone(&folder), memory.clone(), on_fatal.clone());
         let ledger = Ledger::open(home)?;

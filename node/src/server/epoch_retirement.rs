@@ -6,7 +6,7 @@
 //!
 //! - a later epoch runs on this server;
 //! - the history has a complete copy, and no other member needs its engine
-//!   ([`may_retire`](crate::history_replication::Handle::may_retire));
+//!   ([`may_retire`](crate::history_replication::HistoryReplicator::may_retire));
 //! - the next epoch has the revocations and this member's claims, which it serves from then on.
 //!
 //! A marker is synced before anything is deleted, so after a crash the epoch either runs or its deletion resumes.
@@ -19,7 +19,7 @@ use tokio::task::spawn_blocking;
 use tracing::info;
 
 use super::Error;
-use super::supervisor::{State, SupervisedEpoch, Supervisor};
+use super::supervisor::{EpochState, SupervisedEpoch, Supervisor};
 use crate::config::{Config, credential};
 use crate::keys::{KeyShareFile, KeyShareProvider as _};
 use crate::ledger::EpochHandoverStage;
@@ -71,7 +71,7 @@ impl Supervisor {
             return Ok(());
         }
         DataDir::forbid_downgrade(&self.host.config().data)?;
-        self.stop_engine(key, State::Retired).await;
+        self.stop_engine(key, EpochState::Retired).await;
         files.put_archived()?;
         let Some(SupervisedEpoch { config, directory, .. }) = self.slots.get(&key) else { return Ok(()) };
         let (first, config, directory) = (self.host.config().clone(), config.clone(), directory.clone());
@@ -113,7 +113,7 @@ impl Supervisor {
         let done: Vec<u32> =
             self.slots.iter().filter(|(_, slot)| is_done(slot)).map(|(key, _)| *key).collect();
         for key in done {
-            self.stop_engine(key, State::Retired).await;
+            self.stop_engine(key, EpochState::Retired).await;
         }
     }
 }

@@ -24,7 +24,7 @@ use crate::host::systemd_notify::SystemdNotifier;
 use crate::key_ceremony::install_key_files::{finish, remove_log};
 use crate::key_ceremony::participant::{self, CeremonyResult};
 use crate::key_ceremony::peers::Peers;
-use crate::key_ceremony::service::{CeremonyService, MessageProposer, PeerTransport, Stage};
+use crate::key_ceremony::service::{CeremonyService, CeremonyStage, MessageProposer, PeerTransport};
 use crate::key_ceremony::state_machine::KeyCeremonyStateMachine;
 use crate::key_ceremony::{CeremonyFilePaths, read_proposal, state_file};
 use crate::keys;
@@ -115,7 +115,7 @@ pub(super) async fn run(
         .add_service(CeremonyServer::new(CeremonyService::new(
             gate,
             config.name.clone(),
-            Stage::Running { orderer, lost },
+            CeremonyStage::Running { orderer, lost },
         )));
     info!(
         name = config.name,

@@ -10,7 +10,7 @@ use crate::store::Ledger;
 
 /// The witness needs of the log what it has not voted on, and what no quorum has vouched for.
 pub(super) struct SignerRaftLogReader {
-    pub(super) witness: signing::Handle,
+    pub(super) witness: signing::SigningHandle,
     pub(super) ledger: Ledger,
 }
 

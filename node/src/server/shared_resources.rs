@@ -50,13 +50,13 @@ use crate::host::systemd_notify::SystemdNotifier;
 use crate::keys::{TlsFile, load_credentials};
 use crate::reconfiguration::epoch_files::at_own_epoch;
 use crate::reconfiguration::joining::{self, JoinStage};
-use crate::reconfiguration::next_epoch::StateSharedAcrossEpochs;
+use crate::reconfiguration::next_epoch::SharedMemberState;
 use crate::store::MemoryBudget;
 use crate::telemetry::{self, health};
 
 pub(super) struct SharedServerResources {
     /// Has the member's configuration and identity.
-    pub(super) succession: Arc<StateSharedAcrossEpochs>,
+    pub(super) succession: Arc<SharedMemberState>,
     pub(super) credentials: Credentials,
     pub(super) tls: TlsFile,
     pub(super) memory: MemoryBudget,
@@ -65,10 +65,10 @@ pub(super) struct SharedServerResources {
     /// Admits the members of all engines here, and the operators of the newest view.
     pub(super) gate: Authenticator,
     pub(super) engines: EpochRoutingTable,
-    pub(super) history: history_replication::Handle,
+    pub(super) history: history_replication::HistoryReplicator,
     pub(super) newest: watch::Receiver<Arc<Trust>>,
     pub(super) manager: SystemdNotifier,
-    pub(super) shown: telemetry::Handle,
+    pub(super) shown: telemetry::TelemetryHandle,
     pub(super) reporter: HealthReporter,
     pub(super) started: Instant,
     listeners: mpsc::UnboundedSender<TcpListener>,
@@ -81,7 +81,7 @@ impl SharedServerResources {
     pub(super) async fn open(
         config: Config,
         manager: SystemdNotifier,
-        shown: telemetry::Handle,
+        shown: telemetry::TelemetryHandle,
         started: Instant,
     ) -> Result<Self, Error> {
         let (trust, identity) = match joining::due(&config)? {
@@ -99,7 +99,7 @@ impl SharedServerResources {
         let listener = bind(config.listen)?;
         let (gate, memory) = (Authenticator::new(trust.view()), MemoryBudget::default());
         let (learns, newest) = watch::channel(Arc::new(trust));
-        let history = history_replication::Handle::open(history_replication::Options {
+        let history = history_replication::HistoryReplicator::open(history_replication::Options {
             data: config.data.clone(),
             memory: memory.clone(),
             key: key_id(&identity.verifying_key()),
@@ -109,7 +109,7 @@ impl SharedServerResources {
         let (reporter, health) = health::reporter().await;
         let (listeners, accepted) = mpsc::unbounded_channel();
         let _ = listeners.send(listener);
-        let succession = Arc::new(StateSharedAcrossEpochs::new(config.clone(), Arc::clone(&identity)));
+        let succession = Arc::new(SharedMemberState::new(config.clone(), Arc::clone(&identity)));
         succession.ports.lock().insert(config.listen.port());
         Ok(Self {
             succession,

@@ -54,10 +54,10 @@ pub(super) struct SupervisedEpoch {
     pub(super) config: Config,
     /// None for the member's first epoch.
     pub(super) directory: Option<PathBuf>,
-    pub(super) state: State,
+    pub(super) state: EpochState,
 }
 
-pub(super) enum State {
+pub(super) enum EpochState {
     /// To be started at this time.
     Due(Instant),
     Pending(PendingEpoch),
@@ -68,7 +68,7 @@ pub(super) enum State {
 
 impl SupervisedEpoch {
     pub(super) fn engine(&self) -> Option<&EpochRuntime> {
-        if let State::Running(engine) = &self.state { Some(engine) } else { None }
+        if let EpochState::Running(engine) = &self.state { Some(engine) } else { None }
     }
 
     pub(super) fn has_begun(&self) -> bool {
@@ -78,9 +78,9 @@ impl SupervisedEpoch {
     /// Returns when its engine has ended, or what it was waiting for is there.
     async fn changed(&self) {
         match &self.state {
-            State::Running(engine) => engine.ended().await,
-            State::Pending(waiting) => drop(waiting.done.subscribe().wait_for(|done| *done).await),
-            State::Due(_) | State::Retired => pending().await,
+            EpochState::Running(engine) => engine.ended().await,
+            EpochState::Pending(waiting) => drop(waiting.done.subscribe().wait_for(|done| *done).await),
+            EpochState::Due(_) | EpochState::Retired => pending().await,
         }
     }
 }
@@ -170,13 +170,13 @@ impl Supervisor {
     async fn step(&mut self, changed: Option<u32>) -> Result<bool, Error> {
         let is_newest = changed.is_some_and(|key| self.is_vital(key));
         if let Some((key, slot)) = changed.and_then(|key| Some((key, self.slots.get_mut(&key)?))) {
-            if let State::Running(engine) = &mut slot.state {
+            if let EpochState::Running(engine) = &mut slot.state {
                 engine.prepare_restart().await;
                 if is_newest || engine.wants_restart() {
                     return Ok(false);
                 }
                 counter!(FAILURES).increment(1);
-                self.stop_engine(key, State::Due(Instant::now() + RETRY)).await;
+                self.stop_engine(key, EpochState::Due(Instant::now() + RETRY)).await;
             } else {
                 let joining = self.host.engines.pending().and_then(|pending| pending.joining);
                 self.start(key, joining.and_then(|joining| joining.take_passphrase())).await?;
@@ -230,7 +230,7 @@ impl Supervisor {
             let is_same = |joining: &JoiningServer| {
                 joining::change_of(&slot.config) == Some(joining.change().change().digest())
             };
-            let is_pending = matches!(slot.state, State::Pending(_));
+            let is_pending = matches!(slot.state, EpochState::Pending(_));
             let is_there = found.iter().any(|(epoch, _)| epoch == key);
             slot.has_begun() || is_there && is_pending && pending.as_ref().is_some_and(is_same)
         });
@@ -256,10 +256,10 @@ impl Supervisor {
     fn add(&mut self, key: u32, epoch: u32, config: Config, directory: Option<PathBuf>) {
         self.host.history.add_archive(&config.data, epoch);
         let state = if EpochFilePaths::new(&config.data).needs_engine() {
-            State::Due(Instant::now())
+            EpochState::Due(Instant::now())
         } else {
             self.listen_as_before(config.listen);
-            State::Retired
+            EpochState::Retired
         };
         self.slots.insert(key, SupervisedEpoch { epoch, config, directory, state });
     }
@@ -267,7 +267,7 @@ impl Supervisor {
     /// The newest first: it is what clients wait for.
     async fn start_due(&mut self) -> Result<(), Error> {
         let is_due =
-            |slot: &SupervisedEpoch| matches!(slot.state, State::Due(time) if time <= Instant::now());
+            |slot: &SupervisedEpoch| matches!(slot.state, EpochState::Due(time) if time <= Instant::now());
         let due: Vec<u32> =
             self.slots.iter().rev().filter(|(_, slot)| is_due(slot)).map(|(key, _)| *key).collect();
         for key in due {
@@ -278,7 +278,7 @@ impl Supervisor {
 
     async fn start(&mut self, key: u32, passphrase: Option<Passphrase>) -> Result<(), Error> {
         let Some(slot) = self.slots.get(&key) else { return Ok(()) };
-        let (was_pending, config) = (matches!(slot.state, State::Pending(_)), slot.config.clone());
+        let (was_pending, config) = (matches!(slot.state, EpochState::Pending(_)), slot.config.clone());
         let state = match Box::pin(self.open(config, passphrase)).await {
             Ok(state) => state,
             Err(error) if self.is_vital(key) => return Err(error),
@@ -286,11 +286,11 @@ impl Supervisor {
                 error!(%error, "the Raft group of a previous or upcoming cluster configuration (epoch) failed to \
                     start");
                 counter!(FAILURES).increment(1);
-                State::Due(Instant::now() + RETRY)
+                EpochState::Due(Instant::now() + RETRY)
             }
         };
         match &state {
-            State::Pending(pending) => self.set_pending(Some(pending.clone())),
+            EpochState::Pending(pending) => self.set_pending(Some(pending.clone())),
             _ if was_pending => self.set_pending(None),
             _ => {}
         }
@@ -302,14 +302,14 @@ impl Supervisor {
         Ok(())
     }
 
-    async fn open(&self, config: Config, passphrase: Option<Passphrase>) -> Result<State, Error> {
+    async fn open(&self, config: Config, passphrase: Option<Passphrase>) -> Result<EpochState, Error> {
         let host = &self.host;
         host.listen(config.listen)?;
         let (gate, joining, waits) = match joining::due(&config)? {
             JoinStage::Nothing => {
                 let engine = Box::pin(EpochRuntime::start(host, config, passphrase)).await?;
                 self.publish(&engine);
-                return Ok(State::Running(Box::new(engine)));
+                return Ok(EpochState::Running(Box::new(engine)));
             }
             JoinStage::Change(_) => (
                 host.gate.clone(),
@@ -327,7 +327,7 @@ impl Supervisor {
             host.shown.is(Lifecycle::Ceremony);
             host.manager.status(waits);
         }
-        Ok(State::Pending(PendingEpoch {
+        Ok(EpochState::Pending(PendingEpoch {
             port: config.listen.port(),
             gate,
             joining,
@@ -387,9 +387,9 @@ impl Supervisor {
     }
 
     /// Stops one engine while the others serve on. Returns once its files are closed, or that takes too long.
-    pub(super) async fn stop_engine(&mut self, key: u32, next: State) {
+    pub(super) async fn stop_engine(&mut self, key: u32, next: EpochState) {
         let before = self.slots.get_mut(&key).map(|slot| std::mem::replace(&mut slot.state, next));
-        let Some(State::Running(engine)) = before else { return };
+        let Some(EpochState::Running(engine)) = before else { return };
         let (epoch, directory) = (engine.epoch(), engine.directory());
         engine.set_current(&self.host, false);
         self.promote();
@@ -428,7 +428,7 @@ impl Supervisor {
     async fn close(mut self, mut ended: Result<StopReason, Error>) -> Result<StopReason, Error> {
         let vital = self.slots.keys().copied().find(|key| self.is_vital(*key));
         for (key, slot) in std::mem::take(&mut self.slots) {
-            let State::Running(engine) = slot.state else { continue };
+            let EpochState::Running(engine) = slot.state else { continue };
             match Box::pin(engine.close()).await {
                 Err(error) if Some(key) != vital => {
                     error!(%error, "the Raft group of a previous or upcoming cluster configuration (epoch) has failed")

@@ -1,8 +1,8 @@
 //! The witness's task: feeds events to the `engine`, syncs its decisions, and then sends the resulting messages.
 //!
-//! This order is enforced only here (`Actor::sync`). One task ([`Actor`]) processes new ledger entries, votes and
-//! acknowledgements, requests missing ones, gives statements, and stores certificate bundles. Callers of the [`Handle`]
-//! use the same engine, but change nothing that must be durable.
+//! This order is enforced only here (`SigningTask::sync`). One task ([`SigningTask`]) processes new ledger entries,
+//! votes and acknowledgements, requests missing ones, gives statements, and stores certificate bundles. Callers of the
+//! [`SigningHandle`] use the same engine, but change nothing that must be durable.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,16 +27,16 @@ use tracing::{debug, error, info, warn};
 
 use super::disk_storage::{DiskStorage, Error, LocalRaftLog};
 use super::engine::{
-    AddVoteResult, ClockReading, DurableWrite, Engine, MemberIdentity, OutgoingMessage, OwnSignedMessages,
-    PARTED_TIME, ROUND_TIME, ThrottledLogEvent, VOTED_TOGETHER,
+    AddVoteResult, ClockReading, DurableWrite, MemberIdentity, OutgoingMessage, OwnSignedMessages,
+    PARTED_TIME, ROUND_TIME, SigningEngine, ThrottledLogEvent, VOTED_TOGETHER,
 };
-use super::handle::Handle;
-use super::inbox::{Inbox, InboxSender, inbox};
+use super::handle::SigningHandle;
+use super::inbox::{VoteInbox, VoteInboxSender, inbox};
 use super::log_divergence::LogDivergenceSignals;
 use super::persistent_state::SigningState;
 use super::quorum_certificate::QuorumCertificateBundle;
 use super::quorum_waiters::QuorumCertificateWaiters;
-use super::refusals::{RecentRefusalsToSign, RefusedSignatureKind};
+use super::refusals::{RecentRefusalsToSign, SigningRequestKind};
 use super::store::Store;
 use super::vote_tally::ReceivedVote;
 use super::{metrics, misbehavior};
@@ -44,7 +44,7 @@ use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::host::shutdown::halted;
 use crate::host::ticker;
 use crate::keys::KeyShareProvider;
-use crate::members::Members;
+use crate::members::PeerRpcClient;
 use crate::store::Ledger;
 
 /// How long votes may be missing before they are asked for.
@@ -69,8 +69,8 @@ pub struct Options {
     pub share: Box<dyn KeyShareProvider + Sync>,
     pub ledger: Ledger,
     pub log: Arc<dyn LocalRaftLog>,
-    pub members: Arc<dyn Members>,
-    pub blame: misbehavior::Handle,
+    pub members: Arc<dyn PeerRpcClient>,
+    pub blame: misbehavior::MisbehaviorReporter,
     /// Tells of entries that do not follow what is here.
     pub signs: LogDivergenceSignals,
     /// Hears to which of the ledger's entries this node must go back, if it must.
@@ -96,18 +96,18 @@ type Parted = (u16, u64, bool);
 
 /// What the task and the handles share: the engine behind its one lock, and whom its messages are for.
 pub(super) struct SharedEngine {
-    engine: Mutex<Engine<DiskStorage>>,
+    engine: Mutex<SigningEngine<DiskStorage>>,
     /// The same that the engine reads: for who needs no more than that.
     pub(super) past: OwnSignedMessages<DiskStorage>,
     pub(super) share: Box<dyn KeyShareProvider + Sync>,
     /// The latest shares: a client that hedges has several contacts ask for the same one.
     pub(super) signed: Mutex<LruCache<(ExchangeId, Verdict), SignatureShare>>,
-    pub(super) blame: misbehavior::Handle,
+    pub(super) blame: misbehavior::MisbehaviorReporter,
     pub(super) refusals: RecentRefusalsToSign,
     /// The last entry all of whose leaves are certified.
     pub(super) certified: watch::Sender<u64>,
-    pub(super) received: InboxSender<ReceivedVote>,
-    pub(super) acknowledged: InboxSender<Cose<QuorumCertificateAck>>,
+    pub(super) received: VoteInboxSender<ReceivedVote>,
+    pub(super) acknowledged: VoteInboxSender<Cose<QuorumCertificateAck>>,
     pub(super) asked: mpsc::Sender<NewVotingRoundRequest>,
     pub(super) handed: mpsc::Sender<StoreQuorumCertRequest>,
     pub(super) clock: fn() -> Timestamp,
@@ -117,7 +117,7 @@ pub(super) struct SharedEngine {
     pub(super) voting: tokio::sync::Mutex<()>,
     /// An entry was taken up that may lack votes, or something is to be written.
     called: Notify,
-    members: Arc<dyn Members>,
+    members: Arc<dyn PeerRpcClient>,
     back: watch::Sender<Option<u64>>,
     /// Who sent what does not count, or names another log.
     reported: LogThrottle<(u16, &'static str)>,
@@ -125,7 +125,7 @@ pub(super) struct SharedEngine {
 
 impl SharedEngine {
     /// Hands an event to the engine, and sends what that says right away. What it wants written waits for the task.
-    pub(super) fn engine<T>(&self, event: impl FnOnce(&mut Engine<DiskStorage>) -> T) -> T {
+    pub(super) fn engine<T>(&self, event: impl FnOnce(&mut SigningEngine<DiskStorage>) -> T) -> T {
         let (outcome, messages, has_writes) = {
             let mut engine = self.engine.lock();
             engine.at(ClockReading { instant: Instant::now(), clock: (self.clock)() });
@@ -209,16 +209,16 @@ impl SharedEngine {
     }
 }
 
-pub struct Actor {
+pub struct SigningTask {
     pub(super) shared: Arc<SharedEngine>,
-    received: Inbox<ReceivedVote>,
-    acknowledged: Inbox<Cose<QuorumCertificateAck>>,
+    received: VoteInbox<ReceivedVote>,
+    acknowledged: VoteInbox<Cose<QuorumCertificateAck>>,
     asked: mpsc::Receiver<NewVotingRoundRequest>,
     handed: mpsc::Receiver<StoreQuorumCertRequest>,
 }
 
-impl Actor {
-    pub fn new(options: Options, store: Store, state: SigningState) -> (Self, Handle) {
+impl SigningTask {
+    pub fn new(options: Options, store: Store, state: SigningState) -> (Self, SigningHandle) {
         let Options { view, index, identity, ledger, log, signs, clock, incomplete, .. } = options;
         let n = view.quorum().n();
         let (sender, received) = inbox(n, QUEUE);
@@ -247,7 +247,7 @@ impl Actor {
         let past = OwnSignedMessages { member: MemberIdentity { view, index, identity }, facts: disk };
         let now = ClockReading { instant: Instant::now(), clock: clock() };
         let shared = Arc::new(SharedEngine {
-            engine: Mutex::new(Engine::new(past.clone(), state, incomplete, now)),
+            engine: Mutex::new(SigningEngine::new(past.clone(), state, incomplete, now)),
             past,
             share: options.share,
             signed: Mutex::new(LruCache::new(SIGNED)),
@@ -267,7 +267,7 @@ impl Actor {
             reported: LogThrottle::default(),
         });
         metrics::share_usable(shared.engine(|engine| engine.may_sign()));
-        let handle = Handle::new(Arc::clone(&shared));
+        let handle = SigningHandle::new(Arc::clone(&shared));
         (Self { shared, received, acknowledged, asked, handed }, handle)
     }
 
@@ -467,7 +467,7 @@ impl Actor {
             debug!(%exchange, %round, %refusal, "refusing to sign a request for a new voting round on a mail's \
                 outcome: a safety rule forbids it");
             self.shared.refusals.add(
-                RefusedSignatureKind::Statement,
+                SigningRequestKind::Statement,
                 &exchange,
                 round,
                 refusal,
@@ -548,7 +548,7 @@ impl Actor {
 }
 
 /// Logs where the witness stands at its start.
-pub fn announce(handle: &Handle) {
+pub fn announce(handle: &SigningHandle) {
     match handle.closed_because() {
         None => info!("the key share is unlocked: this server votes and signs"),
         Some(reason) if !handle.is_closed() => {

@@ -17,7 +17,7 @@
 //! If too few members give a share, the certificate is sent once to those that have none, have one for a different
 //! verdict, or do not answer ([`super::quorum_certificate`]). Their own logs may never contain it.
 //!
-//! Every new token is replicated to the other members ([`verdict_signature_replication`]).
+//! Every new token is replicated to the other members ([`signature_replication`]).
 //!
 //! A member that already has the token returns it instead of a share, whatever it has promised. Members that promised a
 //! later round give no share for this one, and if too few have promised, there is no later round either. That token is
@@ -55,14 +55,14 @@ use tracing::{Instrument as _, debug};
 
 use super::safety_rules::RefusalToSign;
 use super::{
-    Error as WitnessError, Handle as Witness, combine_signature_shares, misbehavior,
-    verdict_signature_replication,
+    Error as WitnessError, SigningHandle as Witness, combine_signature_shares, misbehavior,
+    signature_replication,
 };
 use crate::host::fair_semaphore::off_thread;
 use crate::host::keyed_lock::KeyedLock;
 use crate::host::trace_spans::step;
 use crate::ledger::{DecidedMailRecord, MailOutcomeLookup as _, RecordedMailOutcome};
-use crate::members::Members;
+use crate::members::PeerRpcClient;
 use crate::messages::{PartialOrFullSignature, SignatureShareReply, SignatureShareRequestError};
 use crate::store::{self, Ledger, VerifiedVerdictSignature};
 
@@ -145,10 +145,10 @@ pub struct SignatureShareCollector {
     index: u16,
     ledger: Ledger,
     witness: Witness,
-    combiner: combine_signature_shares::Handle,
-    copies: verdict_signature_replication::Handle,
-    others: Arc<dyn Members>,
-    blame: misbehavior::Handle,
+    combiner: combine_signature_shares::CombinerHandle,
+    copies: signature_replication::ReplicationHandle,
+    others: Arc<dyn PeerRpcClient>,
+    blame: misbehavior::MisbehaviorReporter,
     /// Held while an exchange's shares are collected.
     collecting: KeyedLock<ExchangeId>,
     /// Until when a member is asked last.
@@ -160,9 +160,9 @@ pub struct SignatureShareCollector {
 impl SignatureShareCollector {
     pub fn new(
         witness: Witness,
-        combiner: combine_signature_shares::Handle,
-        copies: verdict_signature_replication::Handle,
-        others: Arc<dyn Members>,
+        combiner: combine_signature_shares::CombinerHandle,
+        copies: signature_replication::ReplicationHandle,
+        others: Arc<dyn PeerRpcClient>,
     ) -> Self {
         let (member, ledger, blame) = (witness.member(), witness.ledger().clone(), witness.blame().clone());
         let (view, index) = (Arc::clone(&member.view), member.index);

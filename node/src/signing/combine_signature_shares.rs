@@ -3,9 +3,9 @@
 //! # Specification
 //!
 //! While one batch is processed the next accumulates, and waits briefly for collections in progress. Collectors
-//! register themselves ([`Handle::expect`]), so a lone request never waits. All tokens of a batch are verified together
-//! ([`PublicKey::verify_batch`]). Only if that fails is each verified individually, and only the shares of invalid
-//! tokens are checked, to identify their senders.
+//! register themselves ([`CombinerHandle::expect`]), so a lone request never waits. All tokens of a batch are verified
+//! together ([`PublicKey::verify_batch`]). Only if that fails is each verified individually, and only the shares of
+//! invalid tokens are checked, to identify their senders.
 //!
 //! # Guarantees
 //!
@@ -48,7 +48,7 @@ struct Work {
 }
 
 #[derive(Clone)]
-pub struct Handle {
+pub struct CombinerHandle {
     view: Arc<View>,
     queue: mpsc::Sender<Work>,
     expected: Arc<AtomicUsize>,
@@ -63,7 +63,7 @@ impl Drop for CollectionInProgressGuard {
     }
 }
 
-impl Handle {
+impl CombinerHandle {
     /// Says that shares will soon be handed in.
     pub fn expect(&self) -> CollectionInProgressGuard {
         self.expected.fetch_add(1, Ordering::Relaxed);
@@ -84,17 +84,18 @@ impl Handle {
     }
 }
 
-pub struct Service {
+pub struct CombinerTask {
     view: Arc<View>,
     queue: mpsc::Receiver<Work>,
     expected: Arc<AtomicUsize>,
 }
 
-impl Service {
-    pub fn new(view: Arc<View>) -> (Self, Handle) {
+impl CombinerTask {
+    pub fn new(view: Arc<View>) -> (Self, CombinerHandle) {
         let (sender, queue) = mpsc::channel(QUEUE);
         let expected = Arc::<AtomicUsize>::default();
-        let handle = Handle { view: Arc::clone(&view), queue: sender, expected: Arc::clone(&expected) };
+        let handle =
+            CombinerHandle { view: Arc::clone(&view), queue: sender, expected: Arc::clone(&expected) };
         (Self { view, queue, expected }, handle)
     }
 
@@ -174,7 +175,7 @@ mod tests {
     async fn one_wrong_share_does_not_spoil_the_others() {
         let world = World::new();
         let view = Arc::new(world.view.clone());
-        let (service, handle) = Service::new(Arc::clone(&view));
+        let (service, handle) = CombinerTask::new(Arc::clone(&view));
         let message = |number, verdict| Message::Verdict {
             cluster: view.cluster(),
             verdict,

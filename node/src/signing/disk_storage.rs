@@ -24,7 +24,7 @@ use super::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
 use super::store::{self, Store};
 use super::vote_tally::CountedVote;
 use crate::ledger::{
-    AppliedEntryRecord, DecidedMailRecord, MailOutcomeLookup as _, OlderMailOwner, RecordedMailOutcome,
+    AppliedEntryRecord, DecidedMailRecord, InheritedMailStatus, MailOutcomeLookup as _, RecordedMailOutcome,
     created,
 };
 use crate::store::Ledger;
@@ -125,7 +125,7 @@ impl Storage for DiskStorage {
     fn is_of_earlier_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
         let tenure = self.ledger.tenure();
         let is_earlier =
-            |held: DecidedMailRecord| tenure.ownership_of(&held.nro) == Some(OlderMailOwner::Earlier);
+            |held: DecidedMailRecord| tenure.ownership_of(&held.nro) == Some(InheritedMailStatus::Earlier);
         Ok(tenure.has_closings() && self.ledger.exchange(exchange)?.is_some_and(is_earlier))
     }
 

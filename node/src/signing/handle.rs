@@ -1,5 +1,5 @@
-//! The witness's interface: reads, and the only way to get a signature share ([`Handle::share`],
-//! [`Handle::share_for`]).
+//! The witness's interface: reads, and the only way to get a signature share ([`SigningHandle::share`],
+//! [`SigningHandle::share_for`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,9 +51,9 @@ pub struct LocalMailState {
 }
 
 #[derive(Clone)]
-pub struct Handle(pub(super) Arc<SharedEngine>);
+pub struct SigningHandle(pub(super) Arc<SharedEngine>);
 
-impl Handle {
+impl SigningHandle {
     pub(super) const fn new(shared: Arc<SharedEngine>) -> Self {
         Self(shared)
     }
@@ -128,7 +128,7 @@ impl Handle {
 }
 
 /// Shares and statements.
-impl Handle {
+impl SigningHandle {
     /// This server's share of the token for a decided exchange, by the rules.
     pub fn share(&self, last: &RecordedMailOutcome) -> Result<(Verdict, SignatureShare), Error> {
         let verdict = self.0.engine(|engine| engine.release(last))?;
@@ -238,7 +238,7 @@ impl Handle {
 }
 
 /// What members send.
-impl Handle {
+impl SigningHandle {
     /// Hands in what a member sends of itself: it waits until there is room.
     pub async fn ingest(
         &self,
@@ -331,13 +331,13 @@ impl Handle {
         Ok(())
     }
 
-    pub fn blame(&self) -> &misbehavior::Handle {
+    pub fn blame(&self) -> &misbehavior::MisbehaviorReporter {
         &self.0.blame
     }
 }
 
 /// Waiting for certificates, and exchanges that lack something: the engine says what each means.
-impl Handle {
+impl SigningHandle {
     /// Waits until the certificate of an exchange is stored here, and in a later round the acknowledgements of a quorum;
     /// gives how the exchange stands. Takes as long as it takes: the caller sets the deadline.
     pub async fn certified(&self, id: &ExchangeId) -> Result<RecordedMailOutcome, Error> {
@@ -399,7 +399,7 @@ impl Handle {
 }
 
 /// What is stored here.
-impl Handle {
+impl SigningHandle {
     pub fn now(&self) -> Timestamp {
         (self.0.clock)()
     }

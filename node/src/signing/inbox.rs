@@ -4,7 +4,7 @@
 //!
 //! - A member that floods fills only its own queue, and delays the others by at most [`TURN`] messages at a time
 //!   (`whoever_fills_its_queue_takes_no_place_and_no_turn_of_others`). Senders that can wait get backpressure
-//!   ([`InboxSender::send`]).
+//!   ([`VoteInboxSender::send`]).
 //! - A member that sends invalid messages gets one turn per [`HOLD`]
 //!   (`whoever_sends_what_does_not_hold_is_looked_at_seldom`).
 
@@ -21,22 +21,22 @@ const TURN: usize = 64;
 const HOLD: Duration = Duration::from_millis(100);
 
 /// Where what members send is handed in, by their indices.
-pub(super) struct InboxSender<T>(Vec<mpsc::Sender<T>>);
+pub(super) struct VoteInboxSender<T>(Vec<mpsc::Sender<T>>);
 
 /// Where it is taken out.
-pub(super) struct Inbox<T> {
+pub(super) struct VoteInbox<T> {
     queues: Vec<mpsc::Receiver<T>>,
     /// Until when nothing is taken of each.
     held: Vec<Option<Instant>>,
 }
 
 /// An inbox for so many members, of each of which so much may wait.
-pub(super) fn inbox<T>(members: usize, most: usize) -> (InboxSender<T>, Inbox<T>) {
+pub(super) fn inbox<T>(members: usize, most: usize) -> (VoteInboxSender<T>, VoteInbox<T>) {
     let (senders, queues) = (0..members).map(|_| mpsc::channel(most)).unzip();
-    (InboxSender(senders), Inbox { queues, held: vec![None; members] })
+    (VoteInboxSender(senders), VoteInbox { queues, held: vec![None; members] })
 }
 
-impl<T> InboxSender<T> {
+impl<T> VoteInboxSender<T> {
     /// Hands something in; `false` if too much of this member waits, or it is none: then it is dropped.
     pub(super) fn push(&self, member: u16, item: T) -> bool {
         self.0.get(usize::from(member)).is_some_and(|queue| queue.try_send(item).is_ok())
@@ -50,7 +50,7 @@ impl<T> InboxSender<T> {
     }
 }
 
-impl<T> Inbox<T> {
+impl<T> VoteInbox<T> {
     /// Waits until there is something, and takes a turn of each member's. Nothing is lost if the future is dropped.
     pub(super) async fn turn(&mut self) -> Vec<(u16, T)> {
         loop {

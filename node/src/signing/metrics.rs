@@ -2,7 +2,7 @@
 
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 
-use super::handle::Handle;
+use super::handle::SigningHandle;
 use super::persistent_state::SigningState;
 use super::safety_rules::RefusalToSign;
 
@@ -21,7 +21,7 @@ impl SigningState {
     }
 }
 
-impl Handle {
+impl SigningHandle {
     /// Has all metrics of these members there from the start.
     pub fn expect<'a>(&self, members: impl Iterator<Item = &'a str>) {
         for member in members {

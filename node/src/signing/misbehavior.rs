@@ -8,9 +8,9 @@
 //! header (`voting_round_validation`), which identifies the leader, whoever relayed it.
 //!
 //! A blamed member is asked last for signature shares ([`super::collect_signature_shares`]) until an operator clears
-//! it. A convicted member is also not followed as leader, and its suspicions are ignored ([`Handle::watch_convicted`]).
-//! Nothing else changes: its signatures still count, because honest servers learn of misbehaviour at different times,
-//! or never, and must still agree.
+//! it. A convicted member is also not followed as leader, and its suspicions are ignored
+//! ([`MisbehaviorReporter::watch_convicted`]). Nothing else changes: its signatures still count, because honest servers
+//! learn of misbehaviour at different times, or never, and must still agree.
 //!
 //! # Relies on
 //!
@@ -18,12 +18,12 @@
 //!
 //! # Guarantees
 //!
-//! - A proof of misconduct is fully verified before it is stored ([`Handle::convict`];
+//! - A proof of misconduct is fully verified before it is stored ([`MisbehaviorReporter::convict`];
 //!   `votes_that_contradict_each_other_convict_and_others_do_not`).
-//! - There is one record per member and [`Kind`]: the first offence with its evidence, and a count
+//! - There is one record per member and [`MisbehaviorKind`]: the first offence with its evidence, and a count
 //!   (`a_flood_of_misdeeds_leaves_one_record_of_a_kind`).
-//! - A first offence and a clearing are synced immediately. Changed counts are written once a second ([`Service::run`];
-//!   `what_a_member_is_blamed_for_survives_a_restart_and_a_clearing_too`).
+//! - A first offence and a clearing are synced immediately. Changed counts are written once a second
+//!   ([`MisbehaviorRecorder::run`]; `what_a_member_is_blamed_for_survives_a_restart_and_a_clearing_too`).
 //! - A contradiction counts once, however often it recurs among the last [`PLACES`].
 
 mod record;
@@ -46,7 +46,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::sleep_until;
 use tracing::{debug, warn};
 
-pub use record::{ClearedByOperator, Kind, MisbehaviorRecord};
+pub use record::{ClearedByOperator, MisbehaviorKind, MisbehaviorRecord};
 
 use super::metrics;
 use super::store::misbehavior::MisbehaviorRecordUpdate;
@@ -77,10 +77,10 @@ pub struct Options {
 /// What is known, and what of it is not on disk yet.
 #[derive(Default)]
 struct State {
-    records: BTreeMap<(KeyId, Kind), MisbehaviorRecord>,
+    records: BTreeMap<(KeyId, MisbehaviorKind), MisbehaviorRecord>,
     cleared: BTreeMap<KeyId, ClearedByOperator>,
     places: Places,
-    changed: BTreeSet<(KeyId, Kind)>,
+    changed: BTreeSet<(KeyId, MisbehaviorKind)>,
     newly_cleared: BTreeSet<KeyId>,
     waiting: Vec<oneshot::Sender<()>>,
     stopped: bool,
@@ -114,17 +114,17 @@ struct Inner {
     urgent: Notify,
     convicted: watch::Sender<BTreeSet<u16>>,
     /// Whose contradictions the log has had, by kind; none: what convicted nobody.
-    reported: LogThrottle<(KeyId, Option<Kind>)>,
+    reported: LogThrottle<(KeyId, Option<MisbehaviorKind>)>,
 }
 
 #[derive(Clone)]
-pub struct Handle(Arc<Inner>);
+pub struct MisbehaviorReporter(Arc<Inner>);
 
-pub struct Service(Arc<Inner>);
+pub struct MisbehaviorRecorder(Arc<Inner>);
 
-impl Service {
+impl MisbehaviorRecorder {
     /// What this store has on the members of the newest view.
-    pub fn open(options: Options, store: Store) -> Result<(Self, Handle), store::Error> {
+    pub fn open(options: Options, store: Store) -> Result<(Self, MisbehaviorReporter), store::Error> {
         let (records, cleared) = store.blamed()?;
         let records = records.into_iter().map(|record| ((record.member, record.kind), record));
         let state =
@@ -145,7 +145,7 @@ impl Service {
                 );
             }
         }
-        Ok((Self(Arc::clone(&inner)), Handle(inner)))
+        Ok((Self(Arc::clone(&inner)), MisbehaviorReporter(inner)))
     }
 
     /// Runs until `stop` says so, or the store fails.
@@ -201,7 +201,7 @@ impl Service {
     }
 }
 
-impl Handle {
+impl MisbehaviorReporter {
     pub fn is_blamed(&self, member: u16) -> bool {
         self.0.is_blamed(member)
     }
@@ -245,8 +245,9 @@ impl Handle {
     pub async fn clear(&self, member: KeyId, by: KeyId) -> Result<u64, ShuttingDownError> {
         let records = {
             let mut state = self.0.state.lock();
-            let kinds = Kind::ALL.into_iter().filter(|kind| state.records.contains_key(&(member, *kind)));
-            let keys: Vec<(KeyId, Kind)> = kinds.map(|kind| (member, kind)).collect();
+            let kinds =
+                MisbehaviorKind::ALL.into_iter().filter(|kind| state.records.contains_key(&(member, *kind)));
+            let keys: Vec<(KeyId, MisbehaviorKind)> = kinds.map(|kind| (member, kind)).collect();
             for key in &keys {
                 state.records.remove(key);
             }
@@ -270,23 +271,23 @@ impl Handle {
     }
 
     pub fn share(&self, member: u16, exchange: &ExchangeId, verdict: Verdict, share: &[u8]) {
-        self.sent(member, Kind::Share, format!("exchange {exchange}, {verdict}"), share);
+        self.sent(member, MisbehaviorKind::Share, format!("exchange {exchange}, {verdict}"), share);
     }
 
     pub fn malformed_share(&self, member: u16, exchange: &ExchangeId, problem: &str, bytes: &[u8]) {
         let bytes = bytes.get(..MALFORMED).unwrap_or(bytes);
-        self.sent(member, Kind::Share, format!("exchange {exchange}: {problem}"), bytes);
+        self.sent(member, MisbehaviorKind::Share, format!("exchange {exchange}: {problem}"), bytes);
     }
 
     /// A member sent something with a signature that does not hold. It may bear another's name: whoever sent it has not
     /// checked it, or made it.
     pub fn signature(&self, sender: u16, what: String, bytes: &[u8]) {
-        self.sent(sender, Kind::Vote, what, bytes);
+        self.sent(sender, MisbehaviorKind::Vote, what, bytes);
     }
 
     /// Asked for its statement on an exchange, a member sent one that does not hold.
     pub fn statement(&self, sender: u16, exchange: &ExchangeId, problem: &impl Display, bytes: &[u8]) {
-        self.sent(sender, Kind::Statement, format!("exchange {exchange}: {problem}"), bytes);
+        self.sent(sender, MisbehaviorKind::Statement, format!("exchange {exchange}: {problem}"), bytes);
     }
 
     /// A member signed the head of an entry that opens a round by statements that do not hold. The head's signature holds, and
@@ -294,24 +295,24 @@ impl Handle {
     pub fn opening(&self, head: &Signed<EntryHeader>, problem: &impl Display, command: &Command) {
         let (signer, place) = (*head.signer(), head.payload());
         let subject = format!("entry {} of term {}: {problem}", place.sequence, place.term);
-        if !self.0.is_new(Kind::Opening, &signer, &subject) {
+        if !self.0.is_new(MisbehaviorKind::Opening, &signer, &subject) {
             return;
         }
         let member = self.0.name(&signer);
         throttled!(
-            self.0.reported, (signer, Some(Kind::Opening)) => warn,
+            self.0.reported, (signer, Some(MisbehaviorKind::Opening)) => warn,
             member, subject, "a leader committed an invalid command: it is marked as faulty (blamed), and \
                 asked last for signature shares"
         );
         let evidence = Writer::new().array(2).bytes(head.bytes()).bytes(&command.to_bytes()).finish();
-        self.0.keep(signer, Kind::Opening, subject, evidence);
+        self.0.keep(signer, MisbehaviorKind::Opening, subject, evidence);
     }
 
-    fn sent(&self, member: u16, kind: Kind, subject: String, bytes: &[u8]) {
+    fn sent(&self, member: u16, kind: MisbehaviorKind, subject: String, bytes: &[u8]) {
         let blamed = self.is_blamed(member);
         let Some(member) = self.0.view.members().get(usize::from(member)) else { return };
         match kind {
-            Kind::Share => metrics::invalid_share(&member.name),
+            MisbehaviorKind::Share => metrics::invalid_share(&member.name),
             _ => metrics::invalid_vote(&member.name),
         }
         if blamed {
@@ -342,18 +343,23 @@ impl Handle {
         }
         let signer = *both[0].signer();
         let subject = format!("entry {}", first.sequence);
-        if !self.0.is_new(Kind::Ballots, &signer, &subject) {
+        if !self.0.is_new(MisbehaviorKind::Ballots, &signer, &subject) {
             return;
         }
         let member = self.0.name(&signer);
         throttled!(
-            self.0.reported, (signer, Some(Kind::Ballots)) => error,
+            self.0.reported, (signer, Some(MisbehaviorKind::Ballots)) => error,
             member, subject, first = %first.ballot, second = %second.ballot,
             "a member signed two conflicting votes for one log entry"
         );
         metrics::equivocated(&member);
         let [one, other] = both.each_ref().map(Signed::bytes);
-        self.0.keep(signer, Kind::Ballots, subject, Writer::new().array(2).bytes(one).bytes(other).finish());
+        self.0.keep(
+            signer,
+            MisbehaviorKind::Ballots,
+            subject,
+            Writer::new().array(2).bytes(one).bytes(other).finish(),
+        );
     }
 
     pub fn entries(&self, both: [Signed<EntryHeader>; 2]) {
@@ -366,16 +372,16 @@ impl Handle {
             Equivocation::Leaves(both) => {
                 let [first, _] = &**both;
                 let leaf = &first.leaf;
-                (Kind::Leaves, *first.vote.signer(), format!("{} {}", leaf.exchange, leaf.round))
+                (MisbehaviorKind::Leaves, *first.vote.signer(), format!("{} {}", leaf.exchange, leaf.round))
             }
             Equivocation::Roots(both) => {
                 let [first, _] = &**both;
-                (Kind::Roots, *first.signer(), first.payload().log_size.to_string())
+                (MisbehaviorKind::Roots, *first.signer(), first.payload().log_size.to_string())
             }
             Equivocation::Entries(both) => {
                 let [first, _] = &**both;
                 let head = first.payload();
-                (Kind::Entries, *first.signer(), format!("{} {}", head.term, head.sequence))
+                (MisbehaviorKind::Entries, *first.signer(), format!("{} {}", head.term, head.sequence))
             }
             // That a quorum lies names nobody.
             Equivocation::Tokens(_) => return false,
@@ -418,7 +424,11 @@ impl Inner {
         let Some(member) = self.view.members().get(usize::from(member)) else { return false };
         let key = member.key_id();
         let state = self.state.lock();
-        state.records.range((key, Kind::Leaves)..).next().is_some_and(|((held, _), _)| *held == key)
+        state
+            .records
+            .range((key, MisbehaviorKind::Leaves)..)
+            .next()
+            .is_some_and(|((held, _), _)| *held == key)
     }
 
     fn name(&self, member: &KeyId) -> String {
@@ -426,7 +436,7 @@ impl Inner {
     }
 
     /// Whether a contradiction was not seen lately; from now on it was.
-    fn is_new(&self, kind: Kind, signer: &KeyId, place: &str) -> bool {
+    fn is_new(&self, kind: MisbehaviorKind, signer: &KeyId, place: &str) -> bool {
         let place = place_of(kind, signer, place);
         let mut state = self.state.lock();
         let new = !state.places.all.contains(&place);
@@ -434,7 +444,7 @@ impl Inner {
         new
     }
 
-    fn keep(&self, member: KeyId, kind: Kind, subject: String, evidence: Vec<u8>) {
+    fn keep(&self, member: KeyId, kind: MisbehaviorKind, subject: String, evidence: Vec<u8>) {
         let now = (self.options.clock)();
         let first = {
             let mut state = self.state.lock();
@@ -465,7 +475,7 @@ impl Inner {
     }
 }
 
-fn place_of(kind: Kind, signer: &KeyId, place: &str) -> Digest {
+fn place_of(kind: MisbehaviorKind, signer: &KeyId, place: &str) -> Digest {
     Digest::of(format!("{} {signer} {place}", kind.word()).as_bytes())
 }
 

@@ -69,19 +69,19 @@ mod quorum_waiters;
 pub mod refusals;
 pub mod rollback_detection;
 pub mod safety_rules;
+pub mod signature_replication;
 #[cfg(test)]
 mod simulation;
 pub mod store;
 #[cfg(test)]
 pub(crate) mod tests;
-pub mod verdict_signature_replication;
 pub mod vote_tally;
 mod voting_round_validation;
 pub mod voting_rounds;
 
 pub use disk_storage::{Error, LocalRaftLog};
 pub use engine::DisputedMailSortKey;
-pub use handle::Handle;
+pub use handle::SigningHandle;
 pub use log_divergence::LogDivergenceSignals;
 
 pub use crate::messages::{ReceivedVote, quorum_certificate};

@@ -19,14 +19,14 @@ pub const KEPT: usize = 256;
 
 /// What this server was asked to sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RefusedSignatureKind {
+pub enum SigningRequestKind {
     Vote,
     Statement,
     Acknowledgement,
     Share,
 }
 
-impl RefusedSignatureKind {
+impl SigningRequestKind {
     pub const fn word(self) -> &'static str {
         match self {
             Self::Vote => "vote",
@@ -40,7 +40,7 @@ impl RefusedSignatureKind {
 /// What was refused, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefusalRecord {
-    pub asked: RefusedSignatureKind,
+    pub asked: SigningRequestKind,
     pub exchange: ExchangeId,
     pub round: VotingRound,
     pub refusal: RefusalToSign,
@@ -56,7 +56,7 @@ pub struct RecentRefusalsToSign(Mutex<VecDeque<RefusalRecord>>);
 impl RecentRefusalsToSign {
     pub(super) fn add(
         &self,
-        asked: RefusedSignatureKind,
+        asked: SigningRequestKind,
         exchange: &ExchangeId,
         round: VotingRound,
         refusal: &RefusalToSign,
@@ -102,7 +102,7 @@ mod tests {
             ExchangeId::new([number as u8, (number >> 8) as u8].repeat(16).try_into().unwrap())
         };
         let add = |number, refusal: &RefusalToSign, time| {
-            refusals.add(RefusedSignatureKind::Share, &id(number), VotingRound::FIRST, refusal, after(time));
+            refusals.add(SigningRequestKind::Share, &id(number), VotingRound::FIRST, refusal, after(time));
         };
         for number in 0..KEPT {
             add(number, &RefusalToSign::NotCertified, 1);

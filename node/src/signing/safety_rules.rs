@@ -268,7 +268,7 @@ pub fn may_acknowledge(signed: &PriorSignatures, leaf: &Leaf) -> Result<(), Refu
 
 /// How many members have acknowledged the certificate of a leaf, as this server's store has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AckCount {
+pub struct AcknowledgementCount {
     pub needed: usize,
     /// Distinct members of the view that acknowledged just this leaf, round included.
     pub found: usize,
@@ -283,11 +283,11 @@ pub fn may_share(
     signed: &PriorSignatures,
     asked: (ExchangeId, VotingRound),
     certified: Option<&Leaf>,
-    acknowledged: AckCount,
+    acknowledged: AcknowledgementCount,
 ) -> Result<Verdict, RefusalToSign> {
     let leaf =
         certified.filter(|leaf| (leaf.exchange, leaf.round) == asked).ok_or(RefusalToSign::NotCertified)?;
-    let (round, AckCount { needed, found }) = (leaf.round, acknowledged);
+    let (round, AcknowledgementCount { needed, found }) = (leaf.round, acknowledged);
     if round == VotingRound::FIRST {
         signed.not_promised_above(round)?;
     } else if found < needed {
@@ -400,8 +400,8 @@ mod tests {
     use super::*;
 
     const SKEW: Span = Span::from_seconds(10);
-    const NONE: AckCount = AckCount { needed: 3, found: 0 };
-    const ALL: AckCount = AckCount { needed: 3, found: 3 };
+    const NONE: AcknowledgementCount = AcknowledgementCount { needed: 3, found: 0 };
+    const ALL: AcknowledgementCount = AcknowledgementCount { needed: 3, found: 3 };
 
     fn at(seconds: u64) -> Timestamp {
         Timestamp::from_seconds(seconds).unwrap()
@@ -488,7 +488,7 @@ mod tests {
     fn share(
         signed: &PriorSignatures,
         leaf: &Leaf,
-        acknowledged: AckCount,
+        acknowledged: AcknowledgementCount,
     ) -> Result<Verdict, RefusalToSign> {
         may_share(signed, (leaf.exchange, leaf.round), Some(leaf), acknowledged)
     }
@@ -538,7 +538,7 @@ mod tests {
             assert_eq!(share(&signed, &later(2), ALL), Ok(Verdict::Released));
             for found in 0..3 {
                 let refusal = RefusalToSign::NotAcknowledged { round: round(2), needed: 3, found };
-                let acknowledged = AckCount { found, ..ALL };
+                let acknowledged = AcknowledgementCount { found, ..ALL };
                 assert_eq!(share(&signed, &later(2), acknowledged), Err(refusal));
             }
             let asked = (later(2).exchange, round(2));

@@ -30,11 +30,11 @@
 //! - An exchange's stored certificates can be listed, however the ledger has changed since ([`Store::held`];
 //!   `a_certificate_of_another_log_is_known`).
 
+mod forked_log_entries;
 pub(super) mod misbehavior;
+mod pending_mail_index;
 mod previous_epoch;
 mod quorum_certificates;
-mod truncated_entries;
-mod unlogged_mails;
 
 use std::sync::Arc;
 
@@ -64,9 +64,11 @@ use crate::store::stored_votes::{
     ACKNOWLEDGEMENTS, CERTIFICATES, MalformedVoteRecord, certificate_key, parse_acknowledgements,
     parse_votes, round_key,
 };
-use crate::store::{self, ColumnFamilySpec, Database, Durability, Handle, ScanOrder, StoredVotes, WriteOps};
+use crate::store::{
+    self, ColumnFamilySpec, Database, Durability, ScanOrder, StoredVotes, WriteOps, WriterHandle,
+};
+pub use forked_log_entries::ForkedLogEntry;
 pub use previous_epoch::MailIndex;
-pub use truncated_entries::TruncatedEntry;
 
 const VOTED: ColumnFamilySpec = ColumnFamilySpec::new("voted");
 const BALLOTS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("ballots");
@@ -172,7 +174,7 @@ impl SeenRecipientReceipt {
     }
 }
 
-pub struct PaginatedMailDeadlines {
+pub struct MailDeadlinePage {
     /// By exchange.
     pub found: Vec<(ExchangeId, Timestamp)>,
     /// Where to go on, if there are more.
@@ -182,9 +184,9 @@ pub struct PaginatedMailDeadlines {
 #[derive(Clone)]
 pub struct Store {
     database: Database,
-    writer: Handle,
+    writer: WriterHandle,
     newest: Arc<Mutex<LatestSignatures>>,
-    vouched: Arc<truncated_entries::LastCheckpoint>,
+    vouched: Arc<forked_log_entries::LastCheckpoint>,
     arrivals: Arc<previous_epoch::MailsAwaitingResubmission>,
 }
 
@@ -214,7 +216,7 @@ impl Store {
     /// Opens the store that belongs to `share`, and binds a share that was never used to a new one.
     pub async fn open(
         database: Database,
-        writer: Handle,
+        writer: WriterHandle,
         share: &mut dyn KeyShareProvider,
     ) -> Result<(Self, SigningState), Error> {
         let (newest, vouched, arrivals) = Default::default();
@@ -403,7 +405,7 @@ impl Store {
         column: ColumnFamilySpec,
         from: &[u8],
         most: usize,
-    ) -> Result<PaginatedMailDeadlines, Error> {
+    ) -> Result<MailDeadlinePage, Error> {
         let mut records = self.database.range(column, from, None, ScanOrder::Ascending)?;
         let mut found = Vec::new();
         for record in records.by_ref().take(most) {
@@ -411,9 +413,9 @@ impl Store {
             let nro = if column == RECEIPTS {
                 SeenRecipientReceipt::parse(&value)?.signed.map(|(nro, _)| nro)
             } else if column == LEFT_OPENINGS {
-                Some(truncated_entries::read_opening(&value)?.nro)
+                Some(forked_log_entries::read_opening(&value)?.nro)
             } else {
-                Some(truncated_entries::read_demand(&value)?.nro)
+                Some(forked_log_entries::read_demand(&value)?.nro)
             };
             if let Some(nro) = nro {
                 let nro = Cose::<Nro>::parse(&nro).map_err(|error| Error::Damaged(error.to_string()))?;
@@ -422,7 +424,7 @@ impl Store {
             }
         }
         let next = records.next().transpose()?.map(|(key, _)| key.into_vec());
-        Ok(PaginatedMailDeadlines { found, next })
+        Ok(MailDeadlinePage { found, next })
     }
 
     /// Drops what parties have signed in these exchanges; there is nothing to drop any more of entries before `next`. When a receipt
@@ -531,7 +533,7 @@ impl Store {
             log = log.filter(|log| log.size > signed.size).or(Some(signed));
             for (_, leaf) in block.leaves.iter().enumerate().filter(|(place, _)| leaves.contains(*place)) {
                 ops.put(VOTED, voted_key(&leaf.exchange, leaf.round), leaf.hash().as_bytes().to_vec());
-                unlogged_mails::add(&mut ops, &leaf.exchange);
+                pending_mail_index::add(&mut ops, &leaf.exchange);
             }
         }
         ops.put(META, NUMBER, number.to_be_bytes().to_vec());
@@ -593,7 +595,7 @@ impl Store {
         let mut ops = WriteOps::new();
         ops.put(PROMISED, exchange.as_bytes(), round.get().to_be_bytes().to_vec());
         ops.put(STATEMENTS, round_key(exchange, round), stated.to_bytes());
-        truncated_entries::put_openings(&mut ops, openings);
+        forked_log_entries::put_openings(&mut ops, openings);
         ops.put(META, NUMBER, number.to_be_bytes().to_vec());
         self.writer.write(ops, Durability::Synced).await?;
         Ok(stated)
@@ -662,7 +664,7 @@ impl Store {
                 let held =
                     Writer::new().array(3).uint(sequence).bytes(entry.as_bytes()).uint(place as u64).finish();
                 ops.put(HELD, round_key(&leaf.exchange, leaf.round), held);
-                unlogged_mails::add(&mut ops, &leaf.exchange);
+                pending_mail_index::add(&mut ops, &leaf.exchange);
             }
             ops.put(CERTIFICATES, certificate_key(tally.block()), write_votes(tally));
             if !certified.is_empty() {
@@ -714,7 +716,7 @@ fn put_receipt(ops: &mut WriteOps, exchange: &ExchangeId, receipt: &SeenRecipien
     let mut writer = Writer::new();
     writer.array(3).uint(receipt.seen.millis()).bytes_or_null(nro).bytes_or_null(nrr);
     ops.put(RECEIPTS, exchange.as_bytes(), writer.finish());
-    unlogged_mails::add(ops, exchange);
+    pending_mail_index::add(ops, exchange);
 }
 
 /// Most exchanges have one round, and its vote lies under their id alone.

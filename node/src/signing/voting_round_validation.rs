@@ -23,7 +23,7 @@ use crate::messages::signer::signed_by;
 /// Blames whoever signed an entry with an opening that does not hold, as entries come. For ever.
 pub(super) async fn watch(
     view: Arc<View>,
-    blame: misbehavior::Handle,
+    blame: misbehavior::MisbehaviorReporter,
     entries: Option<mpsc::Receiver<Bytes>>,
 ) {
     if let Some(mut entries) = entries {
@@ -40,7 +40,7 @@ pub(super) async fn watch(
 }
 
 /// Looks at one entry, as it came.
-pub(super) fn look(view: &View, blame: &misbehavior::Handle, bytes: &[u8]) {
+pub(super) fn look(view: &View, blame: &misbehavior::MisbehaviorReporter, bytes: &[u8]) {
     let Ok(entry) = Entry::parse(bytes) else { return };
     let openings = entry.commands.iter().filter_map(|command| match command {
         Command::Round(opening) => Some(opening),

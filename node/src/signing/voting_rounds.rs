@@ -3,10 +3,10 @@
 //! # Specification
 //!
 //! An exchange is contested when its last round has lacked the votes for a share for some time, or when shares for it
-//! were refused ([`Handle::stuck`]). The leader acts first, and the others later in case it does not. A member collects
-//! statements and evidence for the next round from all members, until a quorum's determine a leaf ([`assemble`]), and
-//! submits them to the log. If the exchange stays contested, another round follows. Each round gets a longer timeout,
-//! because a new round aborts the previous one, and on slow members none would otherwise finish.
+//! were refused ([`NewRoundTrigger::stuck`]). The leader acts first, and the others later in case it does not. A member
+//! collects statements and evidence for the next round from all members, until a quorum's determine a leaf
+//! ([`assemble`]), and submits them to the log. If the exchange stays contested, another round follows. Each round gets
+//! a longer timeout, because a new round aborts the previous one, and on slow members none would otherwise finish.
 //!
 //! Safety does not depend on this task: the statements are signed, and every member derives the leaf itself.
 //!
@@ -51,7 +51,7 @@ use crate::host::shutdown::halted;
 use crate::host::ticker;
 use crate::ledger::MailOutcomeLookup as _;
 use crate::ledger::voting_round::{self, PriorVoteReport, SafeProposal};
-use crate::members::Members;
+use crate::members::PeerRpcClient;
 use crate::messages::{EVIDENCE, NewVotingRoundReply};
 use crate::signing;
 use scheduler::RoundScheduler;
@@ -85,18 +85,18 @@ pub trait RaftLeaderInterface: Send + Sync + 'static {
 
 #[derive(Clone)]
 pub struct Options {
-    pub witness: signing::Handle,
+    pub witness: signing::SigningHandle,
     /// Makes the token where that is possible after all.
     pub collector: SignatureShareCollector,
-    pub members: Arc<dyn Members>,
+    pub members: Arc<dyn PeerRpcClient>,
     pub lead: Arc<dyn RaftLeaderInterface>,
 }
 
 /// Tells of exchanges whose shares are refused.
 #[derive(Clone)]
-pub struct Handle(mpsc::Sender<ExchangeId>);
+pub struct NewRoundTrigger(mpsc::Sender<ExchangeId>);
 
-impl Handle {
+impl NewRoundTrigger {
     /// A quorum's shares could not be collected for this exchange, though it is certified here.
     pub fn stuck(&self, exchange: ExchangeId) {
         // It will be told again.
@@ -104,7 +104,7 @@ impl Handle {
     }
 }
 
-pub struct Service {
+pub struct VotingRoundTask {
     options: Options,
     stuck: mpsc::Receiver<ExchangeId>,
     /// Since when shares are refused, and when that was last told.
@@ -112,16 +112,16 @@ pub struct Service {
     turns: RoundScheduler,
 }
 
-pub struct MailsNeedingRevoteQueue(mpsc::Receiver<ExchangeId>);
+pub struct RevoteQueue(mpsc::Receiver<ExchangeId>);
 
 /// Where exchanges are told of, and where the task hears of them.
-pub fn reports() -> (Handle, MailsNeedingRevoteQueue) {
+pub fn reports() -> (NewRoundTrigger, RevoteQueue) {
     let (sender, receiver) = mpsc::channel(QUEUE);
-    (Handle(sender), MailsNeedingRevoteQueue(receiver))
+    (NewRoundTrigger(sender), RevoteQueue(receiver))
 }
 
-impl Service {
-    pub fn new(options: Options, reports: MailsNeedingRevoteQueue) -> Self {
+impl VotingRoundTask {
+    pub fn new(options: Options, reports: RevoteQueue) -> Self {
         Self { options, stuck: reports.0, told: HashMap::new(), turns: RoundScheduler::default() }
     }
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime;
 
-use crate::ledger::{AppliedEntryRecord, LedgerPosition, Progress};
-use crate::store::PartlyRestoredLedger;
+use crate::ledger::{AppliedEntryRecord, LedgerPosition, RebuildProgress};
+use crate::store::StagedLedger;
 
 /// How long it is kept, on a disk that may have little room.
 const KEPT: Duration = Duration::from_secs(600);
@@ -18,14 +18,14 @@ const KEPT: Duration = Duration::from_secs(600);
 /// The beginning of a ledger, beside the own one.
 pub(super) struct PartialLedger {
     /// Where it ends; none if it is empty.
-    pub(super) progress: Option<Progress>,
-    pub(super) staging: PartlyRestoredLedger,
+    pub(super) progress: Option<RebuildProgress>,
+    pub(super) staging: StagedLedger,
     pub(super) last: Option<AppliedEntryRecord>,
 }
 
 impl PartialLedger {
     pub(super) fn held(&self) -> Option<LedgerPosition> {
-        self.progress.as_ref().map(Progress::held)
+        self.progress.as_ref().map(RebuildProgress::held)
     }
 }
 

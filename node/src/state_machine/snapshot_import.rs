@@ -11,7 +11,7 @@
 //!    before the switch ([`RestoredLedger::check`]).
 //! 4. A quorum signs only the log's size and root, not the Raft position, the grouping of leaves into entries, or the
 //!    last header. So more than `f` members, including an honest one, must have committed that position with the same
-//!    history ([`ClaimedLedgerPosition`]). Otherwise this server might overestimate its log and block all
+//!    history ([`UnverifiedSnapshotPosition`]). Otherwise this server might overestimate its log and block all
 //!    elections, or be unable to prove its certificates or continue from the last entry.
 //! 5. The quorum's votes are stored with the ledger, for members that fetch a snapshot from this server before the next
 //!    checkpoint.
@@ -46,12 +46,12 @@ use super::partial_snapshot::{PartialLedger, PartialSnapshot};
 use crate::consensus::state_machine_trait::{self, AppliedPosition, SnapshotRecords};
 use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::ledger::{
-    self, AppliedEntryRecord, ClaimedLedgerPosition, DecidedMailRecord, LedgerPosition, LedgerRebuilder,
-    LedgerState, MerkleRootAtEntry, Progress, VerifiedEntryRecord,
+    self, AppliedEntryRecord, DecidedMailRecord, LedgerPosition, LedgerRebuilder, LedgerState,
+    MerkleRootAtEntry, RebuildProgress, UnverifiedSnapshotPosition, VerifiedEntryRecord,
 };
-use crate::members::Members;
+use crate::members::PeerRpcClient;
 use crate::signing::{ReceivedVote, log_checkpoint};
-use crate::store::{self, Ledger, PartlyRestoredLedger, RestoredLedger};
+use crate::store::{self, Ledger, RestoredLedger, StagedLedger};
 
 pub(super) const BLOCK: u8 = 1;
 pub(super) const EXCHANGE: u8 = 2;
@@ -110,10 +110,10 @@ pub enum Error {
 pub(super) struct Options<'a> {
     pub(super) view: &'a View,
     pub(super) ledger: &'a Ledger,
-    pub(super) vouchers: &'a dyn Members,
+    pub(super) vouchers: &'a dyn PeerRpcClient,
     pub(super) reported: &'a LogThrottle<&'static str>,
     pub(super) unfinished: &'a PartialSnapshot,
-    pub(super) agreed: Option<&'a ClaimedLedgerPosition>,
+    pub(super) agreed: Option<&'a UnverifiedSnapshotPosition>,
     pub(super) now: Timestamp,
 }
 
@@ -220,7 +220,7 @@ async fn begin(options: &Options<'_>, second: Option<&[u8]>) -> Result<PartialLe
         return Ok(part);
     }
     let (staging, progress) = options.ledger.stage_copy().await?;
-    let expected = progress.as_ref().map(Progress::held);
+    let expected = progress.as_ref().map(RebuildProgress::held);
     if expected != Some(found) {
         return Err(Error::Held { expected, found });
     }
@@ -251,7 +251,7 @@ async fn committed(
     state: &LedgerState,
 ) -> Result<(), Error> {
     let Some(position) = applied.position.clone() else { return Ok(()) };
-    let claim = ClaimedLedgerPosition { position, sequence: state.sequence, history: state.history };
+    let claim = UnverifiedSnapshotPosition { position, sequence: state.sequence, history: state.history };
     if options.agreed == Some(&claim) {
         return Ok(());
     }
@@ -308,7 +308,7 @@ impl SnapshotReader {
     }
 
     /// Goes on behind what is there already.
-    fn resume_from(&mut self, progress: Progress) {
+    fn resume_from(&mut self, progress: RebuildProgress) {
         self.rebuild.resume_from(progress);
     }
 
@@ -328,7 +328,7 @@ impl Error {
 /// A snapshot half taken in.
 struct Intake {
     reading: SnapshotReader,
-    staging: PartlyRestoredLedger,
+    staging: StagedLedger,
     /// The last entry in the own ledger when this began.
     own: u64,
     ledger: Ledger,

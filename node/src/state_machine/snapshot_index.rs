@@ -30,14 +30,14 @@ use crate::store::{Ledger, LedgerReadView};
 
 /// Tells up to where snapshots go.
 #[derive(Clone)]
-pub struct SnapshotIndexSelector {
+pub struct SnapshotIndexPolicy {
     witness: Store,
     log: LogStore,
     /// The last entry of the one that went furthest.
     furthest: Arc<AtomicU64>,
 }
 
-impl SnapshotIndexSelector {
+impl SnapshotIndexPolicy {
     /// By what this witness store has votes for, where this log has the rest.
     pub fn new(witness: Store, log: LogStore) -> Self {
         Self { witness, log, furthest: Arc::default() }

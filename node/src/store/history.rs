@@ -49,7 +49,7 @@ use super::{
     ColumnFamilySpec, Database, Durability, Error, IdPage, Ledger, MemoryBudget, ScanOrder,
     WriteBatchSink as _, WriteOps, without_caching,
 };
-pub use import::LogExtensionPolicy;
+pub use import::AppendPolicy;
 pub use linked_ledgers::{LinkedLedger, MAX_LINKED_LEDGERS};
 
 const ENTRIES: ColumnFamilySpec = ColumnFamilySpec::unfiltered("entries");
@@ -176,7 +176,7 @@ pub struct ArchivedEpochMetadata {
     pub records: u64,
     /// The members of the epoch, by index, that are known to have erased their shares.
     pub erased: BTreeSet<u16>,
-    retention: retention::Cursor,
+    retention: retention::RetentionCursor,
     /// A linked ledger supplies the entries up to this one; 0 without one.
     #[serde(default)]
     linked_until: u64,

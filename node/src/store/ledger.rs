@@ -37,16 +37,16 @@ use self::records::{
     standing, stored_state, token_key,
 };
 pub use self::retention::RetentionProgress;
-use super::ledger_replacement::LedgerDatabaseInstance;
 use super::revocations::{self, RevokedCertificates};
+use super::snapshot_install::LedgerDatabase;
 use super::{
-    ColumnFamilySpec, Durability, Error, LedgerOpenOptions, LowDiskWritePolicy, PartlyRestoredLedger,
-    ScanOrder, WriteOps,
+    ColumnFamilySpec, Durability, Error, LedgerOpenOptions, LowDiskWritePolicy, ScanOrder, StagedLedger,
+    WriteOps,
 };
 use crate::host::background_work::BackgroundThrottle;
 use crate::ledger::{
     AppliedEntry, AppliedEntryRecord, DecidedMailRecord, EpochTimeRange, LedgerPosition, LedgerState,
-    MailOutcomeLookup, Progress, RecordedMailOutcome,
+    MailOutcomeLookup, RebuildProgress, RecordedMailOutcome,
 };
 
 /// A token that this node has verified, in its encoding: whoever is given it verifies it anew, so here it is not parsed
@@ -71,7 +71,7 @@ pub struct Ledger(Arc<Inner>);
 
 struct Inner {
     home: LedgerOpenOptions,
-    current: ArcSwap<LedgerDatabaseInstance>,
+    current: ArcSwap<LedgerDatabase>,
     state: RwLock<LedgerState>,
     sequence: watch::Sender<u64>,
     /// Snapshots that are being read: meanwhile nothing that they may still read is dropped.
@@ -130,7 +130,7 @@ impl Ledger {
 
     /// Its database and writer, for tests that spoil what is stored.
     #[cfg(test)]
-    pub(crate) fn raw(&self) -> (super::Database, super::Handle) {
+    pub(crate) fn raw(&self) -> (super::Database, super::WriterHandle) {
         let current = self.generation();
         (current.database.clone(), current.writer.clone())
     }
@@ -164,21 +164,21 @@ impl Ledger {
         self.0.unused.lock()
     }
 
-    pub(super) fn generation(&self) -> Arc<LedgerDatabaseInstance> {
+    pub(super) fn generation(&self) -> Arc<LedgerDatabase> {
         self.0.current.load_full()
     }
 
     /// Begins with another database, beside this one. There is one at a time: it waits until the last one is gone.
-    pub async fn stage(&self) -> Result<PartlyRestoredLedger, Error> {
+    pub async fn stage(&self) -> Result<StagedLedger, Error> {
         let turn = Arc::clone(&self.0.staging).lock_owned().await;
-        PartlyRestoredLedger::new(self.clone(), turn)
+        StagedLedger::new(self.clone(), turn)
     }
 
     /// The same, with all that is here already; gives where that ends. It costs next to nothing: they share their files.
-    pub async fn stage_copy(&self) -> Result<(PartlyRestoredLedger, Option<Progress>), Error> {
+    pub async fn stage_copy(&self) -> Result<(StagedLedger, Option<RebuildProgress>), Error> {
         let turn = Arc::clone(&self.0.staging).lock_owned().await;
         let ledger = self.clone();
-        let copied = tokio::task::spawn_blocking(move || PartlyRestoredLedger::copy_of(ledger, turn)).await;
+        let copied = tokio::task::spawn_blocking(move || StagedLedger::copy_of(ledger, turn)).await;
         copied.unwrap_or(Err(Error::Panicked { store: super::DatabaseKind::Ledger.name() }))
     }
 
@@ -188,11 +188,7 @@ impl Ledger {
     }
 
     /// Puts another generation in the place of this one, which it gives.
-    pub(super) fn replace(
-        &self,
-        generation: LedgerDatabaseInstance,
-        state: LedgerState,
-    ) -> Arc<LedgerDatabaseInstance> {
+    pub(super) fn replace(&self, generation: LedgerDatabase, state: LedgerState) -> Arc<LedgerDatabase> {
         let sequence = state.sequence;
         let old = {
             let mut held = self.0.state.write();
@@ -276,7 +272,7 @@ impl Ledger {
         self.0.edition.load(Ordering::SeqCst)
     }
 
-    /// The votes of a quorum on that entry, as [`PartlyRestoredLedger::put_checkpoint_votes`] was given them; none
+    /// The votes of a quorum on that entry, as [`StagedLedger::put_checkpoint_votes`] was given them; none
     /// if it was given none.
     pub fn checkpoint_votes(&self) -> Result<Option<Vec<u8>>, Error> {
         self.generation().database.get(META, VOUCHERS)

@@ -45,7 +45,6 @@ mod error;
 mod history;
 mod id_pagination;
 mod ledger;
-mod ledger_replacement;
 mod legacy_archive;
 pub mod metrics;
 mod options;
@@ -53,6 +52,7 @@ mod proof_summary;
 mod proof_watermark;
 mod revocations;
 mod secure_deletion;
+mod snapshot_install;
 pub(crate) mod stored_votes;
 mod torn_writes;
 mod undo_ledger_entries;
@@ -67,19 +67,19 @@ pub use database::{ColumnFamilySpec, Database, KeyValue, KeyValueIterator, ReadS
 pub use disk_reserve::{DiskReserve, DiskSpace, LowDiskWritePolicy};
 pub use error::Error;
 pub use history::{
-    ArchivedEpochMetadata, ArchivedLogEntry, EpochImportStatus, LinkedLedger, LogExtensionPolicy,
+    AppendPolicy, ArchivedEpochMetadata, ArchivedLogEntry, EpochImportStatus, LinkedLedger,
     MAX_LINKED_LEDGERS, PastEpochStore, StoredVerdictRecord,
 };
 pub use id_pagination::IdPage;
 pub use ledger::{Ledger, LedgerReadView, RetentionProgress, SnapshotRecord, VerifiedVerdictSignature};
-pub use ledger_replacement::{LedgerOpenOptions, PartlyRestoredLedger, RestoredLedger};
 pub use legacy_archive::LegacyArchive;
 pub use options::MemoryBudget;
 pub use secure_deletion::LastSecureDeletion;
+pub use snapshot_install::{LedgerOpenOptions, RestoredLedger, StagedLedger};
 pub use stored_votes::StoredVotes;
 pub use write_batch::WriteOps;
 pub(crate) use writer::WriteBatchSink;
-pub use writer::{Durability, Handle, Writer};
+pub use writer::{Durability, Writer, WriterHandle};
 
 /// Which of a node's three databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,5 +1,5 @@
 //! The watermark up to which this server can prove every verdict alone, as found by
-//! [`crate::signing::verdict_signature_replication`].
+//! [`crate::signing::signature_replication`].
 //!
 //! The entry's sequence number is stored with the ledger's preceding history digest. Version 0.1.0 ignores the
 //! watermark, so during a downgrade entries may be replaced; the watermark is then recomputed.

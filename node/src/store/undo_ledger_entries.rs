@@ -10,7 +10,7 @@ use super::ledger::records::{
     BLOCKS, DROPPED, EARLIER, EXCHANGES, MEMBERSHIP, META, POSITION, STATE, TAKEN, VOUCHERS, state_at,
 };
 use super::{Durability, Error, Ledger, ScanOrder, WriteOps, proof_watermark, revocations};
-use crate::consensus::log_ids_after_reset::PositionAfterLogReset;
+use crate::consensus::log_ids_after_reset::RaftStateAfterReset;
 use crate::ledger::AppliedEntryRecord;
 
 impl Ledger {
@@ -29,7 +29,7 @@ impl Ledger {
     /// # Errors
     ///
     /// As [`Ledger::undo`].
-    pub async fn undo_into(&self, to: u64, footing: &PositionAfterLogReset) -> Result<(), Error> {
+    pub async fn undo_into(&self, to: u64, footing: &RaftStateAfterReset) -> Result<(), Error> {
         self.home().folder().raise()?;
         self.undo_with(to, footing.position.clone(), Some(footing.membership.clone())).await
     }

@@ -58,7 +58,7 @@ pub(crate) trait WriteBatchSink: Send + 'static {
 pub struct Writer;
 
 impl Writer {
-    /// Starts the thread that writes `database`; it runs until [`Handle::close`], until every handle is
+    /// Starts the thread that writes `database`; it runs until [`WriterHandle::close`], until every handle is
     /// dropped, or until a write fails, and its result says which.
     ///
     /// `on_fatal` is called at most once, on the writer's thread, after a write has failed: it must see to it
@@ -71,7 +71,7 @@ impl Writer {
         database: Database,
         store: DatabaseKind,
         on_fatal: impl FnOnce(&Error) + Send + 'static,
-    ) -> Result<(Handle, JoinHandle<Result<(), Error>>), Error> {
+    ) -> Result<(WriterHandle, JoinHandle<Result<(), Error>>), Error> {
         let path = database.path().to_owned();
         Self::start_with(database, store, on_fatal).map_err(|error| Error::io(&path, &error))
     }
@@ -81,7 +81,7 @@ impl Writer {
         mut sink: impl WriteBatchSink,
         store: DatabaseKind,
         on_fatal: impl FnOnce(&Error) + Send + 'static,
-    ) -> std::io::Result<(Handle, JoinHandle<Result<(), Error>>)> {
+    ) -> std::io::Result<(WriterHandle, JoinHandle<Result<(), Error>>)> {
         let (queue, mut receiver) = mpsc::channel(QUEUE);
         let failed = Arc::new(OnceLock::new());
         let failed_too = Arc::clone(&failed);
@@ -102,14 +102,14 @@ impl Writer {
         };
         let thread = thread::Builder::new().name(format!("{}-writer", store.name())).spawn(body)?;
         let end = Arc::new(End { ended: Mutex::new(ended), writer: thread.thread().id() });
-        Ok((Handle { queue, failed: failed_too, store, _end: end }, thread))
+        Ok((WriterHandle { queue, failed: failed_too, store, _end: end }, thread))
     }
 }
 
 /// Queues writes for one database. Clones queue for the same; whoever drops the last waits until what is queued is
 /// written and the thread has ended.
 #[derive(Clone, Debug)]
-pub struct Handle {
+pub struct WriterHandle {
     queue: mpsc::Sender<Item>,
     failed: Arc<OnceLock<Error>>,
     store: DatabaseKind,
@@ -134,7 +134,7 @@ impl Drop for End {
     }
 }
 
-impl Handle {
+impl WriterHandle {
     /// Makes the changes, and returns when they are made as durably as asked.
     ///
     /// A future that is dropped after its first poll may still have its changes made.
@@ -284,7 +284,7 @@ mod tests {
         leave: std_mpsc::Sender<Result<(), Error>>,
         events: Arc<Mutex<Vec<Event>>>,
         fatal: Arc<Mutex<Option<Error>>>,
-        handle: Handle,
+        handle: WriterHandle,
         thread: JoinHandle<Result<(), Error>>,
     }
 

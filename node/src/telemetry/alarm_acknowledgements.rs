@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
-use super::cluster_health::{Kind, MOST_ACKNOWLEDGED};
+use super::cluster_health::{AlarmKind, MOST_ACKNOWLEDGED};
 use crate::keys::atomic_file;
 
 const FILE: &str = "acknowledged.json";
@@ -58,7 +58,7 @@ impl Acknowledgements {
              acknowledged."
         );
         for member in view.members() {
-            for kind in Kind::ALL.into_iter().filter(|kind| kind.is_members()) {
+            for kind in AlarmKind::ALL.into_iter().filter(|kind| kind.is_members()) {
                 show(&member.name, kind.word(), 0);
             }
         }

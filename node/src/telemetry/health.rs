@@ -31,14 +31,14 @@ const DISK_EVERY: Duration = Duration::from_secs(2);
 
 /// One thing that must be right for a node to be ready.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Check {
+pub struct ReadinessCheck {
     /// What is looked at: raft, recovery, leader, share, clock, disk, elections; before there is a cluster, start or ceremony.
     pub name: &'static str,
     pub ready: bool,
     pub because: Option<String>,
 }
 
-impl Check {
+impl ReadinessCheck {
     /// That it is right, or why it is not.
     pub fn new(name: &'static str, because: Option<String>) -> Self {
         Self { name, ready: because.is_none(), because }
@@ -51,13 +51,13 @@ pub struct Health(Arc<Mutex<Looked>>);
 
 struct Looked {
     not_ready: Option<String>,
-    checks: Vec<Check>,
+    checks: Vec<ReadinessCheck>,
 }
 
 impl Default for Health {
     fn default() -> Self {
         let not_ready = Some("the server has just started".to_owned());
-        let checks = vec![Check::new("start", not_ready.clone())];
+        let checks = vec![ReadinessCheck::new("start", not_ready.clone())];
         Self(Arc::new(Mutex::new(Looked { not_ready, checks })))
     }
 }
@@ -67,11 +67,11 @@ impl Health {
         self.0.lock().not_ready.clone()
     }
 
-    pub fn checks(&self) -> Vec<Check> {
+    pub fn checks(&self) -> Vec<ReadinessCheck> {
         self.0.lock().checks.clone()
     }
 
-    fn set(&self, not_ready: Option<String>, checks: Vec<Check>) {
+    fn set(&self, not_ready: Option<String>, checks: Vec<ReadinessCheck>) {
         let mut held = self.0.lock();
         if held.not_ready != not_ready {
             match &not_ready {
@@ -97,7 +97,7 @@ async fn report(reporter: &HealthReporter, ready: bool) {
     }
 }
 
-pub struct Service {
+pub struct ReadinessMonitor {
     pub own: LocalStatus,
     pub reporter: HealthReporter,
     pub manager: SystemdNotifier,
@@ -105,7 +105,7 @@ pub struct Service {
     pub is_current: Arc<AtomicBool>,
 }
 
-impl Service {
+impl ReadinessMonitor {
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
         let RequestCoordinator { consensus, drain, .. } = &self.own.contact;
         let (mut disk, mut drained, mut leader) = (None, drain.watch(), consensus.watch_leader());
@@ -143,7 +143,7 @@ impl Service {
     }
 
     /// Why the node is not ready, the reason that matters most, and all that was looked at.
-    async fn look(&self, disk: Option<String>) -> (Option<String>, Vec<Check>) {
+    async fn look(&self, disk: Option<String>) -> (Option<String>, Vec<ReadinessCheck>) {
         let RequestCoordinator { consensus, witness, drain, .. } = &self.own.contact;
         let raft = (!consensus.is_healthy().await).then(|| {
             "Raft does not answer: either it has stopped (see this server's log), or it is blocked on \
@@ -168,7 +168,7 @@ impl Service {
             ("disk", disk),
             ("elections", consensus.barred()),
         ];
-        let checks = checks.map(|(name, because)| Check::new(name, because));
+        let checks = checks.map(|(name, because)| ReadinessCheck::new(name, because));
         let mut order = checks.each_ref();
         if witness.is_closed() {
             // No leader changes that.

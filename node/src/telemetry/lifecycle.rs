@@ -11,7 +11,7 @@ use super::local_status::LocalStatus;
 use super::mail_outcome_counts;
 use super::member_status_polling::{self, MemberStatusCache};
 use crate::host::clock;
-use crate::telemetry::health::Check;
+use crate::telemetry::health::ReadinessCheck;
 
 pub enum Lifecycle {
     /// It opens what it owns, or goes back to an earlier entry.
@@ -47,14 +47,14 @@ impl Lifecycle {
         Some(because.to_owned())
     }
 
-    pub(super) fn checks(&self) -> Vec<Check> {
+    pub(super) fn checks(&self) -> Vec<ReadinessCheck> {
         let name = match self {
             Self::Running(running) => return running.own.health.checks(),
             Self::Ceremony => "ceremony",
             Self::Starting => "start",
             Self::Stopping => "stop",
         };
-        vec![Check::new(name, self.not_ready())]
+        vec![ReadinessCheck::new(name, self.not_ready())]
     }
 }
 
@@ -62,12 +62,12 @@ pub struct RunningState {
     pub(super) own: LocalStatus,
     pub(super) view: Arc<View>,
     index: u16,
-    pub(super) verdicts: mail_outcome_counts::Handle,
+    pub(super) verdicts: mail_outcome_counts::OutcomeCounts,
     members: Mutex<MemberStatusCache>,
 }
 
 impl RunningState {
-    pub fn new(index: u16, own: LocalStatus, verdicts: mail_outcome_counts::Handle) -> Self {
+    pub fn new(index: u16, own: LocalStatus, verdicts: mail_outcome_counts::OutcomeCounts) -> Self {
         let view = Arc::clone(&own.contact.view);
         Self { own, view, index, verdicts, members: Mutex::default() }
     }

@@ -24,8 +24,8 @@ pub struct LocalStatus {
     pub started: Instant,
     pub tls: TlsFile,
     pub data: PathBuf,
-    pub history: crate::history_replication::Handle,
-    pub succession: std::sync::Arc<crate::reconfiguration::next_epoch::StateSharedAcrossEpochs>,
+    pub history: crate::history_replication::HistoryReplicator,
+    pub succession: std::sync::Arc<crate::reconfiguration::next_epoch::SharedMemberState>,
     pub hand_over: EpochHandover,
     /// Of which alarms operators know.
     pub acknowledgements: Acknowledgements,

@@ -78,24 +78,24 @@ impl Counted {
     }
 }
 
-pub struct Service {
+pub struct OutcomeCountingTask {
     ledger: Ledger,
     counted: Arc<Mutex<Counted>>,
 }
 
 #[derive(Clone)]
-pub struct Handle(Arc<Mutex<Counted>>);
+pub struct OutcomeCounts(Arc<Mutex<Counted>>);
 
-impl Handle {
+impl OutcomeCounts {
     pub(super) fn recent(&self, now: Timestamp) -> RecentMailOutcomes {
         self.0.lock().recent(now)
     }
 }
 
-impl Service {
-    pub fn new(ledger: Ledger) -> (Self, Handle) {
+impl OutcomeCountingTask {
+    pub fn new(ledger: Ledger) -> (Self, OutcomeCounts) {
         let counted = Arc::<Mutex<Counted>>::default();
-        (Self { ledger, counted: Arc::clone(&counted) }, Handle(counted))
+        (Self { ledger, counted: Arc::clone(&counted) }, OutcomeCounts(counted))
     }
 
     pub async fn run(self) {

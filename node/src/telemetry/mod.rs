@@ -44,8 +44,8 @@ use tokio::net::TcpListener;
 pub use alarm_acknowledgements::Acknowledgements;
 pub use lifecycle::{Lifecycle, RunningState};
 pub use local_status::LocalStatus;
-pub use mail_outcome_counts::{Handle as Verdicts, Service as CountVerdicts};
-pub use recorder::{Exporter, Gauges};
+pub use mail_outcome_counts::{OutcomeCountingTask as CountVerdicts, OutcomeCounts as Verdicts};
+pub use recorder::{Gauges, PrometheusExporter};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -65,24 +65,24 @@ pub struct Options {
     pub started: Instant,
 }
 
-pub struct Service {
+pub struct TelemetryServer {
     listener: Option<TcpListener>,
-    handle: Handle,
+    handle: TelemetryHandle,
 }
 
 /// Tells the listener how the node lives. Clones are the same.
 #[derive(Clone)]
-pub struct Handle(Arc<Shared>);
+pub struct TelemetryHandle(Arc<Shared>);
 
 struct Shared {
     options: Options,
-    metrics: Exporter,
+    metrics: PrometheusExporter,
     life: ArcSwap<Lifecycle>,
 }
 
-impl Service {
+impl TelemetryServer {
     /// Starts to record metrics, and takes the port.
-    pub async fn open(options: Options) -> Result<(Self, Handle), Error> {
+    pub async fn open(options: Options) -> Result<(Self, TelemetryHandle), Error> {
         let listener = match options.listen {
             Some(address) => {
                 let bound = TcpListener::bind(address).await;
@@ -91,8 +91,11 @@ impl Service {
             None => None,
         };
         let metrics = recorder::start()?;
-        let handle =
-            Handle(Arc::new(Shared { options, metrics, life: ArcSwap::from_pointee(Lifecycle::Starting) }));
+        let handle = TelemetryHandle(Arc::new(Shared {
+            options,
+            metrics,
+            life: ArcSwap::from_pointee(Lifecycle::Starting),
+        }));
         Ok((Self { listener, handle: handle.clone() }, handle))
     }
 
@@ -107,12 +110,12 @@ impl Service {
     }
 }
 
-impl Handle {
+impl TelemetryHandle {
     pub fn is(&self, life: Lifecycle) {
         self.0.life.store(Arc::new(life));
     }
 
-    pub fn metrics(&self) -> Exporter {
+    pub fn metrics(&self) -> PrometheusExporter {
         self.0.metrics.clone()
     }
 }

@@ -54,12 +54,12 @@ impl Gauges {
 
 /// All metrics of the process. Clones are the same.
 #[derive(Clone)]
-pub struct Exporter {
+pub struct PrometheusExporter {
     totals: Arc<PrometheusRecorder>,
     shown: Arc<ArcSwap<PrometheusRecorder>>,
 }
 
-impl Exporter {
+impl PrometheusExporter {
     /// In Prometheus' text format.
     pub fn render(&self) -> String {
         self.totals.handle().render() + &self.shown.load().handle().render()
@@ -74,7 +74,7 @@ impl Exporter {
     }
 }
 
-impl Recorder for Exporter {
+impl Recorder for PrometheusExporter {
     fn describe_counter(&self, key: KeyName, unit: Option<Unit>, description: SharedString) {
         self.totals.describe_counter(key, unit, description);
     }
@@ -101,19 +101,20 @@ impl Recorder for Exporter {
 }
 
 /// Starts to record. What is recorded piles up unless somebody [keeps up](keep_up) with it.
-pub(super) fn start() -> Result<Exporter, Error> {
+pub(super) fn start() -> Result<PrometheusExporter, Error> {
     let totals = PrometheusBuilder::new()
         .set_buckets_for_metric(Matcher::Suffix("_seconds".into()), &BUCKETS)?
         .set_buckets_for_metric(Matcher::Suffix("_batch_size".into()), &SIZES)?
         .upkeep_timeout(UPKEEP)
         .build_recorder();
-    let exporter = Exporter { totals: Arc::new(totals), shown: Arc::new(ArcSwap::new(Gauges::default().0)) };
+    let exporter =
+        PrometheusExporter { totals: Arc::new(totals), shown: Arc::new(ArcSwap::new(Gauges::default().0)) };
     metrics::set_global_recorder(exporter.clone()).map_err(|_| Error::Recorder)?;
     Ok(exporter)
 }
 
 /// Moves samples into their buckets, for ever.
-pub(super) async fn keep_up(exporter: Exporter) {
+pub(super) async fn keep_up(exporter: PrometheusExporter) {
     loop {
         tokio::time::sleep(UPKEEP).await;
         exporter.totals.handle().run_upkeep();

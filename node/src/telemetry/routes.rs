@@ -4,7 +4,7 @@
 //!
 //! On loopback, a request must name a loopback address or `localhost` ([`host`]), which prevents DNS rebinding. The
 //! status page loads no external resource, cannot be framed, and sends no data elsewhere
-//! ([`status_page::Document::policy`]). Nothing is cached.
+//! ([`status_page::StatusPage::policy`]). Nothing is cached.
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -20,9 +20,9 @@ use tower::ServiceExt as _;
 
 use super::cluster_health::{self, MemberStatus};
 use super::mail_outcome_counts::Counts;
-use super::{Handle, Lifecycle, status_page};
+use super::{Lifecycle, TelemetryHandle, status_page};
 use crate::host::clock;
-use crate::telemetry::health::Check;
+use crate::telemetry::health::ReadinessCheck;
 
 const VERSION: u32 = 1;
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -40,7 +40,7 @@ const ALWAYS: [(HeaderName, HeaderValue); 5] = [
     (HeaderName::from_static("cross-origin-resource-policy"), HeaderValue::from_static("same-origin")),
 ];
 
-pub(super) fn routes(node: Handle) -> Router {
+pub(super) fn routes(node: TelemetryHandle) -> Router {
     Router::new()
         .route("/", get(status_page))
         .route("/metrics", get(metrics))
@@ -121,7 +121,7 @@ async fn wrong_method() -> Response<Body> {
     respond(StatusCode::METHOD_NOT_ALLOWED, TEXT, "this listener is read-only: GET and HEAD only\n".into())
 }
 
-async fn metrics(State(node): State<Handle>) -> Response<Body> {
+async fn metrics(State(node): State<TelemetryHandle>) -> Response<Body> {
     respond(StatusCode::OK, METRICS, node.metrics().render())
 }
 
@@ -129,14 +129,14 @@ async fn livez() -> Response<Body> {
     respond(StatusCode::OK, TEXT, "alive\n".into())
 }
 
-async fn readyz(State(node): State<Handle>, RawQuery(query): RawQuery) -> Response<Body> {
+async fn readyz(State(node): State<TelemetryHandle>, RawQuery(query): RawQuery) -> Response<Body> {
     let life = node.0.life.load();
     let not_ready = life.not_ready();
     let verbose = query
         .is_some_and(|query| query.split('&').any(|key| key == "verbose" || key.starts_with("verbose=")));
     let mut body = String::new();
     if verbose {
-        for Check { name, because, .. } in life.checks() {
+        for ReadinessCheck { name, because, .. } in life.checks() {
             body.push_str(&match because {
                 None => format!("[+] {name}: ok\n"),
                 Some(because) => format!("[-] {name}: {because}\n"),
@@ -164,7 +164,7 @@ struct Form {
     cluster: Option<String>,
     name: Option<String>,
     node: MemberStatus,
-    checks: Vec<Check>,
+    checks: Vec<ReadinessCheck>,
     verdicts: Option<Verdicts>,
 }
 
@@ -189,14 +189,14 @@ impl From<Counts> for Kinds {
     }
 }
 
-async fn status(State(node): State<Handle>) -> Response<Body> {
+async fn status(State(node): State<TelemetryHandle>) -> Response<Body> {
     match serde_json::to_string(&form(&node, &node.0.life.load())) {
         Ok(json) => respond(StatusCode::OK, JSON, json + "\n"),
         Err(error) => respond(StatusCode::INTERNAL_SERVER_ERROR, TEXT, format!("{error}\n")),
     }
 }
 
-fn form(node: &Handle, life: &Lifecycle) -> Form {
+fn form(node: &TelemetryHandle, life: &Lifecycle) -> Form {
     let (version, stage, checks) = (VERSION, life.word(), life.checks());
     let Lifecycle::Running(running) = life else {
         let options = &node.0.options;
@@ -220,7 +220,7 @@ fn form(node: &Handle, life: &Lifecycle) -> Form {
     Form { version, stage, cluster: Some(cluster), name, node, checks, verdicts: Some(verdicts) }
 }
 
-async fn status_page(State(node): State<Handle>) -> Response<Body> {
+async fn status_page(State(node): State<TelemetryHandle>) -> Response<Body> {
     let life = node.0.life.load_full();
     let (checks, not_ready) = (life.checks(), life.not_ready());
     let (report, recent, log_size) = match &*life {
@@ -231,7 +231,7 @@ async fn status_page(State(node): State<Handle>) -> Response<Body> {
         _ => (None, None, None),
     };
     let options = &node.0.options;
-    let document = status_page::Document {
+    let document = status_page::StatusPage {
         node: &options.name,
         stage: life.word(),
         not_ready: not_ready.as_deref(),
@@ -243,7 +243,7 @@ async fn status_page(State(node): State<Handle>) -> Response<Body> {
         made: clock::now(),
     };
     let mut response = respond(StatusCode::OK, HTML, document.to_string());
-    if let Ok(policy) = HeaderValue::from_str(status_page::Document::policy()) {
+    if let Ok(policy) = HeaderValue::from_str(status_page::StatusPage::policy()) {
         response.headers_mut().insert(CONTENT_SECURITY_POLICY, policy);
     }
     response

@@ -44,12 +44,12 @@ impl Silence {
     }
 }
 
-pub struct Service {
+pub struct GaugeSamplingTask {
     pub index: u16,
     pub own: LocalStatus,
 }
 
-impl Service {
+impl GaugeSamplingTask {
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
         self.begin();
         let mut silence = Silence::default();

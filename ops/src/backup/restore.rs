@@ -9,8 +9,7 @@ use fairpost_node::config::Config;
 use fairpost_node::history_replication::completeness;
 use fairpost_node::reconfiguration::joining::{self, JoinStage};
 use fairpost_node::store::{
-    ArchivedLogEntry, DataDir, DataDirOwner, EpochImportStatus, LogExtensionPolicy, MemoryBudget,
-    PastEpochStore,
+    AppendPolicy, ArchivedLogEntry, DataDir, DataDirOwner, EpochImportStatus, MemoryBudget, PastEpochStore,
 };
 use fairpost_proto::cluster_view::View;
 use fairpost_proto::evidence_log::{Entry, Record};
@@ -122,7 +121,7 @@ fn own_epoch(config: &Config) -> Result<(Trust, u32), Error> {
 
 /// Returns how many of its leaves have no token.
 fn put_part(history: &PastEpochStore, view: &View, part: &LogSegment) -> Result<u64, Error> {
-    let (mut reader, append) = (part.open()?, LogExtensionPolicy::From(&part.header.node));
+    let (mut reader, append) = (part.open()?, AppendPolicy::From(&part.header.node));
     put_skipped(history, view, part)?;
     let (mut entries, mut size, mut open) = (Vec::<ArchivedLogEntry>::new(), 0, 0);
     while let Some(record) = reader.next().map_err(|source| part.failed(source))? {
@@ -159,7 +158,7 @@ fn put_skipped(history: &PastEpochStore, view: &View, part: &LogSegment) -> Resu
             entry: Entry { sequence, time, log_size, log_root, leaves: Vec::new(), votes: Vec::new() },
             kept: Vec::new(),
         });
-    history.put_entries(view, LogExtensionPolicy::From(&part.header.node), skipped.collect())?;
+    history.put_entries(view, AppendPolicy::From(&part.header.node), skipped.collect())?;
     Ok(())
 }
 

@@ -10,7 +10,7 @@ use fairpost_proto::cluster_view::Member;
 use super::Error;
 use super::download::{DownloadedFile, EpochFiles};
 use super::segments::{TRUST, check_cluster};
-use super::summary::{RecordCounts, Summary};
+use super::summary::{CachedEpochSummary, RecordCounts};
 use crate::cluster::Cluster;
 use crate::evidence::{self, EpochReplicas, IncompleteEpoch, Progress, is_archived, keep_trust};
 use crate::member::find;
@@ -81,7 +81,7 @@ impl<'a> BackupWriter<'a> {
                 gap: None,
             });
         }
-        let mut summary = Summary::read(self.folder, epoch);
+        let mut summary = CachedEpochSummary::read(self.folder, epoch);
         summary.final_size = summary.final_size.max(self.holders.final_size(epoch));
         let mut problems = Vec::new();
         let is_reached = Box::pin(self.save_stored(&mut files, &mut summary, &mut problems)).await?
@@ -113,7 +113,7 @@ impl<'a> BackupWriter<'a> {
     async fn save_stored(
         &self,
         files: &mut EpochFiles<'_>,
-        summary: &mut Summary,
+        summary: &mut CachedEpochSummary,
         problems: &mut Vec<String>,
     ) -> Result<bool, Error> {
         let stored = self.holders.stored(files.epoch);
@@ -139,7 +139,7 @@ impl<'a> BackupWriter<'a> {
     async fn save_copy(
         &self,
         files: &mut EpochFiles<'_>,
-        summary: &mut Summary,
+        summary: &mut CachedEpochSummary,
         member: &Member,
         holding: &Holding,
     ) -> Result<(), Error> {
@@ -168,7 +168,7 @@ impl<'a> BackupWriter<'a> {
     async fn save_running(
         &self,
         files: &mut EpochFiles<'_>,
-        summary: &Summary,
+        summary: &CachedEpochSummary,
         problems: &mut Vec<String>,
     ) -> Result<bool, Error> {
         let epoch = files.epoch;

@@ -52,7 +52,7 @@ impl RecordCounts {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Summary {
+pub(super) struct CachedEpochSummary {
     /// The size with which the log ended, if enough members have confirmed one.
     pub(super) final_size: Option<u64>,
     /// The files that were counted, with their sizes in bytes.
@@ -67,7 +67,7 @@ fn path(folder: &Path, epoch: u32) -> PathBuf {
     folder.join(format!("{epoch:04}.json"))
 }
 
-impl Summary {
+impl CachedEpochSummary {
     /// An empty one if there is none that can be read.
     pub(super) fn read(folder: &Path, epoch: u32) -> Self {
         let bytes = fs::read(path(folder, epoch)).unwrap_or_default();

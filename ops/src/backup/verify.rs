@@ -9,7 +9,7 @@ use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
 use super::segments::{LogSegment, file_name, parts};
-use super::summary::Summary;
+use super::summary::CachedEpochSummary;
 use super::{Error, verdict_file};
 use crate::evidence::{self, IncompleteEpoch, MemoryLimits, Progress, StoredEpochSize};
 
@@ -91,7 +91,7 @@ pub fn verify(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<Re
         for (_, path) in record_files.iter().filter(|(epoch, _)| *epoch == number) {
             replaces_log |= verify_records(&mut epoch, path, trust, progress)?;
         }
-        let summary = Summary::read(folder, number);
+        let summary = CachedEpochSummary::read(folder, number);
         let size = (!parts.is_empty()).then_some(epoch.size);
         let gap = StoredEpochSize { size, replaces_log, final_size: summary.final_size }.gap(trust, number);
         gaps.extend(gap.or_else(|| {

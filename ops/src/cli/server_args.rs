@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use fairpost_ops::cluster::Cluster;
-use fairpost_ops::key_share::{AdminTarget, Error, LocalServerKeyShare};
+use fairpost_ops::key_share::{Error, LocalServerKeyShare, ServerWithCredentials};
 use fairpost_ops::{local_servers, member};
 
 use super::{ClusterFileArgs, ERROR, ExitError, TEMPORARY_FAILURE};
@@ -32,7 +32,7 @@ impl ServerArgs {
     }
 
     /// The node, wherever it is: on its own machine its identity key is enough.
-    pub(crate) fn door(&self) -> anyhow::Result<AdminTarget> {
+    pub(crate) fn door(&self) -> anyhow::Result<ServerWithCredentials> {
         match &self.config {
             Some(config) => {
                 Ok(LocalServerKeyShare::open(&local_servers::newest(config)?, self.patience())?.door)
@@ -42,11 +42,11 @@ impl ServerArgs {
     }
 
     /// A node elsewhere.
-    pub(crate) fn far(&self) -> anyhow::Result<AdminTarget> {
+    pub(crate) fn far(&self) -> anyhow::Result<ServerWithCredentials> {
         let Cluster { trust, operator, patience } = self.files.open(self.patience())?;
         let name = self.member.as_deref().unwrap_or_default();
         let member = member::find(trust.view(), name).map_err(ExitError::usage)?;
-        Ok(AdminTarget::new(member, operator, patience))
+        Ok(ServerWithCredentials::new(member, operator, patience))
     }
 }
 

@@ -10,7 +10,7 @@ use clap::{Args, Parser};
 use fairpost_node::keys::atomic_file;
 use fairpost_ops::operator::{self, OperatorCredentials};
 use fairpost_ops::reconfiguration::{
-    self, ApplyError, ConfigEdit, FaultAndApprovalThresholds, Options, Plan, ReconfigurationSummary,
+    self, ApplyError, ApplyOptions, ConfigEdit, FaultAndApprovalThresholds, Options, ReconfigurationSummary,
 };
 use fairpost_ops::{cluster, evidence, settings};
 use fairpost_proto::armor;
@@ -295,7 +295,7 @@ fn look(files: &ClusterFileArgs, timeout: Duration, force: bool, file: &Path) ->
     let files = files.or_exported();
     let (trust, operator) = (files.newest_trust()?, OperatorCredentials::open(&files.operator()?)?);
     let (change, log) = (reconfiguration::read(file)?, file.with_extension("resharing"));
-    let plan = Plan { trust: &trust, change: &change, log: &log, timeout, force };
+    let plan = ApplyOptions { trust: &trust, change: &change, log: &log, timeout, force };
     let (lines, is_ready) = block_on(Box::pin(reconfiguration::check(&plan, &operator)))??;
     print(
         &(lines.join("\n")
@@ -316,7 +316,7 @@ fn apply(
     let (change, log) = (reconfiguration::read(file)?, file.with_extension("resharing"));
     let (trust, key) = (trust_for(&files, &change)?, files.operator()?);
     let (key, operator) = (operator::read_key(&key)?, OperatorCredentials::open(&key)?);
-    let plan = Plan { trust: &trust, change: &change, log: &log, timeout, force };
+    let plan = ApplyOptions { trust: &trust, change: &change, log: &log, timeout, force };
     let tell = |line: &str| drop(writeln!(io::stderr(), "{line}"));
     let applied = block_on(Box::pin(reconfiguration::apply(&plan, &operator, &key, tell)))?;
     let applied = applied.map_err(|error| match error {

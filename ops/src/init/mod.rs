@@ -196,12 +196,12 @@ pub struct CreatedCluster {
     /// How many nodes it has, and how many it takes.
     pub quorum: Quorum,
     /// Its nodes, by name.
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<CreatedNode>,
 }
 
 /// A node that was made.
 #[derive(Clone, Debug)]
-pub struct Node {
+pub struct CreatedNode {
     pub name: String,
     /// Where it serves gRPC.
     pub listen: SocketAddr,
@@ -231,7 +231,7 @@ pub fn run(options: &Options, now: Timestamp) -> Result<CreatedCluster, Error> {
 }
 
 /// Names and addresses. Names are padded with zeros, so that their order is the nodes' order.
-fn plan(options: &Options) -> Result<Vec<Node>, Error> {
+fn plan(options: &Options) -> Result<Vec<CreatedNode>, Error> {
     let (nodes, base) = (options.nodes, options.base_port);
     let last = usize::from(base) + usize::from(METRICS_OFFSET) + nodes;
     let width = nodes.to_string().len();
@@ -243,7 +243,7 @@ fn plan(options: &Options) -> Result<Vec<Node>, Error> {
             };
             let name = format!("n{number:0width$}");
             let host = options.hosts.get(number - 1).copied().unwrap_or(options.host);
-            Ok(Node {
+            Ok(CreatedNode {
                 listen: SocketAddr::new(host, port(0)?),
                 // Metrics have no TLS, and never leave the machine.
                 metrics: SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port(METRICS_OFFSET)?),
@@ -257,7 +257,7 @@ fn plan(options: &Options) -> Result<Vec<Node>, Error> {
 fn make(
     options: &Options,
     quorum: Quorum,
-    nodes: Vec<Node>,
+    nodes: Vec<CreatedNode>,
     now: Timestamp,
     files: &mut CreatedFiles,
 ) -> Result<CreatedCluster, Error> {
@@ -267,7 +267,7 @@ fn make(
     let key = SigningKey::generate(&mut OsRng);
     operator::write_key(&files.folder(root.join("operator"))?.join("operator.key"), &key)?;
     let mut members = Vec::new();
-    for Node { name, listen, metrics, .. } in &nodes {
+    for CreatedNode { name, listen, metrics, .. } in &nodes {
         let folder = files.folder(root.join(name))?;
         let (address, names) = (listen.to_string(), [listen.ip().to_string()]);
         let new = node::NewServer {

@@ -33,7 +33,7 @@ use tonic::{Code, Status};
 use super::key_resharing::reshare;
 use super::next_config_signing::{end, found, propose, signed};
 use super::replica_check;
-use super::servers::{CONNECT_TIMEOUT, RETRY_INTERVAL, Server, connect, prepare, statuses, timed};
+use super::servers::{CONNECT_TIMEOUT, RETRY_INTERVAL, ServerConnection, connect, prepare, statuses, timed};
 use crate::cluster;
 use crate::operator::{self, OperatorCredentials};
 use crate::revocation;
@@ -89,7 +89,7 @@ pub enum Error {
 }
 
 /// How to go about it.
-pub struct Plan<'a> {
+pub struct ApplyOptions<'a> {
     /// The cluster, as it is.
     pub trust: &'a Trust,
     pub change: &'a ApprovedChange,
@@ -114,7 +114,7 @@ fn connect_newest(
     trust: &Trust,
     change: &Change,
     operator: &OperatorCredentials,
-) -> Result<Vec<Server>, Error> {
+) -> Result<Vec<ServerConnection>, Error> {
     change.check(trust)?;
     connect(trust.view().members(), trust.view().epoch(), operator)
 }
@@ -125,7 +125,7 @@ fn connect_newest(
 ///
 /// Why there is no next epoch, or none yet. The old one serves on.
 pub async fn apply(
-    plan: &Plan<'_>,
+    plan: &ApplyOptions<'_>,
     operator: &OperatorCredentials,
     key: &SigningKey,
     mut tell: impl FnMut(&str),
@@ -175,7 +175,10 @@ pub async fn apply(
 }
 
 /// The result, if the change's epoch runs already: the epoch before may have retired since.
-async fn applied_before(plan: &Plan<'_>, new: &[Server]) -> Result<Option<ReconfigurationResult>, Error> {
+async fn applied_before(
+    plan: &ApplyOptions<'_>,
+    new: &[ServerConnection],
+) -> Result<Option<ReconfigurationResult>, Error> {
     let (change, trust) =
         (plan.change.change(), cluster::newest_trust(plan.trust.clone(), CONNECT_TIMEOUT).await);
     if trust.view().epoch() < change.epoch() {
@@ -198,7 +201,7 @@ async fn applied_before(plan: &Plan<'_>, new: &[Server]) -> Result<Option<Reconf
 ///
 /// As [`apply`].
 pub async fn make_shares(
-    plan: &Plan<'_>,
+    plan: &ApplyOptions<'_>,
     operator: &OperatorCredentials,
     key: &SigningKey,
     mut tell: impl FnMut(&str),
@@ -222,7 +225,7 @@ pub async fn cancel(
     operator: &OperatorCredentials,
 ) -> Result<Vec<(String, Result<bool, String>)>, Error> {
     let servers = connect_newest(trust, change, operator)?;
-    let told = servers.into_iter().map(|Server { name, mut epochs, .. }| async move {
+    let told = servers.into_iter().map(|ServerConnection { name, mut epochs, .. }| async move {
         let request = CancelChangeRequest { change: change.digest().as_bytes().to_vec() };
         let said = epochs.cancel_change(timed(request)).await;
         (name, said.map(|said| said.into_inner().signed).map_err(|status| explain(&status)))
@@ -232,14 +235,14 @@ pub async fn cancel(
 
 /// Tells all servers of the next epoch, and waits until enough of its own have begun.
 async fn begin(
-    plan: &Plan<'_>,
-    old: &[Server],
-    new: &[Server],
+    plan: &ApplyOptions<'_>,
+    old: &[ServerConnection],
+    new: &[ServerConnection],
     trust: &Trust,
     starts: &[u8],
 ) -> Result<(), Error> {
     let request = BeginEpochRequest { trust: trust.to_bytes(), starts: starts.to_vec() };
-    let tell = |server: &Server| {
+    let tell = |server: &ServerConnection| {
         let (mut client, request) = (server.epochs.clone(), request.clone());
         async move { client.begin_epoch(timed(request)).await }
     };

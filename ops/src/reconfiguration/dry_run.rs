@@ -6,7 +6,7 @@ use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::key_ceremony::ResharingTranscript;
 use tonic::Code;
 
-use super::apply::{Error, Plan};
+use super::apply::{ApplyOptions, Error};
 use super::servers::{CONNECT_TIMEOUT, connect, statuses, timed};
 use super::{cost_estimate, replica_check};
 use crate::cluster;
@@ -17,7 +17,10 @@ use crate::operator::{self, OperatorCredentials};
 /// # Errors
 ///
 /// If the change was not agreed to, or can't follow.
-pub async fn check(plan: &Plan<'_>, operator: &OperatorCredentials) -> Result<(Vec<String>, bool), Error> {
+pub async fn check(
+    plan: &ApplyOptions<'_>,
+    operator: &OperatorCredentials,
+) -> Result<(Vec<String>, bool), Error> {
     let change = plan.change.agreed(plan.trust)?;
     let level = FeatureLevel::new(cluster::level(plan.trust.view(), CONNECT_TIMEOUT).await)
         .unwrap_or(FeatureLevel::NEWEST);

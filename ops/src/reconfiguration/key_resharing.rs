@@ -15,17 +15,17 @@ use fairpost_proto::key_ceremony::{Message, Misbehavior, NewShares, Resharing, R
 use futures::future::join_all;
 use tonic::Code;
 
-use super::apply::{Error, Plan};
-use super::servers::{RETRY_INTERVAL, Server, prepare, timed, why};
+use super::apply::{ApplyOptions, Error};
+use super::servers::{RETRY_INTERVAL, ServerConnection, prepare, timed, why};
 
 /// Servers that have just been given the change take a moment: only what lasts longer is reported.
 const QUIET: Duration = Duration::from_secs(2);
 
 /// Keeps the log of the resharing until there are new shares.
 pub(super) async fn reshare(
-    plan: &Plan<'_>,
+    plan: &ApplyOptions<'_>,
     key: &SigningKey,
-    servers: &[Server],
+    servers: &[ServerConnection],
     tell: &mut impl FnMut(&str),
 ) -> Result<NewShares, Error> {
     let broken = |source| Error::Log { path: plan.log.to_owned(), source: Box::new(source) };

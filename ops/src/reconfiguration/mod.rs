@@ -21,7 +21,7 @@ use fairpost_proto::ids::Timestamp;
 use fairpost_proto::quorum::Quorum;
 use fairpost_proto::trust::Trust;
 
-pub use self::apply::{Error as ApplyError, Plan, ReconfigurationResult, apply, cancel, make_shares};
+pub use self::apply::{ApplyOptions, Error as ApplyError, ReconfigurationResult, apply, cancel, make_shares};
 pub use self::dry_run::check;
 pub use self::edit::{ConfigEdit, FaultAndApprovalThresholds, edit};
 pub use self::next_config_signing::end_request;

@@ -18,12 +18,15 @@ use fairpost_proto::trust::Trust;
 use futures::future::join_all;
 use tonic::{Code, Status};
 
-use super::apply::{Error, Plan};
-use super::servers::{Server, statuses, timed, why};
+use super::apply::{ApplyOptions, Error};
+use super::servers::{ServerConnection, statuses, timed, why};
 use crate::operator;
 
 /// What the servers of this epoch were asked when they signed, as most of them say; none if none has signed.
-pub(super) async fn signed(plan: &Plan<'_>, servers: &[Server]) -> Result<Option<EndEpochRequest>, Error> {
+pub(super) async fn signed(
+    plan: &ApplyOptions<'_>,
+    servers: &[ServerConnection],
+) -> Result<Option<EndEpochRequest>, Error> {
     let asked = servers.iter().map(|server| {
         let mut client = server.epochs.clone();
         async move { client.end_epoch(timed(EndEpochRequest::default())).await }
@@ -56,13 +59,13 @@ pub(super) async fn signed(plan: &Plan<'_>, servers: &[Server]) -> Result<Option
 
 /// Has the epoch end: gives the next one, as a quorum says.
 pub(super) async fn end(
-    plan: &Plan<'_>,
-    servers: &[Server],
+    plan: &ApplyOptions<'_>,
+    servers: &[ServerConnection],
     request: EndEpochRequest,
     key: &SigningKey,
 ) -> Result<ClusterSignedConfig, Error> {
     let needed = plan.trust.view().quorum().q();
-    let all: Vec<(u16, &Server)> = (0..).zip(servers).collect();
+    let all: Vec<(u16, &ServerConnection)> = (0..).zip(servers).collect();
     let mut said = ask(plan.trust.view(), &all, request.clone()).await;
     if let Some(begun) = next_config_signatures::agreed(plan.trust, &said.words)? {
         return Ok(begun);
@@ -92,18 +95,19 @@ pub(super) async fn end(
 struct SigningResponses<'s> {
     words: Vec<ConfigSignature>,
     /// Those that have signed nothing, and don't sign this.
-    refuse: Vec<(u16, &'s Server)>,
+    refuse: Vec<(u16, &'s ServerConnection)>,
     problems: Vec<String>,
 }
 
 /// Asks these servers to end their epoch so. What the first that answers has signed, the others are asked for: also where two operators do this at a time.
 async fn ask<'s>(
     view: &View,
-    servers: &[(u16, &'s Server)],
+    servers: &[(u16, &'s ServerConnection)],
     mut request: EndEpochRequest,
 ) -> SigningResponses<'s> {
     let (mut said, mut servers) = (SigningResponses::default(), servers.iter());
-    let mut take = |(member, server): (u16, &'s Server), answer: Result<EndEpochResponse, Status>| {
+    let mut take = |(member, server): (u16, &'s ServerConnection),
+                    answer: Result<EndEpochResponse, Status>| {
         let answer = match answer {
             Ok(answer) => answer,
             Err(status) => {
@@ -123,7 +127,7 @@ async fn ask<'s>(
         }
         answer.asked
     };
-    let call = async |server: &Server, request: EndEpochRequest| {
+    let call = async |server: &ServerConnection, request: EndEpochRequest| {
         let answer = server.epochs.clone().end_epoch(timed(request)).await;
         answer.map(tonic::Response::into_inner)
     };
@@ -143,7 +147,11 @@ async fn ask<'s>(
 }
 
 /// After a loss: has the servers of the next epoch give its view the token.
-pub(super) async fn found(plan: &Plan<'_>, servers: &[Server], shares: &NewShares) -> Result<Trust, Error> {
+pub(super) async fn found(
+    plan: &ApplyOptions<'_>,
+    servers: &[ServerConnection],
+    shares: &NewShares,
+) -> Result<Trust, Error> {
     let (change, commitment) = (plan.change.change(), shares.commitment());
     let view = change.view_after_loss(plan.trust, commitment.clone())?;
     let request = EndEpochRequest { new_shares: shares.to_bytes(), ..EndEpochRequest::default() };
@@ -186,8 +194,8 @@ pub(super) async fn found(plan: &Plan<'_>, servers: &[Server], shares: &NewShare
 ///
 /// If fewer are there than have to sign: those that did would wait for the others, and decide nothing that is sealed later.
 pub(super) async fn propose(
-    plan: &Plan<'_>,
-    servers: &[Server],
+    plan: &ApplyOptions<'_>,
+    servers: &[ServerConnection],
     shares: &NewShares,
     key: &SigningKey,
 ) -> Result<EndEpochRequest, Error> {

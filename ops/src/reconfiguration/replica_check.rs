@@ -2,18 +2,18 @@
 
 use std::time::Instant;
 
-use fairpost_node::telemetry::cluster_health::{Kind, Report};
+use fairpost_node::telemetry::cluster_health::{AlarmKind, Report};
 use fairpost_proto::cluster_proposal::Proposal;
 use fairpost_proto::cluster_view::View;
 
-use super::apply::{Error, Plan};
+use super::apply::{ApplyOptions, Error};
 use super::servers::{CONNECT_TIMEOUT, RETRY_INTERVAL};
 use crate::cluster::Cluster;
 use crate::operator::OperatorCredentials;
 use crate::status;
 
 /// Why the members that leave are still needed, if they are.
-pub(super) async fn objection(plan: &Plan<'_>, operator: &OperatorCredentials) -> Option<String> {
+pub(super) async fn objection(plan: &ApplyOptions<'_>, operator: &OperatorCredentials) -> Option<String> {
     let change = plan.change.change();
     if plan.force || change.loss().is_some() || plan.trust.view().epoch() == 0 {
         return None;
@@ -33,7 +33,7 @@ pub(super) async fn objection(plan: &Plan<'_>, operator: &OperatorCredentials) -
 
 /// Waits until there is no objection, for as long as the plan allows.
 pub(super) async fn wait(
-    plan: &Plan<'_>,
+    plan: &ApplyOptions<'_>,
     operator: &OperatorCredentials,
     tell: &mut impl FnMut(&str),
 ) -> Result<(), Error> {
@@ -62,7 +62,7 @@ fn judge(view: &View, next: &Proposal, report: &Report) -> Option<String> {
         return None;
     }
     let is_loss_acknowledged =
-        report.acknowledged.iter().any(|known| known.alarm == Kind::HistoryLost.word());
+        report.acknowledged.iter().any(|known| known.alarm == AlarmKind::HistoryLost.word());
     // A member that does not answer may have the last copy.
     let is_loss_certain = is_loss_acknowledged || leaving.iter().all(|node| node.reached);
     let needed = view.quorum().q().min(next.quorum().q());

@@ -12,7 +12,7 @@ use fairpost_proto::cluster_view::Member;
 use futures::future::join_all;
 use tonic::{Request, Status};
 
-use super::apply::{Error, Plan};
+use super::apply::{ApplyOptions, Error};
 use crate::operator::OperatorCredentials;
 
 /// How long one server may take for its part.
@@ -22,7 +22,7 @@ pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long to wait before servers are asked again that had nothing to say.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
-pub(super) struct Server {
+pub(super) struct ServerConnection {
     pub(super) name: String,
     pub(super) epochs: EpochsClient<EpochChannel>,
     admin: AdminClient<EpochChannel>,
@@ -32,14 +32,14 @@ pub(super) fn connect(
     members: &[Member],
     epoch: u32,
     operator: &OperatorCredentials,
-) -> Result<Vec<Server>, Error> {
+) -> Result<Vec<ServerConnection>, Error> {
     let options = ChannelOptions { connect_timeout: CONNECT_TIMEOUT, ..ChannelOptions::default() };
     let server = |member: &Member| {
         let channel = for_epoch(operator.channel(member, options)?, epoch);
         let epochs = EpochsClient::new(channel.clone())
             .max_decoding_message_size(limits::CONSENSUS)
             .max_encoding_message_size(limits::CONSENSUS);
-        Ok(Server { name: member.name.clone(), epochs, admin: AdminClient::new(channel) })
+        Ok(ServerConnection { name: member.name.clone(), epochs, admin: AdminClient::new(channel) })
     };
     members.iter().map(server).collect()
 }
@@ -51,7 +51,7 @@ pub(super) fn timed<T>(message: T) -> Request<T> {
 }
 
 /// Has the servers of the next epoch started. Whoever does not do it now is named as missing later.
-pub(super) async fn prepare(plan: &Plan<'_>, old: &[Server], new: &[Server]) {
+pub(super) async fn prepare(plan: &ApplyOptions<'_>, old: &[ServerConnection], new: &[ServerConnection]) {
     let change = plan.change.to_bytes();
     let told = old.iter().chain(new).map(|server| {
         let (mut client, change) = (server.epochs.clone(), change.clone());
@@ -61,7 +61,7 @@ pub(super) async fn prepare(plan: &Plan<'_>, old: &[Server], new: &[Server]) {
 }
 
 /// How each of these servers is.
-pub(super) async fn statuses(servers: &[Server]) -> Vec<Result<NodeStatus, Status>> {
+pub(super) async fn statuses(servers: &[ServerConnection]) -> Vec<Result<NodeStatus, Status>> {
     let asked = servers.iter().map(|server| {
         let mut admin = server.admin.clone();
         async move {

@@ -10,7 +10,7 @@ use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
-use self::differences::{Difference, differences};
+use self::differences::{ConfigDifference, differences};
 use super::Error;
 
 /// A change beside the view before it. Serialised, this is the JSON form of `fairpostctl change show`.
@@ -36,7 +36,7 @@ pub struct ReconfigurationSummary {
     operators: Vec<Operator>,
     authorities: Vec<Authority>,
     /// All that differs from the view before.
-    differences: Vec<Difference>,
+    differences: Vec<ConfigDifference>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -21,13 +21,13 @@ const END: &str = "-----END ";
 
 /// What must not get out.
 #[derive(Default)]
-pub struct Redaction {
+pub struct RedactionRules {
     secrets: Vec<Zeroizing<String>>,
     /// Files with secrets that can't be read, and why.
     pub(super) unknown: Vec<String>,
 }
 
-impl Redaction {
+impl RedactionRules {
     /// Knows the secrets of these nodes.
     pub fn of<'c>(configs: impl IntoIterator<Item = &'c Config>) -> Self {
         let (mut secrets, mut unknown) = (Vec::new(), Vec::new());
@@ -174,7 +174,7 @@ mod tests {
         fs::write(folder.path().join("passphrase"), "short one\n").unwrap();
         let config = folder.path().join("fairpostd.toml");
         fs::write(&config, "name = 'n1'\nlisten = '127.0.0.1:1'\npassphrase = 'passphrase'\n").unwrap();
-        let redaction = Redaction::of(&[Config::load(&config).unwrap()]);
+        let redaction = RedactionRules::of(&[Config::load(&config).unwrap()]);
         let dirty = format!(
             "n1 from anna@example.org to <o'neil+x@mail.example>, x={secret}y, short one\n\
              -----BEGIN PRIVATE KEY-----\nMC4\n-----END PRIVATE KEY-----\nuser@ @host a@b\n"
@@ -203,16 +203,16 @@ mod tests {
             vec![check("n1", nothing.clone()), check("n2", other.clone()), check("n3", "none".into())];
         let report = doctor::Report { version: 1, worst: doctor::Severity::Failure, checks };
         let json = serde_json::to_string_pretty(&report).unwrap();
-        assert_eq!(Redaction::default().redact(&json), json);
+        assert_eq!(RedactionRules::default().redact(&json), json);
         let log = format!("12:00:01 ERROR {other}\n12:00:02 INFO ready\n12:00:03 INFO stopped\n");
-        assert_eq!(Redaction::default().redact(&log), log);
+        assert_eq!(RedactionRules::default().redact(&log), log);
     }
 
     #[test]
     fn a_key_that_is_cut_off_is_replaced_too() {
         let (line, end) = ("Xx+/".repeat(16), "-----END PRIVATE KEY-----");
         let begin = "-----BEGIN PRIVATE KEY-----";
-        let clean = |text: &str| Redaction::default().redact(text);
+        let clean = |text: &str| RedactionRules::default().redact(text);
         assert_eq!(clean(&format!("{begin}\n{line}\nxxxx")), format!("{begin}\n[secret]\n[secret]"));
         let header = "Proc-Type: 4,ENCRYPTED\n\n";
         assert_eq!(
@@ -255,7 +255,7 @@ mod tests {
         write("cluster.trust", &armor::encode(armor::TRUST, &trust.to_bytes()));
         write("share.toml", &format!("cluster = \"{cluster}\"\nshare = \"{secret}\"\n"));
         write("fairpostd.toml", "name = 'n1'\nlisten = '127.0.0.1:1'\ntrust = 'cluster.trust'\n");
-        let redaction = Redaction::of(&[Config::load(&folder.path().join("fairpostd.toml")).unwrap()]);
+        let redaction = RedactionRules::of(&[Config::load(&folder.path().join("fairpostd.toml")).unwrap()]);
         assert_eq!(redaction.redact(&format!("{cluster} {secret}")), format!("{cluster} [secret]"));
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::message::{AttemptContext, digest_of_dealings, digest_of_set};
-use super::plan::{ContributionValidity, KeyGenerationPlan, NewKeyOrNewShares};
+use super::plan::{ContributionValidity, KeyGenerationMode, KeyGenerationPlan};
 use super::{
     AcceptedDealersVote, AttemptFailure, AwaitedMessage, BadShareComplaint, BeginAttempt,
     DisputedShareReveal, JoinAttempt, KeyShareDealing, KeyShareProof, Kind, MessageRejection,
@@ -50,7 +50,7 @@ pub(super) struct Attempt {
     pub(super) set: Option<AcceptedKeyContributions>,
     pub(super) signatures: BTreeMap<u16, Signed<AcceptedDealersVote>>,
     /// What the signed set makes, or why it makes nothing.
-    pub(super) made: Option<Result<NewKeyOrNewShares, String>>,
+    pub(super) made: Option<Result<KeyGenerationMode, String>>,
     pub(super) proofs: BTreeMap<u16, Signed<KeyShareProof>>,
     working: BTreeMap<u16, SignatureShare>,
     pub(super) token: Option<Token>,
@@ -399,7 +399,7 @@ impl Attempt {
     fn combine(
         &self,
         plan: &KeyGenerationPlan,
-        made: &NewKeyOrNewShares,
+        made: &KeyGenerationMode,
     ) -> Result<Token, threshold_signing::Error> {
         let shares: Vec<(u16, SignatureShare)> = self.working().collect();
         let token = combine(plan.proposal.quorum().q(), &shares)?;

@@ -81,7 +81,7 @@ pub use message::{
     AcceptedDealersVote, AttemptContext, BeginAttempt, DisputedShareReveal, JoinAttempt, KeyShareDealing,
     KeyShareProof, Kind, Message, ShareCheckReport, digest_of_dealings, digest_of_set,
 };
-use plan::{KeyGenerationPlan, NewKeyOrNewShares};
+use plan::{KeyGenerationMode, KeyGenerationPlan};
 pub use progress::{
     AttemptFailure, AwaitedMessage, BadShareComplaint, KeyGenerationProgress, Misbehavior, MisbehaviorKind,
     Step,
@@ -269,7 +269,7 @@ impl Ceremony {
     /// What it has made, once the key is fixed.
     pub fn outcome(&self) -> Option<CeremonyOutput<'_>> {
         let attempt = self.attempt.as_ref()?;
-        let Ok(NewKeyOrNewShares::Genesis(genesis)) = attempt.made.as_ref()? else { return None };
+        let Ok(KeyGenerationMode::Genesis(genesis)) = attempt.made.as_ref()? else { return None };
         Some(CeremonyOutput { genesis, token: attempt.token.as_ref() })
     }
 }

@@ -53,7 +53,7 @@ fn nothing() -> Option<KeyShare> {
 
 /// What the qualified dealings make.
 #[derive(Clone)]
-pub(super) enum NewKeyOrNewShares {
+pub(super) enum KeyGenerationMode {
     /// A genesis with a fresh key.
     Genesis(Box<View>),
     /// New shares of an old key: the commitment to them, and what they sign.
@@ -191,20 +191,20 @@ impl KeyGenerationPlan {
     pub(super) fn make<'a>(
         &self,
         dealings: impl Iterator<Item = &'a LoggedKeyContribution>,
-    ) -> Result<NewKeyOrNewShares, String> {
+    ) -> Result<KeyGenerationMode, String> {
         let dealings = dealings.map(|dealt| (dealt.dealer, &dealt.signed.payload().commitment));
         let Some(old) = &self.old else {
             let commitments: Vec<&BivariateCommitment> = dealings.map(|(_, commitment)| commitment).collect();
             let commitment = sum_of_commitments(&commitments).map_err(|error| error.to_string())?;
             let genesis = self.proposal.genesis(commitment).map_err(|error| error.to_string())?;
-            return Ok(NewKeyOrNewShares::Genesis(Box::new(genesis)));
+            return Ok(KeyGenerationMode::Genesis(Box::new(genesis)));
         };
         let dealings: Vec<_> =
             dealings.filter_map(|(dealer, commitment)| Some((old.index(dealer)?, commitment))).collect();
         let before = &old.view.constitution().commitment;
         let commitment = reshared_commitment(before, &dealings).map_err(|error| error.to_string())?;
         let message = ready(&old.view, old.change, &commitment);
-        Ok(NewKeyOrNewShares::Shares(commitment, message))
+        Ok(KeyGenerationMode::Shares(commitment, message))
     }
 
     /// The share of the member whose rows of these dealers' dealings these are.
@@ -245,7 +245,7 @@ pub(super) fn ready(view: &View, change: Digest, commitment: &PolynomialCommitme
     Message::Ready { cluster: view.cluster(), change, commitment: Digest::of(&commitment.to_bytes()) }
 }
 
-impl NewKeyOrNewShares {
+impl KeyGenerationMode {
     /// What a share signs to show that it works.
     pub(super) fn message(&self) -> Message {
         match self {

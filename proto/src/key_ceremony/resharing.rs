@@ -37,7 +37,7 @@ use ed25519_dalek::SigningKey;
 use rand::{CryptoRng, RngCore};
 
 use super::attempt::LoggedKeyContribution;
-use super::plan::{ContributionValidity, KeyGenerationPlan, NewKeyOrNewShares, ready};
+use super::plan::{ContributionValidity, KeyGenerationMode, KeyGenerationPlan, ready};
 use super::transcript::{self, Error};
 use super::{
     Action, BeginAttempt, Ceremony, KeyGenerationProgress, MemberError, MemberSecrets, Message,
@@ -123,7 +123,7 @@ impl Resharing {
     /// The new shares, once `q + f` members have shown that theirs work.
     pub fn outcome(&self) -> Option<NewShares> {
         let attempt = self.0.attempt().filter(|attempt| attempt.token.is_some())?;
-        let Ok(NewKeyOrNewShares::Shares(commitment, _)) = attempt.made.as_ref()? else { return None };
+        let Ok(KeyGenerationMode::Shares(commitment, _)) = attempt.made.as_ref()? else { return None };
         Some(NewShares { commitment: commitment.clone(), proofs: attempt.working().collect() })
     }
 }

@@ -14,7 +14,7 @@ use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::{EndEpochRequest, ListRevocationsRequest};
 use fairpost_ops::operator::{self, OperatorCredentials};
-use fairpost_ops::reconfiguration::{self, Plan};
+use fairpost_ops::reconfiguration::{self, ApplyOptions};
 use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::ids::{Digest, Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::key_ceremony::NewShares;
@@ -364,7 +364,7 @@ fn new_shares_logged(
     let (trust, change) = (cluster.trust.clone(), change.clone());
     Box::pin(async move {
         let timeout = Duration::from_secs(150);
-        let plan = Plan { trust: &trust, change: &change, log: &log, timeout, force: false };
+        let plan = ApplyOptions { trust: &trust, change: &change, log: &log, timeout, force: false };
         Box::pin(reconfiguration::make_shares(&plan, &operator, &key, |_| ())).await.unwrap()
     })
 }

@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 use utoipa::ToSchema;
 
-use super::idempotency::{ApiResponse, SeedAndTimestamp, once};
+use super::idempotency::{ApiResponse, ReplayInputs, once};
 use super::problem::Problem;
 use super::submit::{from_fields, idempotency_key, json_limit, refused};
 use super::{Shared, body};
@@ -85,7 +85,7 @@ async fn original(
     key: &ApiKey,
     fields: &Value,
     index: usize,
-    mut attempt: SeedAndTimestamp,
+    mut attempt: ReplayInputs,
 ) -> Result<SubmittedMail, Problem> {
     let mut fields = fields.clone();
     if let Some(to) = fields.get_mut("to") {

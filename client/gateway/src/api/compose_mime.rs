@@ -4,7 +4,7 @@
 //!
 //! - Users' text stays text: a line break in a subject, a name or a media type is refused, so that it adds no line to
 //!   the header (`line_breaks_add_no_header_lines`).
-//! - The same fields and the same [`SeedAndTimestamp`] make the same bytes
+//! - The same fields and the same [`ReplayInputs`] make the same bytes
 //!   (`the_same_request_makes_the_same_mail`).
 
 use std::collections::BTreeMap;
@@ -24,8 +24,8 @@ use mail_builder::mime::MimePart;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use super::idempotency::SeedAndTimestamp;
-use super::mail_options::NewFactor;
+use super::idempotency::ReplayInputs;
+use super::mail_options::SecondFactorRequest;
 use super::problem::Problem;
 use crate::certify::{RequestedOptions, WaivedAuthFactor};
 use crate::model::{DelayAfterSubmission, domain};
@@ -81,8 +81,8 @@ pub(super) struct NewMail {
     #[schema(value_type = Option<Vec<String>>, example = json!(["2d", "5d"]))]
     reminders: Option<Vec<DelayAfterSubmission>>,
     /// A second factor.
-    #[schema(value_type = NewFactor, required = false)]
-    factor: Option<NewFactor>,
+    #[schema(value_type = SecondFactorRequest, required = false)]
+    factor: Option<SecondFactorRequest>,
     /// What to give up if the mail has a second factor and the recipient has a card (a public key): `card` or `factor`.
     /// Without this, such a mail is refused.
     #[schema(value_type = Option<String>, example = "card")]
@@ -135,7 +135,7 @@ impl NewMail {
         Ok(RequestedOptions {
             days: self.days,
             reminders: self.reminders.take(),
-            factor: self.factor.take().map(NewFactor::into_factor).transpose()?,
+            factor: self.factor.take().map(SecondFactorRequest::into_factor).transpose()?,
             waive: self.waive,
             notify: self.notify,
             reference: self.reference.take(),
@@ -144,7 +144,7 @@ impl NewMail {
     }
 
     /// Writes the mail.
-    pub(super) fn compose(self, attempt: &SeedAndTimestamp) -> Result<ComposedMail, Problem> {
+    pub(super) fn compose(self, attempt: &ReplayInputs) -> Result<ComposedMail, Problem> {
         let (from, to) = (Mailbox::read("from", &self.from)?, Mailbox::read("to", &self.to)?);
         expect_line("subject", &self.subject)?;
         let seed = hex::encode(attempt.seed);

@@ -6,7 +6,7 @@ use axum::{Extension, Json};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::paging::Page;
+use super::paging::PageRequest;
 use super::problem::{Code, Problem};
 use super::{Shared, parameters, webhooks};
 use crate::model::{ApiKey, Event, Stage, Task};
@@ -57,7 +57,7 @@ pub(super) async fn list(
             Problem::field("type", format!("{kind:?} is not one of {}.", Event::kinds().join(", ")))
         })
     });
-    let (store, page) = (&api.gateway.store, Page::read(filter.limit, filter.cursor)?);
+    let (store, page) = (&api.gateway.store, PageRequest::read(filter.limit, filter.cursor)?);
     let mut records =
         store.events_of(&key.owner, stage.transpose()?, filter.mail, page.after.clone(), page.rows()).await?;
     let next = page.cut(&mut records, EventRecord::cursor);

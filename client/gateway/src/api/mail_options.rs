@@ -12,7 +12,7 @@ use crate::model::SecondFactor;
 /// The second factor that the recipient needs besides access to the mailbox: set one of these fields.
 #[derive(Clone, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct NewFactor {
+pub(super) struct SecondFactorRequest {
     /// A passphrase of at least six characters, which you pass on yourself. Letter case, spaces and hyphens are
     /// ignored.
     #[schema(example = "blue harbour 1027")]
@@ -28,13 +28,13 @@ pub(super) struct NewFactor {
     claims: Option<BTreeMap<String, String>>,
 }
 
-impl fmt::Debug for NewFactor {
+impl fmt::Debug for SecondFactorRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("NewFactor").finish_non_exhaustive()
     }
 }
 
-impl NewFactor {
+impl SecondFactorRequest {
     pub(super) fn into_factor(self) -> Result<SecondFactor, Problem> {
         match (self.passphrase, self.sms, self.oidc, self.claims) {
             (Some(passphrase), None, None, None) if !passphrase.is_empty() => {

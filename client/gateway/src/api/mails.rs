@@ -7,7 +7,7 @@ use fairpost::Span;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::paging::Page;
+use super::paging::PageRequest;
 use super::problem::{Code, Problem};
 use super::{Shared, parameters};
 use crate::model::{ApiKey, MAX_REMINDERS, Mail, MailObject, Stage, Task, TimelineEventKind, parse_time};
@@ -78,7 +78,7 @@ pub(super) async fn list(
         created_from: time("created_from", choice.created_from).transpose()?,
         created_before: time("created_before", choice.created_before).transpose()?,
     };
-    let page = Page::read(choice.limit, choice.cursor)?;
+    let page = PageRequest::read(choice.limit, choice.cursor)?;
     let mut mails = api.gateway.store.mails_of(&key.owner, &filter, page.after.clone(), page.rows()).await?;
     let next = page.cut(&mut mails, |mail| (millis(mail.created), mail.id.clone()));
     Ok(Json(MailList { mails: mails.iter().map(MailObject::new).collect(), next }))

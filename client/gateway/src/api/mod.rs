@@ -58,7 +58,7 @@ use tracing::Instrument as _;
 use crate::Gateway;
 use crate::config::Api as Settings;
 use problem::{Code, Problem};
-use rate_limit::Limits;
+use rate_limit::RateLimiter;
 use strict_input::InputFilter;
 
 /// So many mails are put together in memory at a time.
@@ -79,7 +79,7 @@ struct Api {
     gateway: Arc<Gateway>,
     settings: Settings,
 
-    limits: Limits,
+    limits: RateLimiter,
     composing: Semaphore,
 }
 
@@ -88,7 +88,7 @@ type Shared = Arc<Api>;
 fn router(gateway: Arc<Gateway>) -> anyhow::Result<Router> {
     let settings = gateway.config.api.clone().context("the configuration has no table [api]")?;
 
-    let limits = Limits::new(settings.requests_per_minute);
+    let limits = RateLimiter::new(settings.requests_per_minute);
     let api = Arc::new(Api { gateway, settings, limits, composing: Semaphore::new(COMPOSING) });
     let (mut open, mut closed) = (Router::new(), Router::new());
     for route in routes() {

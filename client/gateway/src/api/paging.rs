@@ -7,12 +7,12 @@ const MAX_LIMIT: u32 = 100;
 const DEFAULT_LIMIT: u32 = 20;
 
 /// Which part of a list is wanted.
-pub(super) struct Page {
+pub(super) struct PageRequest {
     limit: u32,
     pub(super) after: Option<Cursor>,
 }
 
-impl Page {
+impl PageRequest {
     pub(super) fn read(limit: Option<u32>, cursor: Option<String>) -> Result<Self, Problem> {
         let limit = limit.unwrap_or(DEFAULT_LIMIT);
         if !(1..=MAX_LIMIT).contains(&limit) {

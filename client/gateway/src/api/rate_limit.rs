@@ -9,13 +9,13 @@ use super::problem::{Code, Problem};
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// Counts the requests of each key on this gateway.
-pub(super) struct Limits {
+pub(super) struct RateLimiter {
     interval: Duration,
     /// For each key the time at which all that it has asked for would be paid off, at one request an interval.
     paid: Mutex<HashMap<String, Instant>>,
 }
 
-impl Limits {
+impl RateLimiter {
     /// So many requests a minute for each key; they may come all at once.
     pub(super) fn new(requests_per_minute: u32) -> Self {
         Self { interval: MINUTE / requests_per_minute.max(1), paid: Mutex::default() }
@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn each_key_has_its_own_minute() {
-        let (limits, start) = (Limits::new(60), Instant::now());
+        let (limits, start) = (RateLimiter::new(60), Instant::now());
         for _ in 0..60 {
             limits.count("a", start).unwrap();
         }

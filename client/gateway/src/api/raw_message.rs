@@ -8,7 +8,7 @@ use mail_builder::headers::Header as _;
 use mail_builder::headers::date::Date;
 use mail_parser::MessageParser;
 
-use super::idempotency::SeedAndTimestamp;
+use super::idempotency::ReplayInputs;
 use super::problem::{Code, Problem};
 use crate::model::domain;
 
@@ -17,7 +17,7 @@ const LONGEST_HEADER: u64 = 1 << 20;
 
 /// Who sends this mail, and the mail with a date and a Message-ID, which a mail program's server adds where they are
 /// missing.
-pub(super) fn read(mut mail: Spool, attempt: &SeedAndTimestamp) -> Result<(Address, Spool), Problem> {
+pub(super) fn read(mut mail: Spool, attempt: &ReplayInputs) -> Result<(Address, Spool), Problem> {
     let mut start = Vec::new();
     (&mut mail).take(LONGEST_HEADER).read_to_end(&mut start).map_err(Problem::internal)?;
     mail.rewind().map_err(Problem::internal)?;
@@ -69,8 +69,7 @@ mod tests {
     }
 
     fn read_text(mail: &str) -> Result<(Address, Spool), Problem> {
-        let attempt =
-            SeedAndTimestamp { seed: [7; 16], time: Timestamp::from_seconds(1_700_000_000).unwrap() };
+        let attempt = ReplayInputs { seed: [7; 16], time: Timestamp::from_seconds(1_700_000_000).unwrap() };
         read(Spool::of(mail.as_bytes()).unwrap(), &attempt)
     }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use fairpost_gateway::init::{self, Setup};
+use fairpost_gateway::init::{self, InitOptions};
 
 use super::Exit;
 use super::output::print;
@@ -36,7 +36,14 @@ pub(super) struct Init {
 impl Init {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let Self { domain, trust, ca, dir, data, recovery_out } = self;
-        print(&init::run(&Setup { domain, trust, ca, directory: dir, data, recovery_key: recovery_out })?)?;
+        print(&init::run(&InitOptions {
+            domain,
+            trust,
+            ca,
+            directory: dir,
+            data,
+            recovery_key: recovery_out,
+        })?)?;
         Ok(Exit::Done)
     }
 }

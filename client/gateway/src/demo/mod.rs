@@ -38,7 +38,7 @@ use crate::{Config, run};
 use mailboxes::Mailboxes;
 use pages::PageState;
 use postfix::{Ports, Postfix, PostfixUnavailable};
-use submit::Submitter;
+use submit::DemoMailSubmitter;
 
 /// The gateway's own domain. Anna's is example.org.
 const GATEWAY: &str = "certified.example.org";
@@ -86,7 +86,7 @@ async fn play(folder: &Path, form: DemoMode, tell: &impl Fn(&str)) -> anyhow::Re
     let (postfix, door) = match postfix::is_there() {
         Ok(()) => {
             let postfix = Postfix::start(&folder.join("postfix"), ports.postfix).await.context("Postfix")?;
-            (Some(postfix), Submitter::Postfix(ports.postfix.certified))
+            (Some(postfix), DemoMailSubmitter::Postfix(ports.postfix.certified))
         }
         Err(missing) => {
             tell(match missing {
@@ -95,7 +95,7 @@ async fn play(folder: &Path, form: DemoMode, tell: &impl Fn(&str)) -> anyhow::Re
                 }
                 PostfixUnavailable::Root => "Postfix starts only as root: mails go to the gateway directly.",
             });
-            (None, Submitter::Gateway(ports.postfix.gateway))
+            (None, DemoMailSubmitter::Gateway(ports.postfix.gateway))
         }
     };
     let relay = if postfix.is_some() { ports.postfix.back } else { incoming.local_addr()? };

@@ -17,7 +17,7 @@ use maud::{DOCTYPE, Markup, html};
 use serde::Deserialize;
 
 use super::mailboxes::Mailboxes;
-use super::submit::Submitter;
+use super::submit::DemoMailSubmitter;
 use super::{ANNA, BEN, PASSPHRASE};
 use crate::local_access;
 
@@ -35,7 +35,7 @@ const STYLE: &str = "body{font:16px/1.5 system-ui,sans-serif;max-width:44rem;mar
 #[derive(Clone)]
 pub(super) struct PageState {
     pub(super) mailboxes: Arc<Mailboxes>,
-    pub(super) door: Submitter,
+    pub(super) door: DemoMailSubmitter,
 }
 
 /// What Anna typed.

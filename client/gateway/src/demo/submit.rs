@@ -8,14 +8,14 @@ use tokio::net::TcpStream;
 
 /// Who takes Anna's mails.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Submitter {
+pub(super) enum DemoMailSubmitter {
     /// Postfix, over SMTP.
     Postfix(SocketAddr),
     /// The gateway, over LMTP.
     Gateway(SocketAddr),
 }
 
-impl Submitter {
+impl DemoMailSubmitter {
     /// Hands a mail in, as a mail program does.
     pub(super) async fn hand_in(self, from: &str, to: &str, mail: &str) -> anyhow::Result<()> {
         let (address, hello) = match self {

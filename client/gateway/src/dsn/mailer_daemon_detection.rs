@@ -10,7 +10,7 @@ const ROLES: &[&str] = &["admin", "noreply", "donotreply", "bounce", "mailer", "
 
 /// Who wrote a mail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AuthorKind {
+pub(super) enum SenderKind {
     MailSystem,
     /// It has some marks of a report, too few to act on.
     Uncertain,
@@ -18,7 +18,7 @@ pub(super) enum AuthorKind {
     Correspondent,
 }
 
-impl AuthorKind {
+impl SenderKind {
     pub(super) fn of(parts: &ReportParts, recipient: &str) -> Self {
         if parts.is_report {
             return Self::MailSystem;

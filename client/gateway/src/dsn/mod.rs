@@ -25,7 +25,7 @@ mod tests;
 
 use bounce_parts::ReportParts;
 use free_text_classifier::BounceText;
-use mailer_daemon_detection::AuthorKind;
+use mailer_daemon_detection::SenderKind;
 use status::PerRecipientFields;
 
 const MAX_REASON_CHARS: usize = 500;
@@ -59,8 +59,8 @@ enum Outcome {
 pub(crate) fn classify(mail: &[u8], recipient: &str) -> Classification {
     let recipient = address::normalize(recipient);
     let parts = ReportParts::split(mail);
-    let origin = AuthorKind::of(&parts, &recipient);
-    if origin == AuthorKind::Correspondent {
+    let origin = SenderKind::of(&parts, &recipient);
+    if origin == SenderKind::Correspondent {
         return Classification::AutoReply;
     }
     let prose = BounceText::new(&parts);
@@ -69,7 +69,7 @@ pub(crate) fn classify(mail: &[u8], recipient: &str) -> Classification {
         Some(bounce_parts::DISPOSITION) if prose.is_sieve_rejection() => return Classification::Unknown,
         Some(bounce_parts::DISPOSITION) => return Classification::Success,
         Some(bounce_parts::FEEDBACK) => return Classification::Unknown,
-        _ if origin == AuthorKind::Uncertain => return Classification::Unknown,
+        _ if origin == SenderKind::Uncertain => return Classification::Unknown,
         _ => {}
     }
     let entries = status::entries(&parts.status);

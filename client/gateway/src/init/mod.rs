@@ -23,7 +23,7 @@ const POSTFIX: [(&str, &str); 4] = [
 ];
 
 /// What a new gateway is made from.
-pub struct Setup {
+pub struct InitOptions {
     /// The customers' mail domain.
     pub domain: String,
     /// The cluster's trust file.
@@ -43,7 +43,7 @@ pub struct Setup {
 /// # Errors
 ///
 /// When an input is wrong or a file exists, before anything is written; or when a file can't be written.
-pub fn run(setup: &Setup) -> anyhow::Result<String> {
+pub fn run(setup: &InitOptions) -> anyhow::Result<String> {
     let (directory, now) = (&setup.directory, fairpost::now());
     let postmaster = address::read(&format!("postmaster@{}", setup.domain.trim().trim_end_matches('.')));
     let domain =
@@ -144,9 +144,9 @@ mod tests {
     use crate::testing::{Provider, send};
     use crate::{Config, Gateway};
 
-    fn setup(provider: &Provider, ca: &Provider) -> Setup {
+    fn setup(provider: &Provider, ca: &Provider) -> InitOptions {
         let path = |name| provider.folder.path().join(name);
-        Setup {
+        InitOptions {
             domain: "Bank.Example.".to_owned(),
             trust: provider.trust_file(),
             ca: Some(ca.folder.path().join("ca")),
@@ -183,7 +183,8 @@ mod tests {
     #[test]
     fn wrong_input_writes_nothing() {
         let provider = Provider::new();
-        let no_domain = Setup { domain: "a b\nrelayhost = x".to_owned(), ..setup(&provider, &provider) };
+        let no_domain =
+            InitOptions { domain: "a b\nrelayhost = x".to_owned(), ..setup(&provider, &provider) };
         let other = Provider::new();
         for (setup, expected) in [
             (no_domain, "not a valid mail domain"),

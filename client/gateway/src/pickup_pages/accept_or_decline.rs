@@ -11,10 +11,10 @@ use serde::Deserialize;
 
 use super::external_services::{RecipientAction, ReinjectionRoute};
 use super::landing::{self, FormError};
-use super::one_time_codes::{CodeCheck, Codes, IssueResult};
+use super::one_time_codes::{CodeCheck, IssueResult, OneTimeCodes};
 use super::read_mail::note;
 use super::request_context::{MailPageContext, MailState, no_mail};
-use super::second_factor::{self, Outcome};
+use super::second_factor::{self, SecondFactorResult};
 use super::sign_receipt_or_refusal::{self, AcceptOrDeclineResult};
 use super::{layout, one_time_code_mail, sessions};
 use crate::metrics;
@@ -47,7 +47,7 @@ async fn send(visit: &MailPageContext) -> anyhow::Result<Response> {
         return Ok(landing::go(visit, ""));
     }
     let (gateway, link, texts) = (&visit.pickup.gateway, &visit.delivery.link, &visit.reader.texts);
-    let codes = Codes::of(gateway);
+    let codes = OneTimeCodes::of(gateway);
     let (status, problem) = match codes.issue(link, visit.now).await? {
         IssueResult::Code { code, return_id } => {
             let (mail, route) = (
@@ -112,8 +112,8 @@ async fn decide(
         return Ok(response);
     }
     let authentication = match Box::pin(second_factor::check(visit, standing, typed)).await? {
-        Outcome::Passed(authentication) => authentication,
-        Outcome::Pending(page) => return Ok(page),
+        SecondFactorResult::Passed(authentication) => authentication,
+        SecondFactorResult::Pending(page) => return Ok(page),
     };
     if visit.delivery.token.is_some() && standing == MailState::Accepted {
         return begin_reading(visit).await;
@@ -161,7 +161,7 @@ async fn decide(
 /// The answer to a code that is not the right one; none if it is.
 async fn refuse_code(visit: &MailPageContext, typed: &str) -> anyhow::Result<Option<Response>> {
     let (gateway, texts) = (&visit.pickup.gateway, &visit.reader.texts);
-    let codes = Codes::of(gateway);
+    let codes = OneTimeCodes::of(gateway);
     let (status, problem) = match codes.check(&visit.delivery.link, typed, visit.now).await? {
         CodeCheck::Right => return Ok(None),
         CodeCheck::Missing => (StatusCode::UNPROCESSABLE_ENTITY, texts.get("code-missing")),

@@ -5,7 +5,7 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use fairpost::{Timestamp, Verdict};
 use maud::{Markup, html};
 
-use super::one_time_codes::{Codes, LIFETIME};
+use super::one_time_codes::{LIFETIME, OneTimeCodes};
 use super::request_context::{MailPageContext, MailState};
 use super::{delivery_certificate, layout, second_factor};
 use crate::metrics::{self, RecipientPageEvent};
@@ -56,7 +56,7 @@ async fn content(visit: &MailPageContext, problem: Option<FormError>) -> anyhow:
         MailState::Accepted => "look-accepted",
         MailState::Late => "look-late",
     });
-    let code = Codes::of(&visit.pickup.gateway).current(&visit.delivery.link, visit.now).await?;
+    let code = OneTimeCodes::of(&visit.pickup.gateway).current(&visit.delivery.link, visit.now).await?;
     // Without the server's words: they might quote the code, and this page is for anybody who has the link.
     let bounced =
         code.as_ref().filter(|code| code.is_bounced).map(|_| FormError::Sending(visit.say("code-bounced")));

@@ -39,7 +39,7 @@ enum Login {
 /// What the provider sends the browser back with. After an error it has no code.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Callback {
+pub(super) struct OidcCallback {
     state: String,
     code: String,
 }
@@ -88,7 +88,7 @@ pub(super) async fn callback(
     State(pickup): State<Arc<Pickup>>,
     uri: Uri,
     headers: HeaderMap,
-    callback: Result<Query<Callback>, QueryRejection>,
+    callback: Result<Query<OidcCallback>, QueryRejection>,
 ) -> Response {
     let reader = LanguageAndBranding::of(&pickup, &uri, &headers, None, None);
     match Box::pin(finish(&pickup, &uri, &headers, callback.unwrap_or_default().0)).await {
@@ -103,7 +103,7 @@ async fn finish(
     pickup: &Arc<Pickup>,
     uri: &Uri,
     headers: &HeaderMap,
-    callback: Callback,
+    callback: OidcCallback,
 ) -> anyhow::Result<Option<Response>> {
     let Some((link, Login::Started { secrets, code, language })) = load(pickup, &callback.state).await?
     else {

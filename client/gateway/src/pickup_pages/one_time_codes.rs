@@ -61,12 +61,12 @@ pub(super) enum CodeCheck {
 }
 
 /// The codes of all mails.
-pub(super) struct Codes<'a> {
+pub(super) struct OneTimeCodes<'a> {
     pub(super) store: &'a Store,
     pub(super) vault: &'a Vault,
 }
 
-impl<'a> Codes<'a> {
+impl<'a> OneTimeCodes<'a> {
     pub(super) const fn of(gateway: &'a Gateway) -> Self {
         Self { store: &gateway.store, vault: &gateway.vault }
     }

@@ -11,7 +11,7 @@ use fairpost::authentication::Authentication;
 use maud::{Markup, html};
 
 use super::accept_or_decline::DecisionForm;
-use super::one_time_codes::{CodeCheck, Codes, IssueResult};
+use super::one_time_codes::{CodeCheck, IssueResult, OneTimeCodes};
 use super::request_context::{MailPageContext, MailState};
 use super::{landing, layout, login};
 use crate::message::factor_notice;
@@ -19,7 +19,7 @@ use crate::model::{SecondFactor, TimelineEventKind, is_same_passphrase};
 use crate::{evidence, metrics};
 
 /// Whether the recipient may answer.
-pub(super) enum Outcome {
+pub(super) enum SecondFactorResult {
     Passed(Authentication),
     /// This page asks him for the factor.
     Pending(Response),
@@ -30,26 +30,26 @@ pub(super) async fn check(
     visit: &MailPageContext,
     standing: MailState,
     answer: &DecisionForm,
-) -> anyhow::Result<Outcome> {
+) -> anyhow::Result<SecondFactorResult> {
     let authentication = Authentication::new(evidence::method(visit.factor().map_or("", SecondFactor::name)));
-    let (codes, key) = (Codes::of(&visit.pickup.gateway), format!("{}:factor", visit.delivery.link));
+    let (codes, key) = (OneTimeCodes::of(&visit.pickup.gateway), format!("{}:factor", visit.delivery.link));
     let (checked, wrong) = match (visit.factor(), answer.factor.trim()) {
-        (None, _) => return Ok(Outcome::Passed(authentication)),
+        (None, _) => return Ok(SecondFactorResult::Passed(authentication)),
         (Some(SecondFactor::Oidc { .. }), ticket) => {
             return Ok(match login::finished(visit, ticket).await? {
-                Some(name) => Outcome::Passed(
+                Some(name) => SecondFactorResult::Passed(
                     name.as_deref().into_iter().fold(authentication, Authentication::with_name),
                 ),
-                None => Outcome::Pending(login::ask(visit, &answer.code, None).await?),
+                None => SecondFactorResult::Pending(login::ask(visit, &answer.code, None).await?),
             });
         }
         (Some(SecondFactor::Sms { number }), "") => {
             let is_wanted = answer.resend == "yes" || codes.current(&key, visit.now).await?.is_none();
             let problem = if is_wanted { send_sms(visit, &key, number).await? } else { None };
-            return Ok(Outcome::Pending(ask(visit, standing, answer, problem)));
+            return Ok(SecondFactorResult::Pending(ask(visit, standing, answer, problem)));
         }
         (Some(SecondFactor::Passphrase { .. }), "") => {
-            return Ok(Outcome::Pending(ask(visit, standing, answer, None)));
+            return Ok(SecondFactorResult::Pending(ask(visit, standing, answer, None)));
         }
         (Some(SecondFactor::Sms { .. }), typed) => {
             (codes.check(&key, typed, visit.now).await?, "factor-sms-wrong")
@@ -61,7 +61,7 @@ pub(super) async fn check(
     };
     let texts = &visit.reader.texts;
     let problem = match checked {
-        CodeCheck::Right => return Ok(Outcome::Passed(authentication)),
+        CodeCheck::Right => return Ok(SecondFactorResult::Passed(authentication)),
         CodeCheck::Missing => (StatusCode::UNPROCESSABLE_ENTITY, texts.get("factor-sms-missing")),
         CodeCheck::Old => (StatusCode::UNPROCESSABLE_ENTITY, texts.get("code-old")),
         CodeCheck::Wrong(left) => {
@@ -70,7 +70,7 @@ pub(super) async fn check(
         }
         CodeCheck::Closed(until) => visit.wait_until("factor-closed", until),
     };
-    Ok(Outcome::Pending(ask(visit, standing, answer, Some(problem))))
+    Ok(SecondFactorResult::Pending(ask(visit, standing, answer, Some(problem))))
 }
 
 /// Returns why no SMS was sent.
@@ -80,7 +80,7 @@ async fn send_sms(
     number: &str,
 ) -> anyhow::Result<Option<(StatusCode, String)>> {
     let (gateway, delivery, texts) = (&visit.pickup.gateway, &visit.delivery, &visit.reader.texts);
-    let code = match Codes::of(gateway).issue(key, visit.now).await? {
+    let code = match OneTimeCodes::of(gateway).issue(key, visit.now).await? {
         IssueResult::Code { code, .. } => code,
         IssueResult::TooMany(until) => return Ok(Some(visit.wait_until("factor-sms-too-many", until))),
         IssueResult::Closed(until) => return Ok(Some(visit.wait_until("factor-closed", until))),
@@ -95,7 +95,7 @@ async fn send_sms(
     metrics::factor_service_called("sms", sent.is_ok());
     if let Err(error) = sent {
         tracing::warn!(exchange = delivery.exchange, "an SMS could not be sent: {error:#}");
-        Codes::of(gateway).take_back(key).await?;
+        OneTimeCodes::of(gateway).take_back(key).await?;
         return Ok(Some((StatusCode::SERVICE_UNAVAILABLE, texts.get("factor-sms-unsent"))));
     }
     gateway.store.record(&delivery.exchange, TimelineEventKind::SmsSent, "").await?;

@@ -43,7 +43,7 @@ pub(super) enum TransactionStage {
 
 /// Why a mail was not taken.
 #[derive(Debug)]
-pub(super) enum Failure {
+pub(super) enum SmtpFailure {
     /// The server has refused it.
     Refused(TransactionStage, Response<String>),
     /// The connection broke before the mail's end was sent: the server does not have it.
@@ -87,25 +87,25 @@ impl Connection {
     }
 
     /// Hands a mail over. After an error the connection is good for nothing more.
-    pub(super) async fn send(&mut self, letter: &mut OutgoingMail) -> Result<(), Failure> {
-        let commands = self.commands(letter).map_err(Failure::Early)?;
+    pub(super) async fn send(&mut self, letter: &mut OutgoingMail) -> Result<(), SmtpFailure> {
+        let commands = self.commands(letter).map_err(SmtpFailure::Early)?;
         if self.features.has_capability(EXT_PIPELINING) {
-            self.write(commands.concat().as_bytes()).await.map_err(Failure::Early)?;
+            self.write(commands.concat().as_bytes()).await.map_err(SmtpFailure::Early)?;
             for (step, class) in STEPS {
                 self.expect(step, class).await?;
             }
         } else {
             for (command, (step, class)) in commands.iter().zip(STEPS) {
-                self.write(command.as_bytes()).await.map_err(Failure::Early)?;
+                self.write(command.as_bytes()).await.map_err(SmtpFailure::Early)?;
                 self.expect(step, class).await?;
             }
         }
-        self.content(&mut letter.mail).await.map_err(Failure::Early)?;
-        self.write(b".\r\n").await.map_err(Failure::Late)?;
+        self.content(&mut letter.mail).await.map_err(SmtpFailure::Early)?;
+        self.write(b".\r\n").await.map_err(SmtpFailure::Late)?;
         match self.answer().await {
             Ok(answer) if answer.code / 100 == 2 => Ok(()),
-            Ok(answer) => Err(Failure::Refused(TransactionStage::Content, answer)),
-            Err(error) => Err(Failure::Late(error)),
+            Ok(answer) => Err(SmtpFailure::Refused(TransactionStage::Content, answer)),
+            Err(error) => Err(SmtpFailure::Late(error)),
         }
     }
 
@@ -139,12 +139,12 @@ impl Connection {
     }
 
     /// The answer to a command before the mail.
-    async fn expect(&mut self, step: TransactionStage, class: u16) -> Result<(), Failure> {
+    async fn expect(&mut self, step: TransactionStage, class: u16) -> Result<(), SmtpFailure> {
         match self.answer().await {
             Ok(answer) if answer.code / 100 == class => Ok(()),
-            Ok(answer) if answer.code == 421 => Err(Failure::Early(io::Error::other(shown(&answer)))),
-            Ok(answer) => Err(Failure::Refused(step, answer)),
-            Err(error) => Err(Failure::Early(error)),
+            Ok(answer) if answer.code == 421 => Err(SmtpFailure::Early(io::Error::other(shown(&answer)))),
+            Ok(answer) => Err(SmtpFailure::Refused(step, answer)),
+            Err(error) => Err(SmtpFailure::Early(error)),
         }
     }
 
@@ -179,16 +179,18 @@ impl Connection {
     }
 }
 
-impl From<Failure> for Error {
-    fn from(failure: Failure) -> Self {
+impl From<SmtpFailure> for Error {
+    fn from(failure: SmtpFailure) -> Self {
         match failure {
-            Failure::Refused(_, answer) if answer.code / 100 != 5 => Self::Temporary(shown(&answer)),
-            Failure::Refused(step, answer) if is_about_mail(step, &answer) => Self::Permanent(shown(&answer)),
-            Failure::Refused(_, answer) => {
+            SmtpFailure::Refused(_, answer) if answer.code / 100 != 5 => Self::Temporary(shown(&answer)),
+            SmtpFailure::Refused(step, answer) if is_about_mail(step, &answer) => {
+                Self::Permanent(shown(&answer))
+            }
+            SmtpFailure::Refused(_, answer) => {
                 crate::metrics::relay_refused();
                 Self::Temporary(shown(&answer))
             }
-            Failure::Early(error) | Failure::Late(error) => Self::Temporary(error.to_string()),
+            SmtpFailure::Early(error) | SmtpFailure::Late(error) => Self::Temporary(error.to_string()),
         }
     }
 }

@@ -23,7 +23,7 @@ use crate::files::SpooledBuffer;
 use crate::metrics;
 use crate::model::Mail;
 pub(crate) use connection::OutgoingMail;
-use connection::{Connection, Failure};
+use connection::{Connection, SmtpFailure};
 pub use return_path::ReturnPath;
 
 /// The field with which a gateway marks what it has sealed, by its domain: such a mail is not to be sealed again.
@@ -104,7 +104,7 @@ impl Relay {
         // Postfix may have closed it meanwhile. As long as the mail's end was not sent, another connection may be tried.
         if let Some(mut connection) = self.idle() {
             match connection.send(letter).await {
-                Err(Failure::Early(_)) => {}
+                Err(SmtpFailure::Early(_)) => {}
                 ended => return self.conclude(connection, ended),
             }
         }
@@ -114,7 +114,7 @@ impl Relay {
     }
 
     /// A connection that is still good is kept. After a refusal it may be in the middle of a mail.
-    fn conclude(&self, connection: Connection, ended: Result<(), Failure>) -> Result<(), Error> {
+    fn conclude(&self, connection: Connection, ended: Result<(), SmtpFailure>) -> Result<(), Error> {
         ended?;
         self.idle.lock().unwrap_or_else(PoisonError::into_inner).push((connection, Instant::now()));
         Ok(())

@@ -11,7 +11,7 @@ const OVERDUE: Span = Span::from_seconds(300);
 
 /// How many tasks there are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Backlog {
+pub struct TaskBacklog {
     /// All of them, due now or later.
     pub all: u64,
     /// Those that should have been done five minutes ago.
@@ -26,14 +26,14 @@ impl Database {
     /// # Errors
     ///
     /// When the database can't be read.
-    pub async fn backlog(&self, now: Timestamp) -> Result<Backlog> {
+    pub async fn backlog(&self, now: Timestamp) -> Result<TaskBacklog> {
         // Taking a task counts as a try, so one try alone may be a task at work.
         let query = "SELECT COUNT(*) AS number, COUNT(CASE WHEN due < $1 THEN 1 END) AS overdue, \
                      COUNT(CASE WHEN tries > 1 THEN 1 END) AS failing FROM tasks";
         let before = millis(now) - millis(Timestamp::EPOCH.plus(OVERDUE));
         let rows = self.scan(sqlx::query(query).bind(before)).await?;
         let count = |column| rows.first().map_or(Ok(0), |row| row.try_get(column).map(i64::unsigned_abs));
-        Ok(Backlog { all: count("number")?, overdue: count("overdue")?, failing: count("failing")? })
+        Ok(TaskBacklog { all: count("number")?, overdue: count("overdue")?, failing: count("failing")? })
     }
 
     /// How many mails are at each stage.

@@ -37,7 +37,7 @@ use super::error::{self, GrpcResult};
 use crate::history_replication;
 use crate::host::fair_semaphore::off_thread;
 use crate::members::wire;
-use crate::signing::{self, verdict_signature_replication};
+use crate::signing::{self, signature_replication};
 use crate::store::Ledger;
 
 /// How many calls of one operator may be under way, and of all together.
@@ -54,14 +54,14 @@ pub struct AuditDataSources {
     pub name: String,
     pub view: Arc<View>,
     pub ledger: Ledger,
-    pub witness: signing::Handle,
-    pub copies: verdict_signature_replication::Handle,
+    pub witness: signing::SigningHandle,
+    pub copies: signature_replication::ReplicationHandle,
 }
 
 pub struct AuditService {
     gate: Authenticator,
     engines: EpochRoutingTable,
-    history: history_replication::Handle,
+    history: history_replication::HistoryReplicator,
     calls: Arc<ConcurrencyLimit<KeyId>>,
     exports: Arc<ConcurrencyLimit<KeyId>>,
     halted: watch::Receiver<bool>,
@@ -71,7 +71,7 @@ impl AuditService {
     pub fn new(
         gate: Authenticator,
         engines: EpochRoutingTable,
-        history: history_replication::Handle,
+        history: history_replication::HistoryReplicator,
         halted: watch::Receiver<bool>,
     ) -> Self {
         let (calls, exports) =
@@ -155,7 +155,7 @@ impl Audit for AuditService {
 /// The exchange as the epoch has it in which it has come furthest.
 fn search(
     engines: &EpochRoutingTable,
-    history: &history_replication::Handle,
+    history: &history_replication::HistoryReplicator,
     exchange: &fairpost_proto::ids::ExchangeId,
     addresses: bool,
 ) -> Result<ExchangeDetails, Status> {

@@ -15,7 +15,7 @@ use crate::host::clock;
 use crate::store::{self, EpochImportStatus, PastEpochStore};
 
 pub(in crate::api) struct PastEpochLogExport {
-    history: history_replication::Handle,
+    history: history_replication::HistoryReplicator,
     store: PastEpochStore,
     epoch: u32,
     /// The header, until it was sent.
@@ -29,13 +29,13 @@ pub(in crate::api) struct PastEpochLogExport {
 
 impl PastEpochLogExport {
     /// Whether the history has a log of this epoch to give.
-    pub(super) fn is_available(history: &history_replication::Handle, epoch: u32) -> bool {
+    pub(super) fn is_available(history: &history_replication::HistoryReplicator, epoch: u32) -> bool {
         let state = history.state(epoch);
         state.origin.is_some() && state.completeness != EpochImportStatus::Unfinished
     }
 
     pub(in crate::api) fn begin(
-        history: history_replication::Handle,
+        history: history_replication::HistoryReplicator,
         epoch: u32,
         asked: &ExportEvidenceRequest,
     ) -> Result<Self, Status> {
@@ -86,14 +86,14 @@ impl LogChunkReader for PastEpochLogExport {
     }
 }
 
-fn failure(history: &history_replication::Handle, error: store::Error) -> Status {
+fn failure(history: &history_replication::HistoryReplicator, error: store::Error) -> Status {
     history.note_failure(&error);
     internal(error)
 }
 
 /// The exchange, if a past epoch has a verdict on it here.
 pub(super) fn details(
-    history: &history_replication::Handle,
+    history: &history_replication::HistoryReplicator,
     id: &ExchangeId,
     addresses: bool,
 ) -> Result<Option<ExchangeDetails>, Status> {

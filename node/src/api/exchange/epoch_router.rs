@@ -30,8 +30,8 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status};
 
-use super::request_forwarding::{ForwardingDirection, RequestForwarder, is_from_legacy_server, watched};
-use super::unverifiable_responses::UnverifiableResponse;
+use super::request_forwarding::{RequestForwarder, TargetEpoch, is_from_legacy_server, watched};
+use super::response_quorum::ComparableResponse;
 use super::{dropped_by_policy, request_timeout, state};
 use crate::api::admission::{Admission, Client};
 use crate::api::epoch_routing::{EpochRoutingTable, RunningEpochServices, not_begun};
@@ -39,14 +39,14 @@ use crate::api::error::{self, GrpcResult};
 use crate::coordinator;
 use crate::history_replication;
 use crate::host::clock;
-use crate::ledger::{EpochResponsibleForMail, OlderMailOwner};
+use crate::ledger::{EpochResponsibleForMail, InheritedMailStatus};
 
 /// How long a forwarded watch may last: longer than any server keeps one open.
 const WATCHED: Duration = Duration::from_secs(300);
 
 pub struct RequestRouter {
     pub engines: EpochRoutingTable,
-    pub history: history_replication::Handle,
+    pub history: history_replication::HistoryReplicator,
     pub admission: Arc<Admission>,
     /// How long a request may take whose caller sets no deadline, or a later one.
     pub limit: Duration,
@@ -72,7 +72,7 @@ macro_rules! routed {
                 }
                 let message = $request.get_ref().clone();
                 let answer = Box::pin(engine.exchange.$call($request)).await;
-                let denial = UnverifiableResponse::of(&answer).filter(UnverifiableResponse::is_denial);
+                let denial = ComparableResponse::of(&answer).filter(ComparableResponse::is_denial);
                 match denial
                     .and_then(|denial| RequestForwarder::confirming(&$router.history, &engine, &denial))
                 {
@@ -109,13 +109,8 @@ impl RequestRouter {
             match oldest.contact.ledger.tenure().owner_of(nro) {
                 EpochResponsibleForMail::This => return Ok(Route::Engine(oldest)),
                 EpochResponsibleForMail::Next if owner == EpochResponsibleForMail::Next => {
-                    return RequestForwarder::new(
-                        &self.history,
-                        request,
-                        &oldest,
-                        ForwardingDirection::Later,
-                    )
-                    .map(Route::Forward);
+                    return RequestForwarder::new(&self.history, request, &oldest, TargetEpoch::Later)
+                        .map(Route::Forward);
                 }
                 EpochResponsibleForMail::Next => {
                     return Err(error::unavailable(
@@ -133,8 +128,7 @@ impl RequestRouter {
             };
             (oldest, is_consulted) = (before, false);
         }
-        let forwarding =
-            RequestForwarder::new(&self.history, request, &oldest, ForwardingDirection::Earlier)?;
+        let forwarding = RequestForwarder::new(&self.history, request, &oldest, TargetEpoch::Earlier)?;
         let is_over = !is_decided && self.is_abandoned(&oldest, &exchange, created);
         Ok(Route::Forward(forwarding.or_else(if is_over { over() } else { self.not_here(oldest.epoch()) })))
     }
@@ -148,7 +142,7 @@ impl RequestRouter {
     ) -> bool {
         let tenure = engine.contact.ledger.tenure();
         let has_begun = engine.member.hand_over.begins().is_some_and(|begins| begins < clock::now());
-        if !has_begun || tenure.ownership_of(&request.get_ref().nro) != Some(OlderMailOwner::Unknown) {
+        if !has_begun || tenure.ownership_of(&request.get_ref().nro) != Some(InheritedMailStatus::Unknown) {
             return false;
         }
         let PartyRequest { request: signed, nro, evidence } = request.get_ref().clone();

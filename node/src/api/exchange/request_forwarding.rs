@@ -3,7 +3,7 @@
 //! A forwarded request is not forwarded again. Version 0.1.0-2 instead passes requests from one epoch to the next;
 //! those continue in the same direction, which prevents loops.
 //!
-//! An answer that the client cannot verify is passed on only if [enough members](super::unverifiable_responses) give
+//! An answer that the client cannot verify is passed on only if [enough members](super::response_quorum) give
 //! it. Version 0.1.0-2 passes on the first answer, so the member that it asks collects the denials instead
 //! ([`RequestForwarder::confirming`]).
 
@@ -21,7 +21,7 @@ use tonic::{Code, Request, Response, Status};
 use tonic_types::StatusExt as _;
 use tracing::debug;
 
-use super::unverifiable_responses::{ForwardedResponse, ResponseTally, UnverifiableResponse};
+use super::response_quorum::{ComparableResponse, ForwardedResponse, ResponseTally};
 use crate::api::epoch_routing::RunningEpochServices;
 use crate::api::error;
 use crate::history_replication::{self, Peer};
@@ -34,7 +34,7 @@ pub(super) type Client = ExchangeClient<Channel>;
 
 /// Whose the exchange is, seen from an engine.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum ForwardingDirection {
+pub(super) enum TargetEpoch {
     Earlier,
     Later,
 }
@@ -50,10 +50,10 @@ pub(super) struct RequestForwarder {
 
 impl RequestForwarder {
     pub(super) fn new(
-        history: &history_replication::Handle,
+        history: &history_replication::HistoryReplicator,
         request: &Request<PartyRequest>,
         engine: &RunningEpochServices,
-        direction: ForwardingDirection,
+        direction: TargetEpoch,
     ) -> Result<Self, Status> {
         let (from, metadata) = (engine.epoch(), request.metadata());
         if metadata.contains_key(FORWARDED) {
@@ -62,12 +62,10 @@ impl RequestForwarder {
         let sender = metadata.get(FROM_EPOCH).and_then(|epoch| epoch.to_str().ok()?.parse::<u32>().ok());
         let mut peers = history.peers();
         peers.retain(|peer| match (direction, sender) {
-            (ForwardingDirection::Later, _) => {
-                peer.is_current && peer.epoch > from.max(sender.unwrap_or_default())
-            }
-            (ForwardingDirection::Earlier, Some(sender)) => peer.epoch < from.min(sender),
+            (TargetEpoch::Later, _) => peer.is_current && peer.epoch > from.max(sender.unwrap_or_default()),
+            (TargetEpoch::Earlier, Some(sender)) => peer.epoch < from.min(sender),
             // Former members that don't answer are most likely switched off.
-            (ForwardingDirection::Earlier, None) => {
+            (TargetEpoch::Earlier, None) => {
                 peer.is_current || peer.holdings.is_some() || peer.epoch + 1 == from
             }
         });
@@ -77,17 +75,17 @@ impl RequestForwarder {
             "this server has not yet switched to the cluster configuration (epoch) that is responsible for this mail",
         );
         let epochs = match direction {
-            ForwardingDirection::Earlier => 0..from,
-            ForwardingDirection::Later => from + 1..trust.view().epoch() + 1,
+            TargetEpoch::Earlier => 0..from,
+            TargetEpoch::Later => from + 1..trust.view().epoch() + 1,
         };
         Ok(Self { peers, from, tally: ResponseTally::new(trust, epochs), otherwise })
     }
 
     /// Asks the other members of an engine that has denied the verdict. None if its own denial is enough.
     pub(super) fn confirming(
-        history: &history_replication::Handle,
+        history: &history_replication::HistoryReplicator,
         engine: &RunningEpochServices,
-        denial: &UnverifiableResponse,
+        denial: &ComparableResponse,
     ) -> Option<Self> {
         let (from, own) = (engine.epoch(), key_id(&engine.exchange.identity.verifying_key()));
         let mut tally = ResponseTally::new(history.trust(), from..from + 1);
@@ -143,7 +141,7 @@ impl RequestForwarder {
                     debug!(%status, "a member could not answer a forwarded request")
                 }
                 answer => {
-                    if UnverifiableResponse::of(&answer).is_none_or(|unproven| tally.add(member, &unproven)) {
+                    if ComparableResponse::of(&answer).is_none_or(|unproven| tally.add(member, &unproven)) {
                         return answer;
                     }
                 }

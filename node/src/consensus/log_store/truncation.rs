@@ -26,9 +26,9 @@ type Place = (KeyId, u64, u64);
 
 /// The heads of what was cut off.
 #[derive(Debug, Default)]
-pub(super) struct TruncatedEntryHeaders(HashMap<Place, Signed<EntryHeader>>);
+pub(super) struct HeadersOfTruncatedEntries(HashMap<Place, Signed<EntryHeader>>);
 
-impl TruncatedEntryHeaders {
+impl HeadersOfTruncatedEntries {
     pub(super) fn read(db: &Database) -> Result<Self, Error> {
         let mut heads = HashMap::new();
         for stored in db.range(CUT, &[], None, ScanOrder::Ascending)? {
@@ -165,7 +165,7 @@ impl LogStore {
     }
 
     pub(super) fn restore_truncated(&self) -> Result<(), Error> {
-        *self.severed.write() = TruncatedEntryHeaders::read(&self.db)?;
+        *self.severed.write() = HeadersOfTruncatedEntries::read(&self.db)?;
         Ok(())
     }
 

@@ -13,11 +13,11 @@ use crate::consensus::clock_skew::CannotLeadReason;
 use crate::consensus::codec::Encode as _;
 use crate::consensus::failure_detector::tests::suspicion;
 use crate::consensus::message::{self, AppendRequest, ElectionRequest, ElectionResponse, MessageHeader};
-use crate::consensus::message_filter::Violation;
+use crate::consensus::message_filter::RaftProtocolViolation;
 use crate::consensus::message_filter::tests::stamped;
 use crate::consensus::signed_election_votes::tests::granted;
 use crate::consensus::types::{Entry, LogId, Membership, Vote};
-use crate::consensus::{Error, Handle, LogComparison, PeerMessageError};
+use crate::consensus::{Error, PeerLogComparison, PeerMessageError, RaftHandle};
 use crate::testing::until;
 
 /// A cluster of four that has worked, its leader, and the others. The leader stays until they are [free](Cluster::free).
@@ -40,8 +40,8 @@ fn term(cluster: &Cluster, id: u64) -> u64 {
 }
 
 /// The suspicions of these nodes, as they are sent.
-fn signed<'n>(nodes: impl IntoIterator<Item = &'n Handle>) -> Vec<Vec<u8>> {
-    nodes.into_iter().flat_map(Handle::suspicions).map(|bytes| bytes.to_vec()).collect()
+fn signed<'n>(nodes: impl IntoIterator<Item = &'n RaftHandle>) -> Vec<Vec<u8>> {
+    nodes.into_iter().flat_map(RaftHandle::suspicions).map(|bytes| bytes.to_vec()).collect()
 }
 
 /// Has all nodes but the author hear what it has signed.
@@ -102,7 +102,10 @@ async fn a_leader_that_does_nothing_is_replaced() {
     until("that nobody follows it", || first.inner().doubts.check_candidate(mute, bad).is_err()).await;
     let again = ElectionRequest { vote: Vote::new(bad + 100, mute), last_log_id: far(bad + 99) };
     let refused = first.vote(mute, in_front(&message::encode(&again).unwrap())).await;
-    assert!(matches!(refused, Err(PeerMessageError::Guarded(Violation::Dropped { .. }))), "{refused:?}");
+    assert!(
+        matches!(refused, Err(PeerMessageError::Guarded(RaftProtocolViolation::Dropped { .. }))),
+        "{refused:?}"
+    );
     cluster.free();
     replaced(&cluster, &others, mute).await;
     cluster.propose("after").await;
@@ -125,7 +128,7 @@ fn says(leader: u64, term: u64, previous: Option<LogId>, entries: Vec<Entry>) ->
     }
 }
 
-async fn refused(node: &Handle, from: u64, append: &AppendRequest) -> Violation {
+async fn refused(node: &RaftHandle, from: u64, append: &AppendRequest) -> RaftProtocolViolation {
     match node.append_entries(from, in_front(&message::encode(append).unwrap())).await {
         Err(PeerMessageError::Guarded(violation)) => violation,
         other => panic!("{other:?}"),
@@ -175,7 +178,7 @@ async fn a_leader_that_breaks_a_rule_as_only_a_liar_does_is_suspected_and_replac
                 ..lie(leader, term)
             };
             let early = AppendRequest { prev_log_id: Some(id(leader, term, 20)), ..early };
-            assert!(matches!(refused(node, leader, &early).await, Violation::Ahead { .. }));
+            assert!(matches!(refused(node, leader, &early).await, RaftProtocolViolation::Ahead { .. }));
             assert!(node.suspicions().is_empty(), "{:?}", lie(leader, term));
 
             let violation = refused(node, leader, &lie(leader, term)).await;
@@ -198,13 +201,13 @@ async fn who_lacks_an_entry_is_behind_or_has_something_else_there() {
     let before = node.log().held(last.index - 1).unwrap().unwrap().log_id;
     let (term, author) = (before.leader_id.term + 1, before.leader_id.node_id);
     let another = LogId::new(CommittedLeaderId::new(term, author), before.index);
-    let compared = |committed, parted| LogComparison { committed, parted };
+    let compared = |committed, parted| PeerLogComparison { committed, parted };
     for (position, expected) in
         [(before, compared(true, false)), (another, compared(false, true)), (last, compared(true, true))]
     {
         let position = node.locate(position.encode().unwrap()).await.unwrap();
         assert_eq!(position.compare(Some(last.index)), expected, "{position:?}");
-        assert_eq!(position.compare(None), LogComparison { parted: false, ..expected });
+        assert_eq!(position.compare(None), PeerLogComparison { parted: false, ..expected });
     }
     assert!(node.locate(&b"no position"[..]).await.is_none());
     cluster.stop().await;
@@ -216,7 +219,7 @@ fn far(term: u64) -> Option<LogId> {
 }
 
 /// What a node answers to a call by `liar` for this term.
-async fn call(node: &Handle, liar: u64, term: u64) -> Result<bool, PeerMessageError> {
+async fn call(node: &RaftHandle, liar: u64, term: u64) -> Result<bool, PeerMessageError> {
     let elect = ElectionRequest { vote: Vote::new(term, liar), last_log_id: far(term - 1) };
     let answer = node.vote(liar, in_front(&message::encode(&elect).unwrap())).await?;
     let answer: ElectionResponse = message::decode(MessageHeader::split(answer).unwrap().1).unwrap();
@@ -338,7 +341,7 @@ async fn where_nobody_leads_a_member_gets_its_votes_by_turns() {
     let mut refused = 0;
     for term in (1000..2000).step_by(100) {
         match call(node, 3, term).await {
-            Err(PeerMessageError::Guarded(Violation::TooSoon { node: 3, .. })) => refused += 1,
+            Err(PeerMessageError::Guarded(RaftProtocolViolation::TooSoon { node: 3, .. })) => refused += 1,
             other => assert_eq!(other, Ok(true), "term {term}"),
         }
     }
@@ -354,7 +357,7 @@ async fn where_nobody_leads_a_member_gets_its_votes_by_turns() {
     if started.elapsed() < cluster.hub.options(1).election_min / 4 {
         assert_eq!(same, Ok(true));
         assert!(
-            matches!(next, Err(PeerMessageError::Guarded(Violation::TooSoon { node: 4, .. }))),
+            matches!(next, Err(PeerMessageError::Guarded(RaftProtocolViolation::TooSoon { node: 4, .. }))),
             "{next:?}"
         );
     }
@@ -382,7 +385,7 @@ async fn a_candidate_out_of_turn_gets_the_vote_if_an_honest_member_has_voted_for
     ] {
         let refused: Result<bool, PeerMessageError> = call(shown.clone()).await;
         assert!(
-            matches!(refused, Err(PeerMessageError::Guarded(Violation::TooSoon { node: 3, .. }))),
+            matches!(refused, Err(PeerMessageError::Guarded(RaftProtocolViolation::TooSoon { node: 3, .. }))),
             "{refused:?} {shown:?}"
         );
     }
@@ -417,7 +420,7 @@ async fn a_convicted_member_is_followed_no_more() {
     cluster.free();
     replaced(&cluster, &others, leader).await;
     let refused = call(cluster.handle(others[0]), leader, term(&cluster, others[0]) + 10).await;
-    assert_eq!(refused, Err(PeerMessageError::Guarded(Violation::Convicted { node: leader })));
+    assert_eq!(refused, Err(PeerMessageError::Guarded(RaftProtocolViolation::Convicted { node: leader })));
     cluster.propose("after").await;
     cluster.stop().await;
 }

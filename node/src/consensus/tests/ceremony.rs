@@ -12,8 +12,8 @@ use tokio::time::timeout;
 
 use super::mocks::{self, Hub, WAIT, Wire, fixed_clock, may_call, members, options, settle};
 use crate::consensus::signed_election_votes::tests::electorate;
-use crate::consensus::{Handle, start};
-use crate::key_ceremony::leader_progress_probe::ProbeOrigin;
+use crate::consensus::{RaftHandle, start};
+use crate::key_ceremony::leader_progress_probe::LeaderCheckRequester;
 use crate::key_ceremony::service::{MessageProposer, PeerTransport};
 use crate::key_ceremony::state_machine::KeyCeremonyStateMachine;
 use crate::key_ceremony::testing;
@@ -41,7 +41,7 @@ impl PeerTransport for Link {
             if mute {
                 return std::future::pending().await;
             }
-            found.ok_or("no such member")?.submit(ProbeOrigin::Member(own), message, true).await
+            found.ok_or("no such member")?.submit(LeaderCheckRequester::Member(own), message, true).await
         })
     }
 
@@ -93,7 +93,7 @@ async fn what_a_member_would_have_tried_is_read_in_its_turn() {
     let nodes = four(&world, &net).await;
     let orderer = &nodes[0].orderer;
     let ((begin, begun), (end, ended)) = (oneshot::channel(), mpsc::channel::<()>());
-    let member = ProbeOrigin::Member(2);
+    let member = LeaderCheckRequester::Member(2);
     let first = orderer.read(member, move || {
         begin.send(()).unwrap();
         ended.recv()
@@ -127,10 +127,10 @@ async fn a_leader_that_does_not_order_a_message_is_replaced() {
     until("a leader", || nodes.iter().all(|node| leads(node).is_some_and(|of| Some(of) == leads(&nodes[0]))))
         .await;
     let (began, patience) = (Instant::now(), nodes[0].orderer.consensus.progress_timeout());
-    nodes[0].orderer.order_with_retry(ProbeOrigin::Own, first.clone());
+    nodes[0].orderer.order_with_retry(LeaderCheckRequester::Own, first.clone());
     let attempt = |node: &Node| node.orderer.log.ceremony().progress().attempt;
     let begun = async {
-        while nodes[0].orderer.submit(ProbeOrigin::Own, first.clone(), false).await.is_err() {
+        while nodes[0].orderer.submit(LeaderCheckRequester::Own, first.clone(), false).await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
@@ -142,14 +142,14 @@ async fn a_leader_that_does_not_order_a_message_is_replaced() {
     let in_time = began.elapsed() < patience;
     assert!(!in_time || nodes.iter().all(|node| node.orderer.consensus.suspicions().is_empty()));
 
-    let all: Vec<&Handle> = nodes.iter().map(|node| &node.orderer.consensus).collect();
+    let all: Vec<&RaftHandle> = nodes.iter().map(|node| &node.orderer.consensus).collect();
     let mute = settle(&all).await.0 as u16;
     all.iter().for_each(|node| may_call(node, true));
     *net.mute.lock() = Some(mute);
     let others: Vec<&Node> = (1..).zip(&nodes).filter(|(id, _)| *id != mute).map(|(_, node)| node).collect();
     let second = testing::begin(&mut state, &world);
     // Whoever sent it goes on until it is there.
-    let insist = || others[0].orderer.order_with_retry(ProbeOrigin::Operators, second.clone());
+    let insist = || others[0].orderer.order_with_retry(LeaderCheckRequester::Operators, second.clone());
     let replaced = || {
         insist();
         others.iter().all(|node| leads(node).is_some_and(|of| of != mute))

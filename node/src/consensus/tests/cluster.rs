@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::mocks::{
     Far, Hub, Server, WAIT, fixed_clock, may_call, member, members, options, propose, settle, works,
 };
-use crate::consensus::{Error, Handle, Leader, Member};
+use crate::consensus::{Error, Leader, Member, RaftHandle};
 
 pub(super) struct Cluster {
     folder: tempfile::TempDir,
@@ -73,7 +73,7 @@ impl Cluster {
         self.start_node(id).await;
     }
 
-    pub(super) fn handle(&self, id: u64) -> &Handle {
+    pub(super) fn handle(&self, id: u64) -> &RaftHandle {
         &self.servers[&id].handle
     }
 
@@ -110,7 +110,7 @@ impl Cluster {
 
     /// Has the leader stay, however long the machine stands still, until all are [free](Self::free) again. Gives the leader, and its term.
     pub(super) async fn settle(&self) -> (u64, u64) {
-        let nodes: Vec<&Handle> = self.servers.values().map(|server| &server.handle).collect();
+        let nodes: Vec<&RaftHandle> = self.servers.values().map(|server| &server.handle).collect();
         settle(&nodes).await
     }
 

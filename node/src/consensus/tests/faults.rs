@@ -20,17 +20,18 @@ use super::mocks::{
 use crate::consensus::apply_backlog::MOST;
 use crate::consensus::log_store::LogStore;
 use crate::consensus::message::{
-    self, AppendRequest, ElectionRequest, ElectionResponse, InstallRequest, InstallResponse, MessageHeader,
+    self, AppendRequest, ElectionRequest, ElectionResponse, InstallResponse, InstallSnapshotMessage,
+    MessageHeader,
 };
 use crate::consensus::message_filter::tests::stamped;
-use crate::consensus::message_filter::{AHEAD, Violation};
+use crate::consensus::message_filter::{AHEAD, RaftProtocolViolation};
 use crate::consensus::signed_election_votes::tests::{electorate, granted};
 use crate::consensus::snapshot::tests::packed;
 use crate::consensus::types::{
     Entry, LogId, Member, Membership, Proposal, SnapshotMeta, StoredMembership, Vote,
 };
 use crate::consensus::{
-    CHUNK_BYTES, Error, Handle, LogRetention, Options, PeerMessageError, SnapshotError, start,
+    CHUNK_BYTES, Error, LogRetention, Options, PeerMessageError, RaftHandle, SnapshotError, start,
 };
 use crate::store::{self, Database, DatabaseKind, Writer};
 
@@ -54,13 +55,13 @@ fn membership(members: BTreeMap<u64, Member>) -> Membership {
     Membership::new(vec![members.keys().copied().collect()], members)
 }
 
-async fn lead(handle: &Handle) {
+async fn lead(handle: &RaftHandle) {
     let mut leader = handle.watch_leader();
     timeout(WAIT, leader.wait_for(Option::is_some)).await.expect("no leader").unwrap();
 }
 
 /// What becomes of a proposal to a node that leads alone, however long its disk takes for it.
-async fn proposed(handle: &Handle, page: &'static [u8]) -> Result<Bytes, Error> {
+async fn proposed(handle: &RaftHandle, page: &'static [u8]) -> Result<Bytes, Error> {
     let answered = async {
         loop {
             match handle.propose(Bytes::from_static(page)).await {
@@ -79,12 +80,13 @@ async fn forged_messages_reach_nothing() {
     let vote = Vote::new_committed(9, 2);
     let forged = AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
     let forged = in_front(&message::encode(&forged).unwrap());
-    let refused = Err(PeerMessageError::Guarded(Violation::NotTheSender { expected: 2, found: 3 }));
+    let refused =
+        Err(PeerMessageError::Guarded(RaftProtocolViolation::NotTheSender { expected: 2, found: 3 }));
     assert_eq!(handle.append_entries(3, forged.clone()).await, refused);
     let elect = message::encode(&ElectionRequest { vote: Vote::new(9, 2), last_log_id: None }).unwrap();
     let elect = in_front(&elect);
     assert_eq!(handle.vote(3, elect).await, refused);
-    let head = InstallRequest { vote, meta: SnapshotMeta::default(), shown: Bytes::new() };
+    let head = InstallSnapshotMessage { vote, meta: SnapshotMeta::default(), shown: Bytes::new() };
     let head = message::encode(&head).unwrap();
     let sent = stream::iter([Ok::<_, Infallible>(head)]);
     assert_eq!(handle.install_snapshot(3, sent).await, refused);
@@ -118,15 +120,15 @@ async fn what_a_guards_rule_refuses_reaches_no_raft() {
     append(9, None, vec![entry(first, EntryPayload::Blank)], Some(first)).await.unwrap();
 
     let hole = append(9, Some(first), vec![entry(id(9, 2), EntryPayload::Blank)], None).await;
-    assert_eq!(refused(hole), Violation::NotConsecutive { expected: 1, found: 2 });
+    assert_eq!(refused(hole), RaftProtocolViolation::NotConsecutive { expected: 1, found: 2 });
     let other = membership(BTreeMap::from([(2, member(2))]));
     let named = vec![entry(next, EntryPayload::Membership(other.clone()))];
     let named = append(9, Some(first), named, None).await;
-    assert!(matches!(refused(named), Violation::Members { .. }));
+    assert!(matches!(refused(named), RaftProtocolViolation::Members { .. }));
     let late = append(9, Some(first), vec![stamped(next, 10_002)], None).await;
-    assert!(matches!(refused(late), Violation::Ahead { index: 1, .. }));
+    assert!(matches!(refused(late), RaftProtocolViolation::Ahead { index: 1, .. }));
     let anew = append(10, None, vec![entry(id(10, 0), EntryPayload::Blank)], None).await;
-    assert!(matches!(refused(anew), Violation::Rewrites { .. }));
+    assert!(matches!(refused(anew), RaftProtocolViolation::Rewrites { .. }));
 
     let elect = async |vote, millis| {
         let message = message::encode(&ElectionRequest { vote, last_log_id: Some(next) }).unwrap();
@@ -134,24 +136,36 @@ async fn what_a_guards_rule_refuses_reaches_no_raft() {
         handle.vote(2, MessageHeader { time, shown: Bytes::new() }.before(&message).unwrap()).await
     };
     let elected = elect(Vote::new_committed(10, 2), 1).await;
-    assert_eq!(refused(elected), Violation::AlreadyElected { term: 10, found: 2 });
+    assert_eq!(refused(elected), RaftProtocolViolation::AlreadyElected { term: 10, found: 2 });
     let (latest, found) = (9 + AHEAD, 10 + AHEAD);
-    assert_eq!(refused(elect(Vote::new(found, 2), 1).await), Violation::FarAhead { latest, found });
-    assert!(matches!(refused(elect(Vote::new(10, 2), 10_002).await), Violation::Clock { .. }));
+    assert_eq!(
+        refused(elect(Vote::new(found, 2), 1).await),
+        RaftProtocolViolation::FarAhead { latest, found }
+    );
+    assert!(matches!(refused(elect(Vote::new(10, 2), 10_002).await), RaftProtocolViolation::Clock { .. }));
 
     let install = async |last: LogId, members: Membership| {
         let last_membership = StoredMembership::new(Some(first), members);
         let meta = SnapshotMeta { last_log_id: Some(last), last_membership, ..SnapshotMeta::default() };
-        let head =
-            InstallRequest { vote: Vote::new_committed(10, 2), meta, shown: granted([1, 2, 3], 2, 10) };
+        let head = InstallSnapshotMessage {
+            vote: Vote::new_committed(10, 2),
+            meta,
+            shown: granted([1, 2, 3], 2, 10),
+        };
         let parts = [message::encode(&head).unwrap(), packed(&[b"numbereda page"]).into()];
         let parts = stream::iter(parts.map(Ok::<_, Infallible>));
         timeout(WAIT, handle.install_snapshot(2, parts)).await.expect("no answer to a snapshot")
     };
     let right = membership(members(4));
-    assert!(matches!(refused(install(next, other).await), Violation::Members { .. }));
-    assert!(matches!(refused(install(id(10, 0), right.clone()).await), Violation::Rewrites { .. }));
-    assert!(matches!(refused(install(id(11, 1), right).await), Violation::WrongTerm { index: 1, .. }));
+    assert!(matches!(refused(install(next, other).await), RaftProtocolViolation::Members { .. }));
+    assert!(matches!(
+        refused(install(id(10, 0), right.clone()).await),
+        RaftProtocolViolation::Rewrites { .. }
+    ));
+    assert!(matches!(
+        refused(install(id(11, 1), right).await),
+        RaftProtocolViolation::WrongTerm { index: 1, .. }
+    ));
 
     // Who does not vote for a candidate, here for one that lacks the entry, grants it nothing.
     let behind = message::encode(&ElectionRequest { vote: Vote::new(10, 2), last_log_id: None }).unwrap();
@@ -183,8 +197,8 @@ async fn a_damaged_snapshot_stops_nobody() {
     let last_log_id = Some(LogId { leader_id, index: 1000 });
     let last_membership = StoredMembership::new(last_log_id, membership(members(2)));
     let meta = SnapshotMeta { last_log_id, last_membership, ..SnapshotMeta::default() };
-    let head = InstallRequest { vote: Vote::new_committed(9, 2), meta, shown: granted([1, 2], 2, 9) };
-    let ungranted = InstallRequest { shown: granted([2], 2, 9), ..head.clone() };
+    let head = InstallSnapshotMessage { vote: Vote::new_committed(9, 2), meta, shown: granted([1, 2], 2, 9) };
+    let ungranted = InstallSnapshotMessage { shown: granted([2], 2, 9), ..head.clone() };
     let head = message::encode(&head).unwrap();
     let whole = packed(&[b"a page of lies"]);
     let mut damaged = whole.clone();
@@ -194,7 +208,10 @@ async fn a_damaged_snapshot_stops_nobody() {
     };
 
     let refused = send(vec![Ok(message::encode(&ungranted).unwrap())]).await;
-    assert!(matches!(refused, PeerMessageError::Guarded(Violation::NotGranted { .. })), "{refused}");
+    assert!(
+        matches!(refused, PeerMessageError::Guarded(RaftProtocolViolation::NotGranted { .. })),
+        "{refused}"
+    );
     let refused = send(vec![Ok(head.clone()), Ok(damaged.into())]).await;
     assert!(matches!(problem(&refused), Some(SnapshotError::Checksum { .. })), "{refused}");
     let refused = send(vec![Ok(head.clone()), Err("connection lost")]).await;
@@ -237,7 +254,8 @@ fn head(leader: u64, term: u64) -> Result<Bytes, Infallible> {
     let last_membership = StoredMembership::new(last_log_id, membership(members(4)));
     let meta = SnapshotMeta { last_log_id, last_membership, ..SnapshotMeta::default() };
     let shown = granted([1, 2, 3], leader, term);
-    Ok(message::encode(&InstallRequest { vote: Vote::new_committed(term, leader), meta, shown }).unwrap())
+    Ok(message::encode(&InstallSnapshotMessage { vote: Vote::new_committed(term, leader), meta, shown })
+        .unwrap())
 }
 
 /// What this leader of four sends behind this entry.
@@ -356,7 +374,10 @@ async fn what_comes_before_a_snapshot_is_installed_is_compared_with_it() {
     };
     let both = async { tokio::join!(taken, meanwhile) };
     let (taken, refused) = timeout(WAIT, both).await.expect("answers");
-    assert!(matches!(refused, Err(PeerMessageError::Guarded(Violation::Rewrites { .. }))), "{refused:?}");
+    assert!(
+        matches!(refused, Err(PeerMessageError::Guarded(RaftProtocolViolation::Rewrites { .. }))),
+        "{refused:?}"
+    );
     taken.unwrap();
     assert!(works(handle).await);
     assert_eq!(book.pages(), [Bytes::from_static(b"a page")]);
@@ -432,7 +453,7 @@ async fn a_slow_member_takes_in_no_more() {
 }
 
 /// A single leader whose log, or ledger, is on a disk that breaks.
-async fn breaking(breaks: DatabaseKind) -> (tempfile::TempDir, Handle, Arc<AtomicBool>) {
+async fn breaking(breaks: DatabaseKind) -> (tempfile::TempDir, RaftHandle, Arc<AtomicBool>) {
     let folder = tempfile::tempdir().unwrap();
     let broken = Arc::new(AtomicBool::new(false));
     let log = open(&folder.path().join("log"), LogStore::COLUMNS).await;

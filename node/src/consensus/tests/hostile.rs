@@ -15,11 +15,11 @@ use crate::consensus::PeerMessageError;
 use crate::consensus::codec::tests::entries;
 use crate::consensus::codec::{self, Encode};
 use crate::consensus::message::{
-    self, AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, InstallRequest, InstallResponse,
-    MessageHeader,
+    self, AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, InstallResponse,
+    InstallSnapshotMessage, MessageHeader,
 };
-use crate::consensus::message_filter::{self, Violation};
-use crate::consensus::signed_election_votes::SignedVotesOfTerm;
+use crate::consensus::message_filter::{self, RaftProtocolViolation};
+use crate::consensus::signed_election_votes::ElectionVotes;
 use crate::consensus::signed_election_votes::tests::granted;
 use crate::consensus::snapshot;
 use crate::consensus::types::{
@@ -54,13 +54,13 @@ fn append() -> AppendRequest {
     }
 }
 
-fn install() -> InstallRequest {
+fn install() -> InstallSnapshotMessage {
     let meta = SnapshotMeta {
         last_log_id: Some(log_id(9)),
         last_membership: StoredMembership::new(Some(log_id(4)), membership()),
         snapshot_id: "9-1".to_owned(),
     };
-    InstallRequest { vote: Vote::new_committed(3, 2), meta, shown: granted([1, 2], 2, 3) }
+    InstallSnapshotMessage { vote: Vote::new_committed(3, 2), meta, shown: granted([1, 2], 2, 3) }
 }
 
 fn value<T: Encode>(name: &'static str, seed: &T) -> Target {
@@ -105,7 +105,7 @@ fn what_raft_reads_from_peers_and_from_disk() {
             .seed(shown_in_front(granted([1], 2, 3), &Bytes::from_static(b"message"))),
         value(
             "raft-grants",
-            &SignedVotesOfTerm { term: 3, grants: [(1, granted([1], 2, 3)), (2, Bytes::new())].into() },
+            &ElectionVotes { term: 3, grants: [(1, granted([1], 2, 3)), (2, Bytes::new())].into() },
         ),
     ]);
 }
@@ -161,7 +161,7 @@ fn what_the_guard_lets_through() {
         Ok(())
     };
     let install = |bytes: &[u8]| -> Result<(), String> {
-        let read: InstallRequest =
+        let read: InstallSnapshotMessage =
             message::decode(bytes.to_vec().into()).map_err(|error| error.to_string())?;
         message_filter::check_install(2, &read).map_err(|error| error.to_string())?;
         let members = read.meta.last_membership.log_id();
@@ -212,7 +212,7 @@ async fn a_false_leader_does_not_stop_raft() {
             let story = message::encode(&false_leaders_story(&mut runner, term)).unwrap();
             let alone = handle.append_entries(2, in_front(&story)).await;
             assert!(
-                matches!(alone, Err(PeerMessageError::Guarded(Violation::NotGranted { .. }))),
+                matches!(alone, Err(PeerMessageError::Guarded(RaftProtocolViolation::NotGranted { .. }))),
                 "{alone:?}"
             );
             // With grants, as if a majority were in league with it.

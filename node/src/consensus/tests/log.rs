@@ -7,9 +7,9 @@ use openraft::{CommittedLeaderId, EntryPayload, RaftLogReader as _};
 use super::mocks::{self, Disk, Noted, fixed_clock, note, open};
 use crate::consensus::LogRetention;
 use crate::consensus::log_store::{Error, LogStore};
-use crate::consensus::signed_election_votes::SignedVotesOfTerm;
+use crate::consensus::signed_election_votes::ElectionVotes;
 use crate::consensus::types::{Entry, LogId, Proposal, Vote};
-use crate::store::{ColumnFamilySpec, Database, DatabaseKind, Durability, Handle, WriteOps, Writer};
+use crate::store::{ColumnFamilySpec, Database, DatabaseKind, Durability, WriteOps, Writer, WriterHandle};
 use crate::testing::until;
 
 const ENTRIES: ColumnFamilySpec = ColumnFamilySpec::new("entries");
@@ -19,7 +19,7 @@ fn entry(term: u64, index: u64, bytes: usize) -> Entry {
     Entry { log_id, payload: EntryPayload::Normal(Proposal(Bytes::from(vec![7; bytes]))) }
 }
 
-async fn database(folder: &tempfile::TempDir) -> (Database, Handle) {
+async fn database(folder: &tempfile::TempDir) -> (Database, WriterHandle) {
     let db = open(&folder.path().join("log"), LogStore::COLUMNS).await;
     let (writer, _) = Writer::start(db.clone(), DatabaseKind::Log, |_| {}).unwrap();
     (db, writer)
@@ -167,7 +167,7 @@ async fn all_that_is_written_is_synced() {
     log.blocking_append([entry(1, 0, 1), entry(1, 1, 1)]).await.unwrap();
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     log.truncate(last).await.unwrap();
-    log.put_grants(&SignedVotesOfTerm::default()).await.unwrap();
+    log.put_grants(&ElectionVotes::default()).await.unwrap();
     // An election waits for no disk, but they are written.
     until("what is written", || noted.lock().len() >= 4).await;
     log.save_committed(Some(last)).await.unwrap();

@@ -51,7 +51,7 @@ async fn an_era_begins_whenever_a_node_is_killed() {
                 |sequence| log_fork::held(to, sequence, &world.view, ledger, log).map(|(left, _)| left);
             let (last, left) = log_fork::newest(to, 1, ledger, held).unwrap();
             witness.leave(&left).await.unwrap();
-            let footing = crate::consensus::log_ids_after_reset::PositionAfterLogReset::new(
+            let footing = crate::consensus::log_ids_after_reset::RaftStateAfterReset::new(
                 3,
                 is_whole,
                 parts.voters.clone(),

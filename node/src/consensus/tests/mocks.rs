@@ -31,7 +31,7 @@ use crate::consensus::state_machine_trait::{
 };
 use crate::consensus::transport::{Error, Transport};
 use crate::consensus::types::Vote;
-use crate::consensus::{self, Handle, LogRetention, Member, Options, PeerMessageError, start};
+use crate::consensus::{self, LogRetention, Member, Options, PeerMessageError, RaftHandle, start};
 use crate::store::{
     self, ColumnFamilySpec, Database, DatabaseKind, Durability, MemoryBudget, ScanOrder, WriteBatchSink,
     WriteOps, Writer,
@@ -43,7 +43,7 @@ const META: ColumnFamilySpec = ColumnFamilySpec::new("meta");
 /// A machine that writes each proposal on a page of its own. The outcome is the proposal's number.
 pub(in crate::consensus) struct Book {
     db: Database,
-    writer: store::Handle,
+    writer: store::WriterHandle,
     applied: watch::Sender<u64>,
     /// Whether what comes in snapshots is not there yet.
     pub(in crate::consensus) lacks: Arc<AtomicBool>,
@@ -69,7 +69,7 @@ fn failed(error: store::Error) -> state_machine_trait::Error {
 impl Book {
     pub(in crate::consensus) const COLUMNS: &'static [ColumnFamilySpec] = &[PAGES, META];
 
-    pub(in crate::consensus) fn new(db: Database, writer: store::Handle) -> Self {
+    pub(in crate::consensus) fn new(db: Database, writer: store::WriterHandle) -> Self {
         let (lacks, parted) = (Arc::new(AtomicBool::new(true)), Arc::default());
         let (applied, held, steps) = (watch::Sender::new(0), Mutex::default(), Arc::default());
         let stands_still = watch::Sender::new(false);
@@ -197,7 +197,7 @@ impl SnapshotStager for Book {
 struct Copied {
     applied: AppliedPosition,
     pages: Vec<Bytes>,
-    writer: store::Handle,
+    writer: store::WriterHandle,
     done: watch::Sender<u64>,
     parted: Arc<AtomicBool>,
     steps: Arc<Mutex<Option<Steps>>>,
@@ -298,7 +298,7 @@ pub(in crate::consensus) fn shown_in_front(shown: Bytes, message: &Bytes) -> Byt
 pub(in crate::consensus) struct Hub {
     /// How many may vote.
     size: u64,
-    nodes: Mutex<BTreeMap<u64, Handle>>,
+    nodes: Mutex<BTreeMap<u64, RaftHandle>>,
     /// Whether a machine that stands still for seconds brings about no election.
     patient: bool,
     /// Who calls elections sooner than the others, all the same.
@@ -373,11 +373,11 @@ impl Hub {
         self.faults.lock().far.get(&node).copied().unwrap_or_default()
     }
 
-    pub(in crate::consensus) fn add(&self, node: Handle) {
+    pub(in crate::consensus) fn add(&self, node: RaftHandle) {
         self.nodes.lock().insert(node.id(), node);
     }
 
-    fn reach(&self, from: u64, to: u64) -> Result<Handle, Error> {
+    fn reach(&self, from: u64, to: u64) -> Result<RaftHandle, Error> {
         let Faults { cut, silent, .. } = &*self.faults.lock();
         let node = self.nodes.lock().get(&to).cloned();
         let is_cut = cut.contains(&from) || cut.contains(&to) || silent.contains(&(from, to));
@@ -507,7 +507,7 @@ pub(in crate::consensus) fn known(log: LogStore, size: u64) -> PeerState {
 }
 
 /// Whether this node may call elections. Where it may not, it does not depose a leader only because the machine stood still.
-pub(in crate::consensus) fn may_call(node: &Handle, may: bool) {
+pub(in crate::consensus) fn may_call(node: &RaftHandle, may: bool) {
     if may {
         node.allow_leadership();
     } else {
@@ -516,7 +516,7 @@ pub(in crate::consensus) fn may_call(node: &Handle, may: bool) {
 }
 
 /// Has the leader of these nodes stay: no other may call an election from now on. Gives the leader, and its term.
-pub(in crate::consensus) async fn settle(nodes: &[&Handle]) -> (u64, u64) {
+pub(in crate::consensus) async fn settle(nodes: &[&RaftHandle]) -> (u64, u64) {
     let followed = async || {
         let mut votes = Vec::new();
         for node in nodes {
@@ -542,7 +542,7 @@ pub(in crate::consensus) async fn settle(nodes: &[&Handle]) -> (u64, u64) {
 }
 
 /// Whether Raft is at work on this node. One that has stopped stays so; one that gives no answer in time may only be slow.
-pub(in crate::consensus) async fn works(node: &Handle) -> bool {
+pub(in crate::consensus) async fn works(node: &RaftHandle) -> bool {
     let works = async {
         while !node.is_healthy().await {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -602,9 +602,9 @@ pub(in crate::consensus) async fn propose(servers: &[&Server], page: Bytes) -> B
 }
 
 pub(in crate::consensus) struct Server {
-    pub(in crate::consensus) handle: Handle,
+    pub(in crate::consensus) handle: RaftHandle,
     pub(in crate::consensus) book: Arc<Book>,
-    writers: Vec<(store::Handle, JoinHandle<Result<(), store::Error>>)>,
+    writers: Vec<(store::WriterHandle, JoinHandle<Result<(), store::Error>>)>,
 }
 
 impl Server {

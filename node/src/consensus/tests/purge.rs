@@ -18,7 +18,7 @@ use super::mocks::{
 use crate::consensus::message::{self, ElectionRequest};
 use crate::consensus::purge::{self, PurgeLimit};
 use crate::consensus::types::{LogId, Vote};
-use crate::consensus::{Handle, LogRetention, PeerMessageError};
+use crate::consensus::{LogRetention, PeerMessageError, RaftHandle};
 use crate::testing::until;
 
 const LITTLE: LogRetention = LogRetention { bytes: 64 << 10, time: Duration::from_secs(3600) };
@@ -42,14 +42,16 @@ impl PurgeLimit for From {
 }
 
 /// Purges this node's log, as long as what is returned lives.
-fn purging(handle: &Handle, needed: &Arc<From>) -> watch::Sender<bool> {
+fn purging(handle: &RaftHandle, needed: &Arc<From>) -> watch::Sender<bool> {
     let (stop, stopped) = watch::channel(false);
     let needed = Arc::clone(needed) as Arc<dyn PurgeLimit>;
-    tokio::spawn(purge::Service::new(purge::Options { consensus: handle.clone(), needed }).run(stopped));
+    tokio::spawn(
+        purge::LogCompactionTask::new(purge::Options { consensus: handle.clone(), needed }).run(stopped),
+    );
     stop
 }
 
-async fn purged(handle: &Handle, least: u64) -> u64 {
+async fn purged(handle: &RaftHandle, least: u64) -> u64 {
     let far = |index: Option<u64>| index.is_some_and(|index| index >= least);
     let wait = handle.raft().wait(Some(WAIT));
     let now = wait.metrics(|now| far(now.purged.map(|id| id.index)), "a purged log").await.unwrap();

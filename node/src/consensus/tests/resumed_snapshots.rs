@@ -12,8 +12,8 @@ use super::truncation::Node;
 use crate::consensus::state_machine_trait::{
     ReplicatedStateMachine as _, Snapshot, SnapshotRecords, SnapshotStager as _, StagedSnapshot,
 };
-use crate::ledger::ClaimedLedgerPosition;
-use crate::members::Members;
+use crate::ledger::UnverifiedSnapshotPosition;
+use crate::members::PeerRpcClient;
 use crate::messages::ReceivedVote;
 use crate::state_machine::LedgerStateMachine;
 use crate::store::Ledger;
@@ -24,7 +24,7 @@ const ENTRIES: u64 = 6;
 /// Three members that have signed the logs of these ledgers, and had all that is said of them.
 struct Vouching(Vec<Ledger>);
 
-impl Members for Vouching {
+impl PeerRpcClient for Vouching {
     fn votes(&self, sequence: u64) -> BoxFuture<'static, Vec<ReceivedVote>> {
         let world = World::new();
         let blocks = self.0.iter().filter_map(|ledger| ledger.block(sequence).unwrap());
@@ -39,7 +39,7 @@ impl Members for Vouching {
         Box::pin(ready(votes.collect()))
     }
 
-    fn committed(&self, _: ClaimedLedgerPosition) -> BoxFuture<'static, usize> {
+    fn committed(&self, _: UnverifiedSnapshotPosition) -> BoxFuture<'static, usize> {
         Box::pin(ready(3))
     }
 }

@@ -10,7 +10,7 @@ use super::mocks::{Hub, shown_in_front};
 use crate::consensus::message::{self, ElectionRequest, ElectionResponse, MessageHeader};
 use crate::consensus::signed_election_votes::{self, ElectionVoteTracker};
 use crate::consensus::types::{LogId, Vote};
-use crate::consensus::{Handle, TransferDeclined};
+use crate::consensus::{LeaderTransferError, RaftHandle};
 use crate::testing::until;
 
 const REST: Duration = Duration::from_secs(600);
@@ -64,9 +64,9 @@ async fn an_unfit_successor_changes_no_leader() {
     cluster.hub.faults.lock().old.insert(others[1]);
     for other in &others[..2] {
         let declined = cluster.handle(leader).step_down(REST, Some(*other)).await;
-        assert!(matches!(declined, Err(TransferDeclined::By(_))), "{declined:?}");
+        assert!(matches!(declined, Err(LeaderTransferError::By(_))), "{declined:?}");
     }
-    assert_eq!(cluster.handle(others[2]).step_down(REST, None).await, Err(TransferDeclined::NotLeader));
+    assert_eq!(cluster.handle(others[2]).step_down(REST, None).await, Err(LeaderTransferError::NotLeader));
     cluster.propose("still").await;
     assert!(cluster.handle(leader).is_leader() && cluster.handle(leader).unfit().is_none());
     assert_eq!(cluster.handle(leader).term(), term);
@@ -88,7 +88,7 @@ async fn earlier_versions_elect_another_leader() {
 }
 
 /// What a follower says to a call of this candidate that shows a transfer.
-async fn calls(node: &Handle, candidate: u64, term: u64, transfer: &Bytes) -> bool {
+async fn calls(node: &RaftHandle, candidate: u64, term: u64, transfer: &Bytes) -> bool {
     let last = LogId::new(CommittedLeaderId::new(term - 1, 1), 1_000_000);
     let elect = ElectionRequest { vote: Vote::new(term, candidate), last_log_id: Some(last) };
     let shown = [&signed_election_votes::NONE[..], transfer].concat().into();

@@ -26,13 +26,13 @@ use crate::consensus::types::{Entry, LogId, Proposal, Vote};
 use crate::host::background_work::REST_CALLS;
 use crate::keys::MissingKeyShare;
 use crate::ledger::{LedgerState, MailOutcomeLookup as _, voting_round};
-use crate::members::StubMembers;
+use crate::members::StubPeerRpcClient;
 use crate::recovery::evidence_retention;
 use crate::recovery::log_fork::equivocation::LogHeaderLookup;
 use crate::recovery::log_fork::{self, CommandResubmitter, DivergentLogTruncation};
 use crate::signing::store::{SeenRecipientReceipt, Store as WitnessStore};
 use crate::signing::{self, misbehavior};
-use crate::state_machine::{LedgerStateMachine, SnapshotIndexSelector};
+use crate::state_machine::{LedgerStateMachine, SnapshotIndexPolicy};
 use crate::store::{self, DatabaseKind, Durability, Ledger, Writer};
 use crate::testing::{LIFETIME, World, after};
 
@@ -55,8 +55,11 @@ impl Node {
         let ledger = world.ledger(folder.path());
         let mut log = mocks::log(folder.path(), fixed_clock(7_000)).await;
         let witness = signing::tests::open(folder.path(), &world, 0).await.store;
-        let machine =
-            LedgerStateMachine::new(Arc::new(world.view.clone()), ledger.clone(), Arc::new(StubMembers));
+        let machine = LedgerStateMachine::new(
+            Arc::new(world.view.clone()),
+            ledger.clone(),
+            Arc::new(StubPeerRpcClient),
+        );
         // Raft's own entries, before and in between.
         let blank = |index| Entry { log_id: log_id(index), payload: EntryPayload::Blank };
         log.blocking_append([blank(0), blank(1)]).await.unwrap();
@@ -130,7 +133,7 @@ impl Node {
 
     /// Its machine, with snapshots up to what is vouched for.
     fn ending(&self) -> LedgerStateMachine {
-        self.machine.clone().ending(SnapshotIndexSelector::new(self.witness.clone(), self.log.clone()))
+        self.machine.clone().ending(SnapshotIndexPolicy::new(self.witness.clone(), self.log.clone()))
     }
 
     async fn last(&mut self) -> Option<LogId> {
@@ -154,8 +157,8 @@ impl Node {
     }
 
     /// What drops evidence after so long.
-    fn retention(&self, keep: Span) -> evidence_retention::Service {
-        evidence_retention::Service::new(self.ledger.clone(), self.witness.clone(), keep)
+    fn retention(&self, keep: Span) -> evidence_retention::RetentionTask {
+        evidence_retention::RetentionTask::new(self.ledger.clone(), self.witness.clone(), keep)
     }
 
     /// Has all handed in again that was in branches, at this time, to leaders that lie so. Gives its ledger.
@@ -568,7 +571,7 @@ async fn heads_that_contradict_each_other_convict_and_others_do_not() {
     let node = Node::with(2).await;
     let world = &node.world;
     let options = misbehavior::Options { trust: Arc::new(world.trust()), clock: || after(20) };
-    let (_, blame) = misbehavior::Service::open(options, node.witness.clone()).unwrap();
+    let (_, blame) = misbehavior::MisbehaviorRecorder::open(options, node.witness.clone()).unwrap();
     let (view, ledger, log) = (Arc::new(world.view.clone()), node.ledger.clone(), node.log.clone());
     let heads = LogHeaderLookup { view, ledger, log, blame: blame.clone() };
     // Of the first entry, as this leader would have stamped it.

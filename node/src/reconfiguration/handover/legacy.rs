@@ -121,7 +121,7 @@ impl EpochHandover {
         self.erase_share().await;
     }
 
-    /// Waits for the tokens of all that this server claims. [`signing::verdict_signature_replication`] gets those that
+    /// Waits for the tokens of all that this server claims. [`signing::signature_replication`] gets those that
     /// are missing.
     async fn settle(&self) {
         let (claims, own) = (self.own.ledger.tenure().closed().await, self.clone());

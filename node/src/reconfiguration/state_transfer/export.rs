@@ -27,8 +27,8 @@ const PREFIXES: usize = 64;
 #[derive(Clone)]
 pub struct StateExporter {
     ledger: Ledger,
-    witness: signing::Handle,
-    history: history_replication::Handle,
+    witness: signing::SigningHandle,
+    history: history_replication::HistoryReplicator,
     /// If its own epoch has begun by closings.
     inheritance: Option<Arc<StateImporter>>,
     outside: Arc<Mutex<Option<Arc<Outside>>>>,
@@ -82,8 +82,8 @@ impl Cursor {
 impl StateExporter {
     pub fn new(
         ledger: Ledger,
-        witness: signing::Handle,
-        history: history_replication::Handle,
+        witness: signing::SigningHandle,
+        history: history_replication::HistoryReplicator,
         inheritance: Option<Arc<StateImporter>>,
     ) -> Self {
         Self { ledger, witness, history, inheritance, outside: Arc::default() }

@@ -19,7 +19,7 @@ use tonic::Code;
 use tracing::{debug, info};
 
 use super::import::{answered, client, is_transient};
-use super::{Error, StateImporter, merge_member_reports};
+use super::{Error, StateImporter, merge_mail_states};
 use crate::host::background_work;
 use crate::reconfiguration::backoff::{self, Backoff};
 use crate::store::{IdPage, PastEpochStore};
@@ -86,7 +86,7 @@ impl StateImporter {
             .history
             .verdicts_before(self.epoch())
             .ok_or(Error::Invalid("the history database is damaged"))?;
-        let completion = (merge_member_reports::since(times, quorum.f()), verdicts);
+        let completion = (merge_mail_states::since(times, quorum.f()), verdicts);
         self.store.put_completion(completion).await?;
         let _ = self.completion.set(completion);
         info!(

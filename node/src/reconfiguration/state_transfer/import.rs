@@ -29,10 +29,10 @@ use tonic::{Code, Response, Status};
 use tracing::{debug, info};
 
 use super::Error;
-use super::merge_member_reports::{ReportedMailState, combine};
+use super::merge_mail_states::{ReportedMailState, combine};
 use crate::host::clock;
 use crate::host::keyed_lock::KeyedLock;
-use crate::ledger::{OlderMailOwner, PreviousEpochState};
+use crate::ledger::{InheritedMailStatus, PreviousEpochState};
 use crate::members::{self, grpc_clients::connect};
 use crate::messages::EVIDENCE;
 use crate::signing::persistent_state::{PreviousEpochMailState, SeenRecipientReceipt};
@@ -56,9 +56,9 @@ pub struct StateImporter {
     pub(super) members: Vec<Channel>,
     /// This member's place there, if it had one.
     pub(super) own: Option<usize>,
-    pub(super) witness: signing::Handle,
+    pub(super) witness: signing::SigningHandle,
     pub(super) store: Store,
-    pub(super) history: history_replication::Handle,
+    pub(super) history: history_replication::HistoryReplicator,
     /// As [`Store::completion`].
     pub(super) completion: OnceLock<(Timestamp, u64)>,
     /// With their [`PreviousEpochMailState::since`].
@@ -88,8 +88,8 @@ impl StateImporter {
     pub fn open(
         (trust, begins): (&Arc<Trust>, Timestamp),
         (key, credentials): (KeyId, &Credentials),
-        (witness, store): (signing::Handle, Store),
-        history: history_replication::Handle,
+        (witness, store): (signing::SigningHandle, Store),
+        history: history_replication::HistoryReplicator,
     ) -> Result<Option<Arc<Self>>, members::Error> {
         let Some(before) = trust.view().epoch().checked_sub(1).and_then(|before| trust.view_of(before))
         else {
@@ -307,15 +307,15 @@ impl StateImporter {
 }
 
 impl PreviousEpochState for StateImporter {
-    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> OlderMailOwner {
+    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus {
         // The history is read last: a token gets there before the completion.
         match (self.known(exchange), self.history.has(exchange)) {
-            (_, Ok(true)) => OlderMailOwner::Earlier,
+            (_, Ok(true)) => InheritedMailStatus::Earlier,
             (Ok(Some(known)), Ok(false)) if known.is_blocked || created <= known.since => {
-                OlderMailOwner::Earlier
+                InheritedMailStatus::Earlier
             }
-            (Ok(Some(_)), Ok(false)) => OlderMailOwner::Inherited,
-            _ => OlderMailOwner::Unknown,
+            (Ok(Some(_)), Ok(false)) => InheritedMailStatus::Inherited,
+            _ => InheritedMailStatus::Unknown,
         }
     }
 

@@ -30,7 +30,7 @@ use tracing::{debug, warn};
 
 use super::Error;
 use crate::consensus::LogStore;
-use crate::members::{Members, wire};
+use crate::members::{PeerRpcClient, wire};
 use crate::messages::signer::signed_by;
 use crate::signing::misbehavior;
 use crate::store::Ledger;
@@ -46,7 +46,7 @@ pub struct LogHeaderLookup {
     /// Where in the log an entry stands.
     pub ledger: Ledger,
     pub log: LogStore,
-    pub blame: misbehavior::Handle,
+    pub blame: misbehavior::MisbehaviorReporter,
 }
 
 impl LogHeaderLookup {
@@ -78,7 +78,7 @@ impl LogHeaderLookup {
     }
 
     /// Compares what was cut off here with what each of the others has.
-    pub async fn show(self, own: u16, others: Arc<dyn Members>) {
+    pub async fn show(self, own: u16, others: Arc<dyn PeerRpcClient>) {
         let cut = self.log.cut_off();
         if cut.is_empty() {
             return;
@@ -87,7 +87,7 @@ impl LogHeaderLookup {
         join_all(members.map(|(member, _)| self.show_to(member, &cut, &*others))).await;
     }
 
-    async fn show_to(&self, member: u16, cut: &[Signed<EntryHeader>], others: &dyn Members) {
+    async fn show_to(&self, member: u16, cut: &[Signed<EntryHeader>], others: &dyn PeerRpcClient) {
         for heads in cut.chunks(wire::HEADS) {
             let mut pause = AGAIN;
             let answer = loop {

@@ -20,7 +20,7 @@ use crate::host::clock;
 use crate::key_ceremony::CeremonyFilePaths;
 use crate::keys::{KeyShareAvailability, KeyShareProvider};
 use crate::ledger::EpochHandoverStage;
-use crate::members::{MemberClients, Members};
+use crate::members::{MemberClients, PeerRpcClient};
 use crate::reconfiguration::driver;
 use crate::reconfiguration::epoch_files::{ClusterSignedConfig, EpochFilePaths};
 use crate::reconfiguration::state_transfer::StateImporter;
@@ -33,8 +33,7 @@ use crate::server::raft_log_access::SignerRaftLogReader;
 use crate::signing::collect_signature_shares::SignatureShareCollector;
 use crate::signing::persistent_state::SigningState;
 use crate::signing::{
-    self, LogDivergenceSignals, combine_signature_shares, misbehavior, verdict_signature_replication,
-    voting_rounds,
+    self, LogDivergenceSignals, combine_signature_shares, misbehavior, signature_replication, voting_rounds,
 };
 use crate::state_machine::{self, LedgerStateMachine};
 use crate::store::LowDiskWritePolicy;
@@ -45,9 +44,9 @@ const INCOMPLETE: usize = 4096;
 pub(super) struct ConsensusComponents {
     pub(super) contact: RequestCoordinator,
     pub(super) log: consensus::LogStore,
-    pub(super) copies: verdict_signature_replication::Handle,
+    pub(super) copies: signature_replication::ReplicationHandle,
     pub(super) heads: LogHeaderLookup,
-    pub(super) healing: log_reset::Handle,
+    pub(super) healing: log_reset::LogResetHandle,
     /// How this epoch has begun, and the next one, as far as they have.
     pub(super) begun: Option<ClusterSignedConfig>,
     pub(super) next: Option<ClusterSignedConfig>,
@@ -74,15 +73,14 @@ pub(super) async fn start(
     let (begun, next) = restore_tenure(setting)?;
     let Stores { log, witness: witness_store, signing, era } =
         Box::pin(recover(setting, share.as_mut())).await?;
-    let (blaming, blame) = misbehavior::Service::open(
+    let (blaming, blame) = misbehavior::MisbehaviorRecorder::open(
         misbehavior::Options { trust: Arc::clone(trust), clock: clock::now },
         witness_store.clone(),
     )?;
     let peers = MemberClients::start(&view, index, &host.credentials)?;
-    let members = Arc::clone(&peers) as Arc<dyn Members>;
+    let members = Arc::clone(&peers) as Arc<dyn PeerRpcClient>;
     let machine = LedgerStateMachine::new(Arc::clone(&view), ledger.clone(), Arc::clone(&members));
-    let machine =
-        machine.ending(state_machine::SnapshotIndexSelector::new(witness_store.clone(), log.clone()));
+    let machine = machine.ending(state_machine::SnapshotIndexPolicy::new(witness_store.clone(), log.clone()));
     let machine = machine.agreeing(
         era.as_ref().map(apply_log_reset::agreed).transpose().map_err(apply_log_reset::Error::from)?,
     );
@@ -103,7 +101,7 @@ pub(super) async fn start(
         clock: clock::now,
         incomplete: INCOMPLETE,
     };
-    let (witnessing, witness) = signing::actor::Actor::new(options, witness_store.clone(), signing);
+    let (witnessing, witness) = signing::actor::SigningTask::new(options, witness_store.clone(), signing);
     let inheritance = open_inheritance(setting, begun.as_ref(), (witness.clone(), witness_store.clone()))?;
     let blame = witness.blame().clone();
     raft.on_equivocation(Arc::new(move |both| blame.entries(both)));
@@ -115,9 +113,14 @@ pub(super) async fn start(
     let (contact, copies) = start_contact(setting, &view, (raft.clone(), peers, witness.clone()), tasks);
 
     let needed = Arc::new(SignerRaftLogReader { witness: witness.clone(), ledger: ledger.clone() });
-    tasks.spawn(purge::Service::new(purge::Options { consensus: raft.clone(), needed }).run(tasks.halted()));
-    let retaining =
-        evidence_retention::Service::new(ledger.clone(), witness_store.clone(), view.parameters().retention);
+    tasks.spawn(
+        purge::LogCompactionTask::new(purge::Options { consensus: raft.clone(), needed }).run(tasks.halted()),
+    );
+    let retaining = evidence_retention::RetentionTask::new(
+        ledger.clone(),
+        witness_store.clone(),
+        view.parameters().retention,
+    );
     tasks.spawn(retaining.run(tasks.halted()));
     let handing_in = log_fork::resubmit(Arc::clone(&view), ledger.clone(), witness_store, contact.clone());
     tasks.spawn_vital(
@@ -132,7 +135,7 @@ pub(super) async fn start(
     };
     tasks.spawn(heads.clone().show(index, Arc::clone(&members)));
     let space = disks.space.clone();
-    let healing = log_reset::Handle::new(log_reset::Options {
+    let healing = log_reset::LogResetHandle::new(log_reset::Options {
         view,
         index,
         identity: Arc::clone(identity),
@@ -181,7 +184,7 @@ fn restore_tenure(
 fn open_inheritance(
     Setting { host, trust, disks, .. }: &Setting<'_>,
     begun: Option<&ClusterSignedConfig>,
-    witness: (signing::Handle, signing::store::Store),
+    witness: (signing::SigningHandle, signing::store::Store),
 ) -> Result<Option<Arc<StateImporter>>, Error> {
     let Some(begun) = begun.filter(|begun| begun.has_closings()) else { return Ok(None) };
     let member = (cert_chain::key_id(&host.succession.identity.verifying_key()), &host.credentials);
@@ -239,7 +242,7 @@ async fn start_raft(
     log: &consensus::LogStore,
     machine: LedgerStateMachine,
     peers: &MemberClients,
-) -> Result<consensus::Handle, Error> {
+) -> Result<consensus::RaftHandle, Error> {
     let (host, view) = (setting.host, setting.trust.view());
     let electorate = VoterSet::new(view, Arc::clone(&host.succession.identity));
     let voters = electorate.members();
@@ -258,12 +261,12 @@ async fn start_raft(
 fn start_contact(
     setting: &Setting<'_>,
     view: &Arc<View>,
-    (consensus, peers, witness): (consensus::Handle, Arc<MemberClients>, signing::Handle),
+    (consensus, peers, witness): (consensus::RaftHandle, Arc<MemberClients>, signing::SigningHandle),
     tasks: &mut Tasks,
-) -> (RequestCoordinator, verdict_signature_replication::Handle) {
+) -> (RequestCoordinator, signature_replication::ReplicationHandle) {
     let Setting { host, config, index, disks, .. } = *setting;
-    let (ledger, members) = (&disks.ledger, Arc::clone(&peers) as Arc<dyn Members>);
-    let (sequencing, sequencer) = sequencer::Service::new(sequencer::Options {
+    let (ledger, members) = (&disks.ledger, Arc::clone(&peers) as Arc<dyn PeerRpcClient>);
+    let (sequencing, sequencer) = sequencer::SequencerTask::new(sequencer::Options {
         view: Arc::clone(view),
         identity: Arc::clone(&host.succession.identity),
         ledger: ledger.clone(),
@@ -271,8 +274,8 @@ fn start_contact(
         batch: config.limits.batch,
         certified: witness.watch_certified(),
     });
-    let (combining, combiner) = combine_signature_shares::Service::new(Arc::clone(view));
-    let (copying, copies) = verdict_signature_replication::Service::new(
+    let (combining, combiner) = combine_signature_shares::CombinerTask::new(Arc::clone(view));
+    let (copying, copies) = signature_replication::ReplicationTask::new(
         Arc::clone(view),
         index,
         ledger.clone(),
@@ -302,7 +305,7 @@ fn start_contact(
         waiting: PendingCommandCount::default(),
     };
     let options = voting_rounds::Options { witness, collector, members, lead: Arc::new(contact.clone()) };
-    tasks.spawn(voting_rounds::Service::new(options, reports).run(tasks.halted()));
+    tasks.spawn(voting_rounds::VotingRoundTask::new(options, reports).run(tasks.halted()));
     (contact, copies)
 }
 
@@ -328,7 +331,7 @@ fn has_worked(
         }
 }
 
-async fn watch_convicted(mut convicted: watch::Receiver<BTreeSet<u16>>, raft: consensus::Handle) {
+async fn watch_convicted(mut convicted: watch::Receiver<BTreeSet<u16>>, raft: consensus::RaftHandle) {
     loop {
         raft.convict(convicted.borrow_and_update().iter().map(|member| u64::from(*member)).collect());
         if convicted.changed().await.is_err() {

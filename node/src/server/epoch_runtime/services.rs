@@ -24,10 +24,10 @@ use crate::api::exchange::ExchangeService;
 use crate::api::peer::PeerService;
 use crate::api::raft::RaftService;
 use crate::api::verdict_signatures::VerdictSignatureService;
-use crate::api::watch::Watchers;
+use crate::api::watch::WatchStreamLimiter;
 use crate::disk_space;
 use crate::key_ceremony::CeremonyFilePaths;
-use crate::key_ceremony::service::{CeremonyService, Stage};
+use crate::key_ceremony::service::{CeremonyService, CeremonyStage};
 use crate::reconfiguration::driver::ReconfigurationDriver;
 use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::handover::{self, EpochHandover};
@@ -65,11 +65,13 @@ pub(super) fn start(
     };
     let (reporter, manager, is_current) =
         (host.reporter.clone(), host.manager.clone(), Arc::clone(is_current));
-    tasks.spawn(health::Service { own: own.clone(), reporter, manager, is_current }.run(tasks.halted()));
-    tasks.spawn(sampled_gauges::Service { index, own: own.clone() }.run(tasks.halted()));
+    tasks.spawn(
+        health::ReadinessMonitor { own: own.clone(), reporter, manager, is_current }.run(tasks.halted()),
+    );
+    tasks.spawn(sampled_gauges::GaugeSamplingTask { index, own: own.clone() }.run(tasks.halted()));
     let (counting, verdicts) = CountVerdicts::new(contact.ledger.clone());
     tasks.spawn(counting.run());
-    let spacing = disk_space::Service {
+    let spacing = disk_space::DiskSpaceMonitor {
         space: disks.space.clone(),
         consensus: contact.consensus.clone(),
         drain: host.drain.clone(),
@@ -84,7 +86,7 @@ pub(super) fn start(
     let exchange = ExchangeService::new(
         contact.clone(),
         Arc::clone(&host.admission),
-        Watchers::new(contact.clone(), &host.admission, &config.limits, tasks.halted()),
+        WatchStreamLimiter::new(contact.clone(), &host.admission, &config.limits, tasks.halted()),
         Arc::clone(&host.succession.identity),
         Duration::from_millis(config.limits.request_millis),
     );
@@ -161,7 +163,7 @@ fn routes(
     let Setting { host, config, trust, index, .. } = *setting;
     let ConsensusComponents { contact, copies, heads, healing, has_share, .. } = core;
     let (admission, space) = (|| Arc::clone(&host.admission), contact.space.clone());
-    let finished = Stage::Finished {
+    let finished = CeremonyStage::Finished {
         trust: trust.to_bytes(),
         transcript: CeremonyFilePaths::new(config).transcript,
         has_share,

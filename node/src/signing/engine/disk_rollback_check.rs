@@ -4,7 +4,7 @@ use fairpost_proto::ids::KeyId;
 use fairpost_proto::quorum::Quorum;
 use tracing::{error, info, warn};
 
-use super::{DurableWrite, Engine, OutgoingMessage, SigningDisabled, Storage};
+use super::{DurableWrite, OutgoingMessage, SigningDisabled, SigningEngine, Storage};
 use crate::signing::persistent_state::SigningState;
 use crate::signing::rollback_detection::{self, SequencedSignedMessage};
 use crate::signing::{metrics, safety_rules};
@@ -18,7 +18,7 @@ pub(super) fn begin(state: SigningState, quorum: Quorum) -> SigningState {
     }
 }
 
-impl<F: Storage> Engine<F> {
+impl<F: Storage> SigningEngine<F> {
     pub(crate) const fn state(&self) -> &SigningState {
         &self.state
     }

@@ -34,7 +34,7 @@ use fairpost_proto::quorum::Quorum;
 use fairpost_proto::vote::Vote;
 use tracing::error;
 
-use super::{Engine, Storage};
+use super::{SigningEngine, Storage};
 use crate::messages::signer::signed_by;
 
 /// How long more than `f` members must differ, the first time. What is only late has come by then.
@@ -111,7 +111,7 @@ pub(crate) struct ForkRecoveryPlan {
     pub(crate) back: Option<u64>,
 }
 
-impl<F: Storage> Engine<F> {
+impl<F: Storage> SigningEngine<F> {
     pub(crate) fn look_for_branch(&mut self) -> Result<ForkRecoveryPlan, F::Error> {
         let (vouched, last) = (self.checkpoint(), self.past.facts.last());
         let mut direction = ForkRecoveryPlan { last, ..ForkRecoveryPlan::default() };

@@ -3,11 +3,11 @@
 //!
 //! # Specification
 //!
-//! Each event is a method call. Its effects go into two lists, returned by [`Engine::take_write`] and
-//! [`Engine::take_messages`]:
+//! Each event is a method call. Its effects go into two lists, returned by [`SigningEngine::take_write`] and
+//! [`SigningEngine::take_messages`]:
 //!
-//! 1. a [`DurableWrite`] must be synced before it is passed to [`Engine::synced`], and only that call produces the
-//!    signatures that depend on it;
+//! 1. a [`DurableWrite`] must be synced before it is passed to [`SigningEngine::synced`], and only that call produces
+//!    the signatures that depend on it;
 //! 2. an [`OutgoingMessage`] can be sent immediately.
 //!
 //! So no signature can be sent before the decision to sign is durable. The driver ([`super::actor`],
@@ -15,7 +15,7 @@
 //!
 //! # Relies on
 //!
-//! [`Storage`] for the stores, ledger and log, and [`Engine::at`] for the time. The engine uses no lock, clock,
+//! [`Storage`] for the stores, ledger and log, and [`SigningEngine::at`] for the time. The engine uses no lock, clock,
 //! disk or network, which a check in `tools` enforces.
 //!
 //! # Guarantees
@@ -39,7 +39,7 @@ use fairpost_proto::verdict_leaf::VotingRound;
 
 use super::metrics;
 use super::persistent_state::SigningState;
-use super::refusals::RefusedSignatureKind;
+use super::refusals::SigningRequestKind;
 use super::safety_rules::RefusalToSign;
 use super::vote_tally::{ReceivedVote, Tally};
 pub(crate) use log_fork_detection::PARTED_TIME;
@@ -63,7 +63,7 @@ pub(crate) struct ClockReading {
 }
 
 /// One member's protocol.
-pub(crate) struct Engine<F> {
+pub(crate) struct SigningEngine<F> {
     past: OwnSignedMessages<F>,
     now: ClockReading,
     /// Once it is closed for a reason other than a locked share, it is never opened again.
@@ -100,7 +100,7 @@ pub(crate) struct Engine<F> {
     messages: Vec<OutgoingMessage>,
 }
 
-impl<F: Storage> Engine<F> {
+impl<F: Storage> SigningEngine<F> {
     /// The engine of a member that stands so after a start.
     pub(crate) fn new(
         past: OwnSignedMessages<F>,
@@ -189,7 +189,7 @@ impl<F: Storage> Engine<F> {
     /// Keeps in mind that something was not signed, and why.
     fn refuse(
         &mut self,
-        asked: RefusedSignatureKind,
+        asked: SigningRequestKind,
         exchange: &ExchangeId,
         round: VotingRound,
         refusal: &RefusalToSign,

@@ -13,13 +13,14 @@ use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use tracing::{error, info};
 
 use super::{
-    DisputedMailSortKey, DurableWrite, Engine, OutgoingMessage, SigningDisabled, Storage, ThrottledLogEvent,
+    DisputedMailSortKey, DurableWrite, OutgoingMessage, SigningDisabled, SigningEngine, Storage,
+    ThrottledLogEvent,
 };
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome, voting_round};
 use crate::messages::signer::SignerError;
 use crate::signing::metrics;
 use crate::signing::persistent_state::{StoredPriorVoteReport, UndecidedMailState};
-use crate::signing::refusals::RefusedSignatureKind;
+use crate::signing::refusals::SigningRequestKind;
 use crate::signing::safety_rules::{self, ReasonsToRetryVoting, RefusalToSign, VotingRoundStatus};
 use crate::signing::vote_tally::{InvalidVoteReason, Tally};
 
@@ -30,7 +31,7 @@ const LOOKED_AT: usize = 64;
 /// For how long it is kept in mind since when a later round is known: longer than any gets.
 const LATELY: Duration = Duration::from_secs(60);
 
-impl<F: Storage> Engine<F> {
+impl<F: Storage> SigningEngine<F> {
     /// The leaves of this entry whose exchange has a further round by now.
     pub(super) fn mark_superseded(&mut self, sequence: u64) -> Result<(), F::Error> {
         let Some(tally) = self.tallies.get(&sequence) else { return Ok(()) };
@@ -126,7 +127,7 @@ impl<F: Storage> Engine<F> {
                 Err(refusal) => {
                     info!(%exchange, %round, %refusal, "refusing to acknowledge a quorum's votes on a mail's outcome \
                         (quorum certificate): a safety rule forbids it");
-                    self.refuse(RefusedSignatureKind::Acknowledgement, &exchange, round, &refusal);
+                    self.refuse(SigningRequestKind::Acknowledgement, &exchange, round, &refusal);
                 }
             }
         }
@@ -227,7 +228,8 @@ impl<F: Storage> Engine<F> {
         }
     }
 
-    /// Decides to state for this round of an exchange, by the rules, if that is not done yet. Once it is on disk, [`Engine::statement`] has it.
+    /// Decides to state for this round of an exchange, by the rules, if that is not done yet. Once it is on disk,
+    /// [`SigningEngine::statement`] has it.
     pub(crate) fn state_round(&mut self, exchange: &ExchangeId, round: VotingRound) -> Result<(), F::Error> {
         self.check_open()?;
         if self.past.facts.stated(exchange, round)?.is_some() {

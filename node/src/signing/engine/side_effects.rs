@@ -9,12 +9,12 @@ use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
 use crate::signing::persistent_state::StoredPriorVoteReport;
-use crate::signing::refusals::RefusedSignatureKind;
+use crate::signing::refusals::SigningRequestKind;
 use crate::signing::safety_rules::RefusalToSign;
 use crate::signing::vote_tally::{ReceivedVote, Tally, VoteBitmap};
 
-/// What is to be on disk, synced and as a whole, before [`Engine::synced`](super::Engine::synced) is told. What is signed and sent because of it
-/// comes out of that.
+/// What is to be on disk, synced and as a whole, before [`SigningEngine::synced`](super::SigningEngine::synced) is
+/// told. What is signed and sent because of it comes out of that.
 #[derive(Clone, Debug)]
 pub(crate) enum DurableWrite {
     /// Which leaves of these entries this member votes for, and when it first saw the receipts among the others.
@@ -86,7 +86,7 @@ pub(crate) enum OutgoingMessage {
     /// To who blames: this member sent something whose signature does not hold.
     Forged { from: u16, what: String, bytes: Vec<u8> },
     /// To operators: something was not signed.
-    Refused { asked: RefusedSignatureKind, exchange: ExchangeId, round: VotingRound, refusal: RefusalToSign },
+    Refused { asked: SigningRequestKind, exchange: ExchangeId, round: VotingRound, refusal: RefusalToSign },
     /// To the log file.
     Report(ThrottledLogEvent),
 }

@@ -9,13 +9,13 @@ use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 
-use super::{Engine, Storage};
+use super::{SigningEngine, Storage};
 use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
-use crate::signing::refusals::RefusedSignatureKind;
-use crate::signing::safety_rules::{self, AckCount};
+use crate::signing::refusals::SigningRequestKind;
+use crate::signing::safety_rules::{self, AcknowledgementCount};
 use crate::signing::vote_tally::{ReceivedVote, Tally};
 
-impl<F: Storage> Engine<F> {
+impl<F: Storage> SigningEngine<F> {
     /// For which verdict this member may give its share of the token for an exchange that stands so.
     pub(crate) fn release(&mut self, last: &RecordedMailOutcome) -> Result<Verdict, F::Error> {
         self.check_open()?;
@@ -56,9 +56,9 @@ impl<F: Storage> Engine<F> {
     ) -> Result<Verdict, F::Error> {
         let (exchange, round) = asked;
         let signed = self.past.facts.signed(&exchange, round)?;
-        let acknowledged = AckCount { needed: self.past.member.view.quorum().q(), found };
+        let acknowledged = AcknowledgementCount { needed: self.past.member.view.quorum().q(), found };
         safety_rules::may_share(&signed, asked, certified, acknowledged).map_err(|refusal| {
-            self.refuse(RefusedSignatureKind::Share, &exchange, round, &refusal);
+            self.refuse(SigningRequestKind::Share, &exchange, round, &refusal);
             refusal.into()
         })
     }

@@ -11,11 +11,11 @@ use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
 use tracing::info;
 
-use super::{DurableWrite, Engine, OutgoingMessage, ROUND_TIME, Storage, ThrottledLogEvent};
+use super::{DurableWrite, OutgoingMessage, ROUND_TIME, SigningEngine, Storage, ThrottledLogEvent};
 use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
 use crate::messages::signer::SignerError;
 use crate::signing::metrics;
-use crate::signing::refusals::RefusedSignatureKind;
+use crate::signing::refusals::SigningRequestKind;
 use crate::signing::safety_rules::{self, MailFirstSeenTimes, MerkleTreeHead, RefusalToSign};
 use crate::signing::vote_tally::{CountedVote, InvalidVoteReason, ReceivedVote, Tally, VoteBitmap};
 
@@ -37,7 +37,7 @@ pub(crate) enum AddVoteResult {
     Nothing,
 }
 
-impl<F: Storage> Engine<F> {
+impl<F: Storage> SigningEngine<F> {
     /// Takes up the entries that were voted on before a start and lack a certificate or acknowledgements. Gives them; the one behind them is the first to
     /// vote on.
     pub(crate) fn resume(&mut self) -> Result<Range<u64>, F::Error> {
@@ -131,7 +131,7 @@ impl<F: Storage> Engine<F> {
         }
         if let Err(refusal) = safety_rules::may_sign_log(log, MerkleTreeHead::after(block)) {
             for Leaf { exchange, round, .. } in &block.leaves {
-                self.refuse(RefusedSignatureKind::Vote, exchange, *round, &refusal);
+                self.refuse(SigningRequestKind::Vote, exchange, *round, &refusal);
             }
             let sequence = block.sequence;
             self.messages
@@ -142,12 +142,7 @@ impl<F: Storage> Engine<F> {
         let entry = self.past.facts.first_seen(block.index);
         for (place, leaf) in block.leaves.iter().enumerate() {
             if !self.past.facts.is_of_this_epoch(&leaf.exchange)? {
-                self.refuse(
-                    RefusedSignatureKind::Vote,
-                    &leaf.exchange,
-                    leaf.round,
-                    &RefusalToSign::OtherEpoch,
-                );
+                self.refuse(SigningRequestKind::Vote, &leaf.exchange, leaf.round, &RefusalToSign::OtherEpoch);
                 continue;
             }
             let signed = self.past.facts.signed(&leaf.exchange, leaf.round)?;
@@ -164,7 +159,7 @@ impl<F: Storage> Engine<F> {
             match inherited.and_then(|()| safety_rules::may_vote(&signed, &seen, leaf, skew)) {
                 Ok(()) => leaves.insert(place),
                 Err(refusal) => {
-                    self.refuse(RefusedSignatureKind::Vote, &leaf.exchange, leaf.round, &refusal);
+                    self.refuse(SigningRequestKind::Vote, &leaf.exchange, leaf.round, &refusal);
                     self.messages.push(OutgoingMessage::Report(ThrottledLogEvent::LeafRefused {
                         leaf: *leaf,
                         refusal,

@@ -8,7 +8,7 @@ use crate::ledger::read_time;
 /// What a member is blamed for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
-pub enum Kind {
+pub enum MisbehaviorKind {
     /// It voted for two leaves of one exchange in one round.
     Leaves = 1,
     /// It signed two roots for one size of the evidence log.
@@ -27,7 +27,7 @@ pub enum Kind {
     Opening = 8,
 }
 
-impl Kind {
+impl MisbehaviorKind {
     pub const ALL: [Self; 8] = [
         Self::Leaves,
         Self::Roots,
@@ -72,7 +72,7 @@ impl Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MisbehaviorRecord {
     pub member: KeyId,
-    pub kind: Kind,
+    pub kind: MisbehaviorKind,
     pub first: Timestamp,
     pub last: Timestamp,
     pub count: u64,
@@ -91,7 +91,7 @@ impl MisbehaviorRecord {
         writer.text(&self.subject).bytes(&self.evidence).finish()
     }
 
-    pub(crate) fn parse(member: KeyId, kind: Kind, bytes: &[u8]) -> Result<Self, cbor::Error> {
+    pub(crate) fn parse(member: KeyId, kind: MisbehaviorKind, bytes: &[u8]) -> Result<Self, cbor::Error> {
         let mut reader = Reader::new(bytes);
         reader.array_of("a record of a member's misbehaviour", 5, "5")?;
         let (first, last) = (read_time(&mut reader)?, read_time(&mut reader)?);

@@ -14,7 +14,7 @@ use crate::testing::{World, after};
 
 /// A member's store, and who it blames; dropped, and opened again, it is a node that was started again.
 struct Node {
-    blame: Handle,
+    blame: MisbehaviorReporter,
     stop: watch::Sender<bool>,
     running: tokio::task::JoinHandle<Result<(), store::Error>>,
     files: Files,
@@ -24,7 +24,7 @@ impl Node {
     async fn open(folder: &Path, world: &World) -> Self {
         let Opened { store, files, .. } = open(folder, world, 0).await;
         let options = Options { trust: Arc::new(world.trust()), clock: || after(20) };
-        let (service, blame) = Service::open(options, store).unwrap();
+        let (service, blame) = MisbehaviorRecorder::open(options, store).unwrap();
         let (stop, stopped) = watch::channel(false);
         Self { blame, stop, running: tokio::spawn(service.run(stopped)), files }
     }
@@ -39,7 +39,7 @@ impl Node {
     }
 }
 
-fn kinds(blame: &Handle) -> Vec<(KeyId, Kind, u64)> {
+fn kinds(blame: &MisbehaviorReporter) -> Vec<(KeyId, MisbehaviorKind, u64)> {
     blame.records().iter().map(|record| (record.member, record.kind, record.count)).collect()
 }
 
@@ -64,7 +64,11 @@ async fn votes_that_contradict_each_other_convict_and_others_do_not() {
     for _ in 0..3 {
         blame.votes([world.vote(2, 7, other), honest()]);
     }
-    assert_eq!(kinds(blame), [(world.key(2), Kind::Roots, 1)], "one contradiction, however often it is seen");
+    assert_eq!(
+        kinds(blame),
+        [(world.key(2), MisbehaviorKind::Roots, 1)],
+        "one contradiction, however often it is seen"
+    );
     assert_eq!((blame.is_blamed(2), blame.is_blamed(1), blame.names()), (true, false, vec!["n3".to_owned()]));
     blame.votes([honest(), world.vote(2, 7, |vote| vote.ballot = Digest::of(b"another ballot"))]);
     blame.votes([world.vote(2, 9, |_| {}), world.vote(2, 9, other)]);
@@ -89,7 +93,12 @@ async fn votes_that_contradict_each_other_convict_and_others_do_not() {
     blame.entries([head(1), head(2)]);
     blame.entries([head(1), head(1)]);
     let third = world.key(2);
-    let expected = [(Kind::Leaves, 1), (Kind::Roots, 2), (Kind::Entries, 1), (Kind::Ballots, 1)];
+    let expected = [
+        (MisbehaviorKind::Leaves, 1),
+        (MisbehaviorKind::Roots, 2),
+        (MisbehaviorKind::Entries, 1),
+        (MisbehaviorKind::Ballots, 1),
+    ];
     assert_eq!(kinds(blame), expected.map(|(kind, count)| (third, kind, count)));
     for record in blame.records() {
         let proof = Misconduct::parse(&record.evidence);
@@ -130,7 +139,7 @@ async fn who_orders_an_opening_that_does_not_hold_is_blamed_and_nobody_else() {
     assert_eq!(kinds(&node.blame), []);
     look(&entry);
     look(&entry);
-    assert_eq!(kinds(&node.blame), [(world.key(2), Kind::Opening, 1)], "however often it is sent");
+    assert_eq!(kinds(&node.blame), [(world.key(2), MisbehaviorKind::Opening, 1)], "however often it is sent");
     let record = node.blame.records().remove(0);
     let evidence = fairpost_proto::cbor::Writer::new()
         .array(2)
@@ -158,9 +167,10 @@ async fn a_flood_of_misdeeds_leaves_one_record_of_a_kind() {
     }
     let records = node.blame.records();
     let found: Vec<_> = records.iter().map(|record| (record.kind, record.count)).collect();
-    let of_second = [(Kind::Roots, flood), (Kind::Share, flood), (Kind::Vote, flood)];
+    let of_second =
+        [(MisbehaviorKind::Roots, flood), (MisbehaviorKind::Share, flood), (MisbehaviorKind::Vote, flood)];
     assert!(of_second.iter().all(|of| found.contains(of)) && found.len() == 4, "{found:?}");
-    let first = records.iter().find(|record| record.kind == Kind::Vote).unwrap();
+    let first = records.iter().find(|record| record.kind == MisbehaviorKind::Vote).unwrap();
     assert_eq!((first.subject.as_str(), first.evidence.as_slice()), ("vote 1", &1_u64.to_be_bytes()[..]));
     let malformed = records.iter().find(|record| record.member == world.key(3)).unwrap();
     assert!(malformed.evidence.len() == MALFORMED && malformed.subject.len() <= SUBJECT, "{malformed:?}");

@@ -14,8 +14,8 @@ use super::MEMBERS;
 use super::disk::{DisabledSafetyRule, Disk, ForkedLogs, MemberStorage};
 use crate::messages::ReceivedVote;
 use crate::signing::engine::{
-    AddVoteResult, ClockReading, DurableWrite, Engine, MemberIdentity, OutgoingMessage, OwnSignedMessages,
-    Storage as _,
+    AddVoteResult, ClockReading, DurableWrite, MemberIdentity, OutgoingMessage, OwnSignedMessages,
+    SigningEngine, Storage as _,
 };
 use crate::signing::persistent_state::{SeenRecipientReceipt, SigningState};
 use crate::testing::{World, after};
@@ -145,7 +145,7 @@ pub(super) struct HonestMember {
     index: usize,
     place: MemberStorage,
     past: OwnSignedMessages<MemberStorage>,
-    engine: Engine<MemberStorage>,
+    engine: SigningEngine<MemberStorage>,
     start: Instant,
     /// How far its clock is from the others', in milliseconds.
     pub(super) offset: i64,
@@ -176,7 +176,7 @@ impl HonestMember {
         };
         let past = OwnSignedMessages { member, facts: place.clone() };
         let now = ClockReading { instant: start, clock: after(0) };
-        let mut engine = Engine::new(past.clone(), SigningState::Open, INCOMPLETE, now);
+        let mut engine = SigningEngine::new(past.clone(), SigningState::Open, INCOMPLETE, now);
         for other in (0..MEMBERS as u16).filter(|other| usize::from(*other) != index) {
             engine.hear(other, None).unwrap();
         }
@@ -308,7 +308,7 @@ impl HonestMember {
             Some((own, found)) => SigningState::RolledBack { own, found },
             None => SigningState::Open,
         };
-        self.engine = Engine::new(self.past.clone(), state, INCOMPLETE, now);
+        self.engine = SigningEngine::new(self.past.clone(), state, INCOMPLETE, now);
         self.crash = None;
         let resumed = self.engine.resume().unwrap();
         self.next = resumed.end;

@@ -3,7 +3,7 @@
 use fairpost_proto::ids::KeyId;
 
 use super::{BLAMED, Error, Store, damaged};
-use crate::signing::misbehavior::{ClearedByOperator, Kind, MisbehaviorRecord};
+use crate::signing::misbehavior::{ClearedByOperator, MisbehaviorKind, MisbehaviorRecord};
 use crate::store::{Durability, ScanOrder, WriteOps};
 
 /// In the place of a kind: when the member was last cleared.
@@ -14,7 +14,7 @@ pub(in crate::signing) enum MisbehaviorRecordUpdate<'a> {
     /// What a member is blamed for.
     Put(&'a MisbehaviorRecord),
     /// A member is not blamed for this any more.
-    Remove(KeyId, Kind),
+    Remove(KeyId, MisbehaviorKind),
     /// A member was cleared.
     Cleared(KeyId, &'a ClearedByOperator),
 }
@@ -35,8 +35,8 @@ impl Store {
             match kind {
                 [CLEARED] => cleared.push((member, ClearedByOperator::parse(&value)?)),
                 [kind] => {
-                    let kind =
-                        Kind::from_code(*kind).ok_or_else(|| damaged("the kind of a misbehaviour record"))?;
+                    let kind = MisbehaviorKind::from_code(*kind)
+                        .ok_or_else(|| damaged("the kind of a misbehaviour record"))?;
                     records.push(MisbehaviorRecord::parse(member, kind, &value)?);
                 }
                 _ => return Err(damaged("the database key of a misbehaviour record")),

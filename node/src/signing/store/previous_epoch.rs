@@ -9,8 +9,8 @@ use fairpost_proto::vote::QuorumCertificate;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::truncated_entries::{left_key, write_demand};
-use super::unlogged_mails::{self, UNLOGGED};
+use super::forked_log_entries::{left_key, write_demand};
+use super::pending_mail_index::{self, UNLOGGED};
 use super::{Error, HANDED, HELD, LEFT, META, RECEIPTS, SeenRecipientReceipt, Store, VOTED, put_receipt};
 use crate::ledger::read_time;
 use crate::signing::persistent_state::PreviousEpochMailState;
@@ -84,7 +84,7 @@ impl Store {
         writer.uint(voted.map_or(0, VotingRound::get).into());
         writer.bytes_or_null(certificate.as_ref().map(QuorumCertificate::to_bytes).as_deref());
         ops.put(META, key(exchange), writer.finish());
-        unlogged_mails::add(&mut ops, exchange);
+        pending_mail_index::add(&mut ops, exchange);
         for ClientCommand { verdict, nro, evidence } in evidence {
             let record = write_demand(*verdict, nro, evidence.as_deref());
             ops.put(LEFT, left_key(exchange, VotingRound::FIRST, &record), record);

@@ -4,9 +4,9 @@ use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::vote::QuorumCertificate;
 
-use super::truncated_entries::{read_demand, write_demand};
+use super::forked_log_entries::{read_demand, write_demand};
 use super::{
-    ACKNOWLEDGEMENTS, Error, HANDED, HANDED_EVIDENCE, Store, round_key, unlogged_mails,
+    ACKNOWLEDGEMENTS, Error, HANDED, HANDED_EVIDENCE, Store, pending_mail_index, round_key,
     write_acknowledgements,
 };
 use crate::signing::quorum_certificate::QuorumCertificateBundle;
@@ -43,7 +43,7 @@ impl Store {
             let (leaf, ClientCommand { verdict, nro, evidence }) = (handed.leaf(), handed.demand());
             let key = round_key(&leaf.exchange, leaf.round);
             ops.put(HANDED, &key, handed.certificate().to_bytes());
-            unlogged_mails::add(&mut ops, &leaf.exchange);
+            pending_mail_index::add(&mut ops, &leaf.exchange);
             ops.put(HANDED_EVIDENCE, &key, write_demand(*verdict, nro, evidence.as_deref()));
             if !handed.acknowledgements().is_empty() {
                 ops.put(ACKNOWLEDGEMENTS, &key, write_acknowledgements(handed.acknowledgements()));

@@ -19,14 +19,14 @@ use tokio::sync::RwLock;
 use super::*;
 use crate::consensus::state_machine_trait::{CommittedEntry, ReplicatedStateMachine as _};
 use crate::ledger::LedgerState;
-use crate::members::{CallFuture, StubMembers};
+use crate::members::{CallFuture, StubPeerRpcClient};
 use crate::messages::{
     NewVotingRoundReply, PartialOrFullSignature, QuorumCertificateBundle, ReceivedVote,
     ReplicatedVerdictSignature, SignatureShareReply, SignatureShareRequestError,
 };
 use crate::signing::collect_signature_shares::{self, SignatureShareCollector};
 use crate::signing::combine_signature_shares;
-use crate::signing::verdict_signature_replication::{Handle as Copies, Service as Copying};
+use crate::signing::signature_replication::{ReplicationHandle as Copies, ReplicationTask as Copying};
 use crate::signing::voting_rounds::{self, RaftLeaderInterface};
 use crate::state_machine::LedgerStateMachine;
 
@@ -57,7 +57,7 @@ pub(super) enum Fault {
 
 #[derive(Default)]
 pub(super) struct Net {
-    handles: Mutex<Vec<Handle>>,
+    handles: Mutex<Vec<SigningHandle>>,
     copies: Mutex<Vec<Copies>>,
     faults: Mutex<Vec<(Fault, u16)>>,
     /// Who asked whom for a share or a statement, and when.
@@ -146,7 +146,7 @@ impl Link {
         !self.net.has(Fault::Lost, member) && !self.net.has(Fault::Lost, self.own)
     }
 
-    fn handle(&self, member: u16) -> Option<Handle> {
+    fn handle(&self, member: u16) -> Option<SigningHandle> {
         self.net.handles.lock().get(usize::from(member)).cloned().filter(|_| self.reaches(member))
     }
 
@@ -154,7 +154,7 @@ impl Link {
         self.net.copies.lock().get(usize::from(member)).cloned().filter(|_| self.reaches(member))
     }
 
-    fn others(&self) -> impl Iterator<Item = Handle> {
+    fn others(&self) -> impl Iterator<Item = SigningHandle> {
         (0..MEMBERS as u16).filter(|member| *member != self.own).filter_map(|member| self.handle(member))
     }
 
@@ -180,7 +180,7 @@ impl Link {
     }
 }
 
-impl Members for Link {
+impl PeerRpcClient for Link {
     fn cast(&self, votes: Vec<ReceivedVote>) {
         self.others().for_each(|handle| handle.receive(self.own, votes.clone()));
     }
@@ -329,9 +329,9 @@ impl RaftLeaderInterface for Link {
 pub(super) struct Member {
     pub(super) ledger: Ledger,
     pub(super) collector: SignatureShareCollector,
-    pub(super) witness: Handle,
-    stuck: voting_rounds::Handle,
-    rounds: Mutex<Option<voting_rounds::Service>>,
+    pub(super) witness: SigningHandle,
+    stuck: voting_rounds::NewRoundTrigger,
+    rounds: Mutex<Option<voting_rounds::VotingRoundTask>>,
     pub(super) copies: Copies,
     pub(super) copying: Mutex<Option<Copying>>,
     pub(super) store: Store,
@@ -463,10 +463,12 @@ async fn member(
     let ledger = world.ledger(folder.path());
     let Opened { store, share, state, .. } = open(folder.path(), world, index).await;
     let link = || Arc::new(Link { net: Arc::clone(net), world: Arc::clone(world), own });
-    let machine = LedgerStateMachine::new(Arc::clone(&view), ledger.clone(), Arc::new(StubMembers));
+    let machine = LedgerStateMachine::new(Arc::clone(&view), ledger.clone(), Arc::new(StubPeerRpcClient));
     let (leave, back) = watch::channel(None);
-    let around =
-        (Arc::new(Sight { net: Arc::clone(net), own }) as Arc<dyn LocalRaftLog>, link() as Arc<dyn Members>);
+    let around = (
+        Arc::new(Sight { net: Arc::clone(net), own }) as Arc<dyn LocalRaftLog>,
+        link() as Arc<dyn PeerRpcClient>,
+    );
     let (actor, witness, blaming) =
         witness(world, index, (store.clone(), share, state), &ledger, around, |options| {
             options.signs =
@@ -476,7 +478,7 @@ async fn member(
         });
     tokio::spawn(blaming.run(stop.clone()));
     tokio::spawn(actor.run(stop));
-    let (combining, combiner) = combine_signature_shares::Service::new(Arc::clone(&view));
+    let (combining, combiner) = combine_signature_shares::CombinerTask::new(Arc::clone(&view));
     tokio::spawn(combining.run());
     let (copying, copies) =
         Copying::new(Arc::clone(&view), own, ledger.clone(), witness.blame().clone(), link());
@@ -488,7 +490,7 @@ async fn member(
         lead: link(),
     };
     let (stuck, reports) = voting_rounds::reports();
-    let rounds = Mutex::new(Some(voting_rounds::Service::new(rounds, reports)));
+    let rounds = Mutex::new(Some(voting_rounds::VotingRoundTask::new(rounds, reports)));
     net.machines.lock().push((machine, ledger.clone()));
     net.copies.lock().push(copies.clone());
     let copying = Mutex::new(Some(copying));

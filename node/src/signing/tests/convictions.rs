@@ -8,9 +8,9 @@ use fairpost_proto::vote::Vote;
 use super::single_member::{Node, all, counted, idle};
 use super::*;
 use crate::messages::ReceivedVote;
-use crate::signing::misbehavior::Kind;
+use crate::signing::misbehavior::MisbehaviorKind;
 
-fn blamed(node: &Node) -> Vec<(KeyId, Kind)> {
+fn blamed(node: &Node) -> Vec<(KeyId, MisbehaviorKind)> {
     node.witness.blame().records().iter().map(|record| (record.member, record.kind)).collect()
 }
 
@@ -22,14 +22,18 @@ async fn two_votes_convict_their_author_and_a_forged_one_its_sender() {
     let forged =
         Signed::sign(Vote { ballot: Digest::of(b"none"), ..said }, world.key(2), &world.identities[1]);
     service.count(vec![(1, honest.clone()), (3, ReceivedVote { vote: forged, ..honest.clone() })]).unwrap();
-    assert_eq!(blamed(&node), [(world.key(3), Kind::Vote)], "not the author, and not who is named");
+    assert_eq!(
+        blamed(&node),
+        [(world.key(3), MisbehaviorKind::Vote)],
+        "not the author, and not who is named"
+    );
     // What is said to be its leaves is another's word, and must not hide it.
     let other = world.sign(2, Vote { log_root: Digest::of(b"another log"), ..said });
     let other = ReceivedVote { vote: other, leaves: vec![0] };
     service.count(vec![(1, other.clone()), (1, other), (1, honest)]).unwrap();
     let records = node.witness.blame().records();
     let roots = records.iter().find(|record| record.member == world.key(2)).unwrap();
-    assert_eq!((roots.kind, roots.count), (Kind::Roots, 1));
+    assert_eq!((roots.kind, roots.count), (MisbehaviorKind::Roots, 1));
     let proof = Misconduct::parse(&roots.evidence).unwrap();
     assert!(misconduct::verify(&proof, &world.trust()).unwrap().subject.contains("size 1"));
     // It goes on counting.
@@ -52,7 +56,7 @@ async fn a_root_signed_elsewhere_convicts_whose_vote_is_here() {
         let ballot = if others { Digest::of(b"other leaves") } else { here.ballot };
         let vote = world.sign(2, Vote { log_size: second.log_size, log_root, ballot, ..here });
         service.count(vec![(3, ReceivedVote { vote, leaves })]).unwrap();
-        assert_eq!(blamed(&node), [(world.key(2), Kind::Roots)]);
+        assert_eq!(blamed(&node), [(world.key(2), MisbehaviorKind::Roots)]);
         node.end(service).await;
     }
 }
@@ -74,7 +78,7 @@ async fn a_certificate_for_another_leaf_of_the_round_convicts_who_voted_here() {
     node.witness.compare(&theirs).unwrap();
     assert_eq!(node.witness.blame().names(), ["n2", "n3", "n4"]);
     for record in node.witness.blame().records() {
-        assert_eq!(record.kind, Kind::Leaves);
+        assert_eq!(record.kind, MisbehaviorKind::Leaves);
         misconduct::verify(&Misconduct::parse(&record.evidence).unwrap(), &world.trust()).unwrap();
     }
     node.end(service).await;

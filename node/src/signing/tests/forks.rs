@@ -10,7 +10,7 @@ use crate::api::peer;
 use crate::consensus::state_machine_trait::{AppliedPosition, SnapshotRecords, SnapshotStager as _};
 use crate::ledger::{LedgerState, MailOutcomeLookup as _};
 use crate::signing::collect_signature_shares;
-use crate::signing::store::{SeenRecipientReceipt, TruncatedEntry};
+use crate::signing::store::{ForkedLogEntry, SeenRecipientReceipt};
 
 impl Cluster {
     /// These members' logs get an entry of their own with this command, in one place of the log: each group its own.
@@ -217,7 +217,7 @@ async fn what_was_in_a_branch_that_was_left_is_still_there() {
         cluster.certified(&[3], exchange).await;
     }
     until("a vote of each", || (0..3).all(|member| witness.newest(member).is_some())).await;
-    let left = [(1, exchange), (2, withdrawn)].map(|(sequence, exchange)| TruncatedEntry {
+    let left = [(1, exchange), (2, withdrawn)].map(|(sequence, exchange)| ForkedLogEntry {
         block: ledger.block(sequence).unwrap().unwrap(),
         seen: after(9),
         exchanges: ledger.rounds(&exchange).unwrap(),

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use super::single_member::{Node, all, counted, counted_for, idle};
 use super::*;
 use crate::consensus::state_machine_trait::{AppliedPosition, SnapshotRecords, SnapshotStager as _};
-use crate::ledger::ClaimedLedgerPosition;
+use crate::ledger::UnverifiedSnapshotPosition;
 use crate::ledger::tests::Memory as LedgerMemory;
 use crate::ledger::{
     self, AppliedEntryRecord, DecidedMailRecord, LedgerRebuilder, LedgerState, MailOutcomeLookup as _,
@@ -19,7 +19,7 @@ use crate::ledger::{
 };
 use crate::messages::ReceivedVote;
 use crate::signing::log_checkpoint;
-use crate::signing::store::TruncatedEntry;
+use crate::signing::store::ForkedLogEntry;
 use crate::signing::vote_tally::{Tally, VoteBitmap};
 use crate::state_machine::LedgerStateMachine;
 
@@ -84,13 +84,13 @@ async fn who_signs_a_longer_log_as_well_takes_nothing_from_what_vouches_for_this
 /// Others that have these votes, and have committed everything.
 struct All(Vec<ReceivedVote>);
 
-impl Members for All {
+impl PeerRpcClient for All {
     fn votes(&self, _: u64) -> BoxFuture<'static, Vec<ReceivedVote>> {
         let votes = self.0.clone();
         Box::pin(async { votes })
     }
 
-    fn committed(&self, _: ClaimedLedgerPosition) -> BoxFuture<'static, usize> {
+    fn committed(&self, _: UnverifiedSnapshotPosition) -> BoxFuture<'static, usize> {
         Box::pin(async { 3 })
     }
 }
@@ -175,11 +175,7 @@ async fn no_share_rests_on_what_stood_in_the_same_place_of_another_ledger() {
 }
 
 /// A snapshot of another ledger, as it was read and checked.
-async fn stage(
-    ledger: &Ledger,
-    other: &LedgerMemory,
-    world: &World,
-) -> (store::PartlyRestoredLedger, LedgerState) {
+async fn stage(ledger: &Ledger, other: &LedgerMemory, world: &World) -> (store::StagedLedger, LedgerState) {
     let retention = world.view.parameters().retention;
     let mut staging = ledger.stage().await.unwrap();
     let mut rebuild = LedgerRebuilder::toward(&other.state.to_bytes(), retention, after(20)).unwrap();
@@ -317,7 +313,7 @@ async fn a_certificate_is_stated_although_the_ledger_that_had_it_is_lost() {
     let block = certify_and_lose(folder.path(), &world).await;
     // In a branch the same log ended with an entry that decided nothing.
     let empty = AppliedEntryRecord { leaves: Vec::new(), ..block.clone() };
-    let left = TruncatedEntry {
+    let left = ForkedLogEntry {
         block: empty,
         seen: after(10),
         exchanges: Vec::new(),

@@ -21,12 +21,12 @@ use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::voting_round::RoundChangeStatement;
 use tokio::sync::watch;
 
-use super::actor::{Actor, Options};
+use super::actor::{Options, SigningTask};
 use super::safety_rules::RefusalToSign;
 use super::store::{SigningState, Store};
-use super::{Error, Handle, LocalRaftLog, LogDivergenceSignals, misbehavior};
+use super::{Error, LocalRaftLog, LogDivergenceSignals, SigningHandle, misbehavior};
 use crate::keys::KeyShareFile;
-use crate::members::Members;
+use crate::members::PeerRpcClient;
 use crate::store::{self, Database, Ledger, MemoryBudget, Writer};
 use crate::testing::{WAIT, World, after, until};
 
@@ -40,7 +40,7 @@ pub(crate) struct Opened {
 
 /// The files of a store that is open.
 pub(crate) struct Files {
-    writer: store::Handle,
+    writer: store::WriterHandle,
     thread: JoinHandle<Result<(), store::Error>>,
 }
 
@@ -83,11 +83,11 @@ fn witness(
     member: usize,
     (store, share, state): (Store, KeyShareFile, SigningState),
     ledger: &Ledger,
-    (log, members): (Arc<dyn LocalRaftLog>, Arc<dyn Members>),
+    (log, members): (Arc<dyn LocalRaftLog>, Arc<dyn PeerRpcClient>),
     change: impl FnOnce(&mut Options),
-) -> (Actor, Handle, misbehavior::Service) {
+) -> (SigningTask, SigningHandle, misbehavior::MisbehaviorRecorder) {
     let options = misbehavior::Options { trust: Arc::new(world.trust()), clock: || after(20) };
-    let (service, blame) = misbehavior::Service::open(options, store.clone()).unwrap();
+    let (service, blame) = misbehavior::MisbehaviorRecorder::open(options, store.clone()).unwrap();
     let mut options = Options {
         view: Arc::new(world.view.clone()),
         index: member as u16,
@@ -103,7 +103,7 @@ fn witness(
         incomplete: 4096,
     };
     change(&mut options);
-    let (actor, witness) = Actor::new(options, store, state);
+    let (actor, witness) = SigningTask::new(options, store, state);
     (actor, witness, service)
 }
 
@@ -113,7 +113,7 @@ fn round(number: u32) -> VotingRound {
 
 /// What a member answers when it is asked to state for this round, once the one before has had its time.
 async fn asked(
-    witness: &Handle,
+    witness: &SigningHandle,
     exchange: &ExchangeId,
     number: u32,
 ) -> Result<Signed<RoundChangeStatement>, Error> {

@@ -8,7 +8,7 @@ use super::*;
 use crate::api::peer;
 use crate::ledger::LedgerState;
 use crate::recovery::evidence_retention;
-use crate::signing::misbehavior::Kind;
+use crate::signing::misbehavior::MisbehaviorKind;
 use crate::signing::store::SeenRecipientReceipt;
 use crate::signing::voting_rounds::LIMIT;
 use crate::testing::LIFETIME;
@@ -55,7 +55,8 @@ async fn who_asks_only_after_the_retention_gets_expired_although_a_receipt_was_s
     *cluster.net.ordering.lock().await = Some(LedgerState { time: due(), ..state });
     cluster.order(2, Verdict::Expired).await;
     for Member { ledger, store, .. } in &cluster.members {
-        let service = evidence_retention::Service::new(ledger.clone(), store.clone(), Span::from_millis(0));
+        let service =
+            evidence_retention::RetentionTask::new(ledger.clone(), store.clone(), Span::from_millis(0));
         service.drop_undecided(1).await.unwrap();
         let bare = SeenRecipientReceipt { seen: after(990), signed: None };
         assert_eq!(store.receipt(&exchange).unwrap(), Some(bare));
@@ -71,7 +72,8 @@ async fn after_the_retention_a_lack_of_shares_takes_no_token_away() {
     let exchange = cluster.order(1, Verdict::Released).await;
     cluster.certified(&[0, 1, 2, 3], &exchange).await;
     for Member { ledger, store, .. } in &cluster.members {
-        let service = evidence_retention::Service::new(ledger.clone(), store.clone(), Span::from_millis(0));
+        let service =
+            evidence_retention::RetentionTask::new(ledger.clone(), store.clone(), Span::from_millis(0));
         service.drop_due(256).await.unwrap();
         assert!(ledger.exchange(&exchange).unwrap().unwrap().dropped.is_some());
     }
@@ -115,7 +117,7 @@ async fn who_sends_a_statement_that_does_not_hold_is_blamed_and_done_without() {
     until("blame for a statement", || !blame.records().is_empty()).await;
     let records = blame.records();
     let found: Vec<_> = records.iter().map(|record| (record.member, record.kind)).collect();
-    assert_eq!(found, [(cluster.world.key(2), Kind::Statement)]);
+    assert_eq!(found, [(cluster.world.key(2), MisbehaviorKind::Statement)]);
     let statement = Signed::<RoundChangeStatement>::parse(&records[0].evidence).unwrap();
     assert_eq!(statement.payload().exchange, exchange);
     cluster.set(Fault::Lost, &[]);

@@ -8,7 +8,7 @@ use fairpost_proto::log_entry::ClientCommand;
 use super::cluster::{Cluster, Fault, MEMBERS, Member};
 use super::*;
 use crate::signing::collect_signature_shares::{self, NEXT_MEMBER_AFTER};
-use crate::signing::misbehavior::Kind;
+use crate::signing::misbehavior::MisbehaviorKind;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_share_is_found_and_done_without() {
@@ -67,7 +67,7 @@ async fn who_sends_wrong_shares_is_asked_last_until_it_is_cleared() {
             assert!(place.is_none_or(|place| place == 2), "{asked:?}");
         }
         let record = blame.records().remove(0);
-        assert_eq!((record.kind, blame.records().len()), (Kind::Share, 1));
+        assert_eq!((record.kind, blame.records().len()), (MisbehaviorKind::Share, 1));
         assert!(!record.evidence.is_empty());
 
         // It goes on counting: with another member gone it is needed, and its valid share taken.

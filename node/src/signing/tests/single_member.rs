@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::consensus::state_machine_trait::{CommittedEntry, ReplicatedStateMachine as _};
 use crate::ledger::AppliedEntryRecord;
-use crate::members::StubMembers;
+use crate::members::StubPeerRpcClient;
 use crate::messages::ReceivedVote;
 use crate::signing::engine::AddVoteResult;
 use crate::signing::vote_tally::VoteBitmap;
@@ -28,7 +28,7 @@ struct Others {
     cast: Mutex<Vec<ReceivedVote>>,
 }
 
-impl Members for Others {
+impl PeerRpcClient for Others {
     fn cast(&self, votes: Vec<ReceivedVote>) {
         self.cast.lock().extend(votes);
     }
@@ -62,7 +62,7 @@ impl LocalRaftLog for AtOnce {
 
 /// Member 0, which keeps its folder.
 pub(super) struct Node {
-    pub(super) witness: Handle,
+    pub(super) witness: SigningHandle,
     others: Arc<Others>,
     log: Arc<AtOnce>,
     pub(super) ledger: Ledger,
@@ -89,22 +89,26 @@ impl Node {
     }
 
     /// Its witness does nothing by itself.
-    pub(super) async fn idle(folder: &Path, world: &World) -> (Self, Actor) {
+    pub(super) async fn idle(folder: &Path, world: &World) -> (Self, SigningTask) {
         let ledgers = tempfile::tempdir().unwrap();
         let ledger = world.ledger(ledgers.path());
         let (others, log) = (Arc::new(Others::default()), Arc::new(AtOnce::default()));
         let Opened { store, share, state, files } = open(folder, world, 0).await;
-        let around = (Arc::clone(&log) as Arc<dyn LocalRaftLog>, Arc::clone(&others) as Arc<dyn Members>);
+        let around =
+            (Arc::clone(&log) as Arc<dyn LocalRaftLog>, Arc::clone(&others) as Arc<dyn PeerRpcClient>);
         let (actor, witness, blaming) = witness(world, 0, (store, share, state), &ledger, around, |_| {});
         let (stop, stopped) = watch::channel(false);
         let running = vec![tokio::spawn(async move { blaming.run(stopped).await.unwrap() })];
-        let machine =
-            LedgerStateMachine::new(Arc::new(world.view.clone()), ledger.clone(), Arc::new(StubMembers));
+        let machine = LedgerStateMachine::new(
+            Arc::new(world.view.clone()),
+            ledger.clone(),
+            Arc::new(StubPeerRpcClient),
+        );
         let node = Self { witness, others, log, ledger, machine, stop, running, files, _ledger: ledgers };
         (node, actor)
     }
 
-    pub(super) fn run(&mut self, actor: Actor) {
+    pub(super) fn run(&mut self, actor: SigningTask) {
         let running = actor.run(self.stop.subscribe());
         self.running.push(tokio::spawn(async move { running.await.unwrap() }));
     }
@@ -163,14 +167,14 @@ impl Node {
     }
 
     /// The same for one whose witness does nothing by itself.
-    pub(super) async fn end(self, actor: Actor) {
+    pub(super) async fn end(self, actor: SigningTask) {
         drop(actor);
         self.close().await;
     }
 }
 
 /// A new member whose witness does nothing by itself.
-pub(super) async fn idle() -> (World, TempDir, Node, Actor) {
+pub(super) async fn idle() -> (World, TempDir, Node, SigningTask) {
     let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
     let (node, actor) = Node::idle(folder.path(), &world).await;
     (world, folder, node, actor)

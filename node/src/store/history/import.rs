@@ -17,7 +17,7 @@ const STEP: u64 = 64;
 
 /// Whether entries beyond the end of the stored log extend it.
 #[derive(Clone, Copy, Debug)]
-pub enum LogExtensionPolicy<'a> {
+pub enum AppendPolicy<'a> {
     /// They do. The log comes from the ledger of this member of the epoch.
     From(&'a str),
     /// Only their verdicts are kept: anybody can make up entries without end, but no tokens.
@@ -41,11 +41,11 @@ impl PastEpochStore {
     pub fn put_entries(
         &self,
         view: &View,
-        append: LogExtensionPolicy<'_>,
+        append: AppendPolicy<'_>,
         entries: Vec<ArchivedLogEntry>,
     ) -> Result<bool, Error> {
         self.import(view, |import| {
-            if let (LogExtensionPolicy::From(origin), None) = (append, &import.state.origin) {
+            if let (AppendPolicy::From(origin), None) = (append, &import.state.origin) {
                 import.state.origin = Some(origin.to_owned());
             }
             let mut is_same_log = true;
@@ -53,7 +53,7 @@ impl PastEpochStore {
                 // A vote of another epoch would spoil the quorum certificate.
                 logged.entry.votes.retain(|ballot| ballot.vote.payload().epoch == view.epoch());
                 let is_next = logged.entry.sequence == import.state.sequence + 1;
-                let left = if is_next && matches!(append, LogExtensionPolicy::From(_)) {
+                let left = if is_next && matches!(append, AppendPolicy::From(_)) {
                     import.append(logged)?
                 } else {
                     import.merge(logged)?

@@ -11,7 +11,7 @@ const STEP: u64 = 1024;
 
 /// How far statements are dropped in an epoch. Entries and records are both ordered by time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Cursor {
+pub(super) struct RetentionCursor {
     /// The last entry, and the log's size after it.
     sequence: u64,
     log_size: u64,
@@ -23,7 +23,7 @@ pub(super) struct Cursor {
     has_old_records: bool,
 }
 
-impl Cursor {
+impl RetentionCursor {
     pub(super) fn rewind_records(&mut self, millis: u64) {
         self.records_before = self.records_before.min(millis);
     }
@@ -86,7 +86,7 @@ impl PastEpochStore {
     fn drop_from_records(
         &self,
         epoch: u32,
-        cursor: &mut Cursor,
+        cursor: &mut RetentionCursor,
         ops: &mut WriteOps,
         is_due: &dyn Fn(Timestamp) -> bool,
         now: Timestamp,

@@ -43,8 +43,7 @@ fn counts(history: &PastEpochStore) -> (u64, u64, u64) {
 fn merging_adds_tokens_and_votes() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);
-    let put =
-        |entries| assert!(history.put_entries(&world.view, LogExtensionPolicy::From("n1"), entries).unwrap());
+    let put = |entries| assert!(history.put_entries(&world.view, AppendPolicy::From("n1"), entries).unwrap());
     put(log(&world, &[1, 2], &[0, 1], false));
     assert_eq!(counts(&history), (0, 0, 0));
     put(log(&world, &[1, 2, 3], &[0], true));
@@ -65,9 +64,7 @@ fn merging_adds_tokens_and_votes() {
 fn an_import_continues_after_a_restart() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     for entry in log(&world, &[1, 2, 3], &[0, 1, 2], true) {
-        assert!(
-            open(&directory).put_entries(&world.view, LogExtensionPolicy::From("n1"), vec![entry]).unwrap()
-        );
+        assert!(open(&directory).put_entries(&world.view, AppendPolicy::From("n1"), vec![entry]).unwrap());
     }
     assert_eq!(open(&directory).state(0).proved_until, 3);
 }
@@ -78,7 +75,7 @@ fn a_diverging_log_loses_no_verdict() {
     let history = open(&directory);
     let put = |numbers: &[u8]| {
         history
-            .put_entries(&world.view, LogExtensionPolicy::From("n1"), log(&world, numbers, &[0, 1, 2], true))
+            .put_entries(&world.view, AppendPolicy::From("n1"), log(&world, numbers, &[0, 1, 2], true))
             .unwrap()
     };
     assert!(put(&[1, 2]));
@@ -100,7 +97,7 @@ fn a_frontier_is_known_after_every_entry() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     let (history, entries) = (open(&directory), log(&world, &[1; 300], &[], false));
     for part in entries.chunks(70) {
-        assert!(history.put_entries(&world.view, LogExtensionPolicy::From("n1"), part.to_vec()).unwrap());
+        assert!(history.put_entries(&world.view, AppendPolicy::From("n1"), part.to_vec()).unwrap());
     }
     for sequence in [1, 255, 256, 257, 300] {
         let root = history.frontier(0, sequence).unwrap().unwrap().root();
@@ -115,7 +112,7 @@ fn retention_removes_statements_from_the_files() {
     let history = open(&directory);
     for numbers in [&[1, 2][..], &[1, 3]] {
         history
-            .put_entries(&world.view, LogExtensionPolicy::From("n1"), log(&world, numbers, &[0, 1, 2], true))
+            .put_entries(&world.view, AppendPolicy::From("n1"), log(&world, numbers, &[0, 1, 2], true))
             .unwrap();
     }
     let is_in_a_file = || {

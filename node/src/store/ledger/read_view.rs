@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::Ledger;
 use super::records::{BLOCKS, MEMBERSHIP, META, POSITION, STATE, block, of_round, parse, state_at};
 use crate::ledger::{AppliedEntryRecord, LedgerPosition, LedgerState};
-use crate::store::ledger_replacement::LedgerDatabaseInstance;
+use crate::store::snapshot_install::LedgerDatabase;
 use crate::store::{Error, ScanOrder};
 
 impl Ledger {
@@ -36,7 +36,7 @@ impl Drop for Reading {
 }
 
 pub struct LedgerReadView {
-    generation: Arc<LedgerDatabaseInstance>,
+    generation: Arc<LedgerDatabase>,
     state: LedgerState,
     /// Up to where Raft's log was applied, in the consensus layer's own encoding.
     pub position: Option<Vec<u8>>,

@@ -5,7 +5,7 @@ use fairpost_proto::merkle::{MerkleFrontier, MerkleNodeSource};
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 use crate::ledger::{
-    AppliedEntry, AppliedEntryRecord, DecidedMailRecord, LedgerState, Progress, RecordedMailOutcome,
+    AppliedEntry, AppliedEntryRecord, DecidedMailRecord, LedgerState, RebuildProgress, RecordedMailOutcome,
 };
 use crate::store::{ColumnFamilySpec, Database, Error, WriteOps, compact_mail_record, revocations};
 
@@ -196,10 +196,10 @@ pub(super) fn stored_state(database: &Database) -> Result<LedgerState, Error> {
 }
 
 /// Where this database ends; none before its first entry.
-pub(in crate::store) fn progress(database: &Database) -> Result<Option<Progress>, Error> {
+pub(in crate::store) fn progress(database: &Database) -> Result<Option<RebuildProgress>, Error> {
     let state = stored_state(database)?;
     let last = block(database, state.sequence)?;
-    Ok(last.map(|last| Progress::behind(state, &last)))
+    Ok(last.map(|last| RebuildProgress::behind(state, &last)))
 }
 
 /// That the ledger stands where its blocks end. Those of a snapshot are written first, and where it stands last.

@@ -17,7 +17,7 @@ use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
 
 use super::StatusResponse;
-use super::alarms::{Finding, Kind};
+use super::alarms::{AlarmKind, Finding};
 
 /// So many are looked at of one member: an honest one has no more.
 pub const MOST: usize = 256;
@@ -66,7 +66,8 @@ pub(super) fn standing(
     let mut told: BTreeMap<(u64, Acknowledgement), usize> = BTreeMap::new();
     for (_, answer) in answers {
         let known = answer.status.acknowledged.iter().take(MOST).filter_map(|known| {
-            let (kind, until) = (Kind::parse(&known.alarm)?, Timestamp::from_millis(known.until_millis)?);
+            let (kind, until) =
+                (AlarmKind::parse(&known.alarm)?, Timestamp::from_millis(known.until_millis)?);
             let member = (!known.member.is_empty()).then(|| known.member.clone());
             let is_somebody = member.as_ref().is_none_or(|name| view.member_by_name(name).is_some());
             let (by, comment) = (hex::encode(&known.by), known.comment.clone());
@@ -185,7 +186,7 @@ mod tests {
     #[test]
     fn every_kind_has_its_page() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        for page in Kind::ALL.map(Kind::page) {
+        for page in AlarmKind::ALL.map(AlarmKind::page) {
             let (file, heading) = page.split_once('#').unwrap_or((page, ""));
             let text =
                 std::fs::read_to_string(root.join(file)).unwrap_or_else(|error| panic!("{page}: {error}"));

@@ -11,7 +11,7 @@ use fairpost_proto::ids::Timestamp;
 use super::{KeyShareStatus, MemberStatus, StatusResponse, expiry};
 use crate::host::resource_usage::{FreeSpaceLevel, ROOMY};
 
-pub use kind::Kind;
+pub use kind::AlarmKind;
 
 /// How many entries a node may be behind before that alarms: more than what is under way in a busy cluster.
 const BEHIND: u64 = 1000;
@@ -22,13 +22,13 @@ const FULL_SOON: u64 = 3 * 86_400;
 const DAY: u64 = 86_400_000;
 
 /// What is wrong, the member that it is about, and what is said of it.
-pub(super) type Finding = (Kind, Option<String>, String);
+pub(super) type Finding = (AlarmKind, Option<String>, String);
 
-fn of(kind: Kind) -> impl Fn((&str, String)) -> Finding {
+fn of(kind: AlarmKind) -> impl Fn((&str, String)) -> Finding {
     move |(name, text)| (kind, Some(name.to_owned()), text)
 }
 
-fn whole(kind: Kind) -> impl Fn(String) -> Finding {
+fn whole(kind: AlarmKind) -> impl Fn(String) -> Finding {
     move |text| (kind, None, text)
 }
 
@@ -43,17 +43,17 @@ pub(super) fn all(
     let disks = nodes.iter().filter_map(|node| Some((node.name.as_str(), disk(node)?)));
     let mut alarms = Vec::new();
     alarms.extend(ailing.map(|(node, text)| of(kind::of_node_problem(node))((&node.name, text))));
-    alarms.extend(epochs(view, answers).map(of(Kind::Epoch)));
-    alarms.extend(half_ended(answers).map(of(Kind::Epoch)));
-    alarms.extend(unerased(answers, now).map(of(Kind::Epoch)));
-    alarms.extend(leaders(answers).map(whole(Kind::Leaders)));
-    alarms.extend(clocks(view, answers).map(whole(Kind::Clock)));
-    alarms.extend(behind(view, answers).map(of(Kind::Behind)));
-    alarms.extend(certificates(answers, now).map(of(Kind::Certificate)));
-    alarms.extend(authorities(view, now).map(whole(Kind::Authority)));
-    alarms.extend(disks.map(of(Kind::Disk)));
-    alarms.extend(forks(answers).into_iter().map(whole(Kind::Fork)));
-    alarms.extend(blamed(view, answers).map(of(Kind::Blamed)));
+    alarms.extend(epochs(view, answers).map(of(AlarmKind::Epoch)));
+    alarms.extend(half_ended(answers).map(of(AlarmKind::Epoch)));
+    alarms.extend(unerased(answers, now).map(of(AlarmKind::Epoch)));
+    alarms.extend(leaders(answers).map(whole(AlarmKind::Leaders)));
+    alarms.extend(clocks(view, answers).map(whole(AlarmKind::Clock)));
+    alarms.extend(behind(view, answers).map(of(AlarmKind::Behind)));
+    alarms.extend(certificates(answers, now).map(of(AlarmKind::Certificate)));
+    alarms.extend(authorities(view, now).map(whole(AlarmKind::Authority)));
+    alarms.extend(disks.map(of(AlarmKind::Disk)));
+    alarms.extend(forks(answers).into_iter().map(whole(AlarmKind::Fork)));
+    alarms.extend(blamed(view, answers).map(of(AlarmKind::Blamed)));
     alarms
 }
 

@@ -13,7 +13,7 @@ use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
 use super::alarms::Finding;
-use super::{ClusterHealth, Kind, QuorumStatus, Report, StatusQuery, alarm_acknowledgement};
+use super::{AlarmKind, ClusterHealth, QuorumStatus, Report, StatusQuery, alarm_acknowledgement};
 use crate::history_replication::holders;
 
 /// The hand-over of an epoch that has ended.
@@ -200,7 +200,7 @@ impl<'a> Answers<'a> {
                 "no member has a copy of {what}epoch {epoch}, so its mails can't be opened or proved: start a machine \
                  that has it, or run `fairpostctl backup restore` on one member"
             );
-            return Some((Kind::HistoryLost, None, text));
+            return Some((AlarmKind::HistoryLost, None, text));
         } else if !late.is_empty() {
             format!(
                 "the servers of epoch {epoch} have not handed their pending mails over to {} yet: keep them running",
@@ -214,7 +214,7 @@ impl<'a> Answers<'a> {
         } else {
             return None;
         };
-        Some((Kind::History, None, text))
+        Some((AlarmKind::History, None, text))
     }
 }
 

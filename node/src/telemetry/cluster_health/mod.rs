@@ -33,7 +33,7 @@ use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
 
 pub use alarm_acknowledgement::{Acknowledgement, Alarm, MOST as MOST_ACKNOWLEDGED};
-pub use alarms::{Kind, authority, node_problem};
+pub use alarms::{AlarmKind, authority, node_problem};
 pub use history::{EpochHandoverStatus, FetchProgress, ReplicationStatus};
 pub use reconfiguration::PendingReconfiguration;
 pub(super) use response::clean;
@@ -216,7 +216,10 @@ impl Report {
         let (mut found, change) =
             (alarms::all(view, &nodes, &answers, now), reconfiguration::under_way(&answers, now));
         found.extend(
-            change.as_ref().and_then(PendingReconfiguration::alarm).map(|text| (Kind::Change, None, text)),
+            change
+                .as_ref()
+                .and_then(PendingReconfiguration::alarm)
+                .map(|text| (AlarmKind::Change, None, text)),
         );
         let alarms: Vec<String> = found.iter().map(|(.., text)| text.clone()).collect();
         let acknowledged = alarm_acknowledgement::standing(view, &answers, now);

@@ -6,7 +6,7 @@ use super::html::{DateElement, EscapedText, FormattedNumber};
 use super::{Icon, Look};
 use crate::telemetry::cluster_health::{KeyShareStatus, MemberStatus, Report, clean};
 
-pub(super) struct Table<'a> {
+pub(super) struct MemberTable<'a> {
     pub(super) report: &'a Report,
     /// The name of the node that serves the page.
     pub(super) own: &'a str,
@@ -25,7 +25,7 @@ const HEAD: [(&str, bool); 9] = [
     ("Version", false),
 ];
 
-impl Display for Table<'_> {
+impl Display for MemberTable<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         // The roles are said once more, because a table that is shown as cards loses them.
         f.write_str(
@@ -47,7 +47,7 @@ impl Display for Table<'_> {
     }
 }
 
-impl Table<'_> {
+impl MemberTable<'_> {
     fn row(&self, f: &mut Formatter<'_>, node: &MemberStatus) -> fmt::Result {
         let (look, state) = state(node);
         write!(

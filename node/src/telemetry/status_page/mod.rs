@@ -4,7 +4,7 @@
 //!
 //! All text from users or other servers is escaped ([`html::EscapedText`]; test
 //! `what_a_hostile_member_says_stays_text`). The Content Security Policy allows only the page's own style and script,
-//! by digest ([`Document::policy`]). Without JavaScript the page is complete and reloads periodically; with it, it
+//! by digest ([`StatusPage::policy`]). Without JavaScript the page is complete and reloads periodically; with it, it
 //! updates in place.
 
 mod html;
@@ -23,20 +23,20 @@ use sha2::{Digest as _, Sha256};
 use self::html::EscapedText;
 use super::cluster_health::{ClusterHealth, Report};
 use super::mail_outcome_counts::RecentMailOutcomes;
-use crate::telemetry::health::Check;
+use crate::telemetry::health::ReadinessCheck;
 
 const STYLE: &str = include_str!("style.css");
 const SCRIPT: &str = include_str!("script.js");
 /// How often a browser without scripts loads it anew, in seconds.
 const RELOAD: u32 = 10;
 
-pub(super) struct Document<'a> {
+pub(super) struct StatusPage<'a> {
     /// The name of the node that serves it.
     pub(super) node: &'a str,
     /// Whether it is starting, in its ceremony, running or stopping.
     pub(super) stage: &'static str,
     pub(super) not_ready: Option<&'a str>,
-    pub(super) checks: &'a [Check],
+    pub(super) checks: &'a [ReadinessCheck],
     pub(super) report: Option<&'a Report>,
     pub(super) recent: Option<&'a RecentMailOutcomes>,
     pub(super) log_size: Option<u64>,
@@ -45,7 +45,7 @@ pub(super) struct Document<'a> {
     pub(super) made: Timestamp,
 }
 
-impl Document<'_> {
+impl StatusPage<'_> {
     /// What the page may load and do: nothing but its own style and script, which may ask this listener.
     pub(super) fn policy() -> &'static str {
         static POLICY: LazyLock<String> = LazyLock::new(|| {
@@ -140,7 +140,7 @@ impl Display for Icon {
     }
 }
 
-impl Display for Document<'_> {
+impl Display for StatusPage<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let (state, look) = self.state();
         let (title, node) = (EscapedText(self.title()), EscapedText(self.node));
@@ -173,7 +173,7 @@ impl Display for Document<'_> {
                 f,
                 "{}{}",
                 sections::Alarms(&report.alarm_details),
-                members::Table { report, own: self.node }
+                members::MemberTable { report, own: self.node }
             )?;
         }
         writeln!(

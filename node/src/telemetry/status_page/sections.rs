@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
 use super::html::{DateElement, EscapedText, FormattedNumber, HumanDuration};
-use super::{Document, Icon};
+use super::{Icon, StatusPage};
 use crate::telemetry::cluster_health::{self, Alarm, ClusterHealth, Report};
 use crate::telemetry::mail_outcome_counts::{KINDS, RecentMailOutcomes};
 
@@ -25,7 +25,7 @@ impl Display for CurrentEpochSection<'_> {
 }
 
 /// The state in a word, why, and the figures that matter first.
-pub(super) struct Summary<'a>(pub(super) &'a Document<'a>);
+pub(super) struct Summary<'a>(pub(super) &'a StatusPage<'a>);
 
 impl Display for Summary<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -73,7 +73,7 @@ fn figure(f: &mut Formatter<'_>, name: &str, value: &str, note: &str) -> fmt::Re
 }
 
 /// The state in a sentence.
-fn reason(page: &Document<'_>) -> String {
+fn reason(page: &StatusPage<'_>) -> String {
     let Some(report) = page.report else {
         let because = page.not_ready.unwrap_or("the server is about to join its cluster");
         return format!("This server is not ready: {because}.");
@@ -149,7 +149,7 @@ impl Display for Alarms<'_> {
     }
 }
 
-pub(super) struct MailOutcomesSection<'a>(pub(super) &'a Document<'a>);
+pub(super) struct MailOutcomesSection<'a>(pub(super) &'a StatusPage<'a>);
 
 impl Display for MailOutcomesSection<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -207,7 +207,7 @@ impl Display for Curve<'_> {
 }
 
 /// What this node looks at in itself.
-pub(super) struct ThisServerSection<'a>(pub(super) &'a Document<'a>);
+pub(super) struct ThisServerSection<'a>(pub(super) &'a StatusPage<'a>);
 
 impl Display for ThisServerSection<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -234,7 +234,7 @@ impl Display for ThisServerSection<'_> {
 }
 
 /// When the page was made, and where else to look.
-pub(super) struct Footer<'a>(pub(super) &'a Document<'a>);
+pub(super) struct Footer<'a>(pub(super) &'a StatusPage<'a>);
 
 impl Display for Footer<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {

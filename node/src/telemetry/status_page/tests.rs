@@ -52,11 +52,14 @@ fn report(state: ClusterHealth, usable: usize, alarms: Vec<String>) -> Report {
 
 fn page(report: Option<&Report>, stage: &'static str, not_ready: Option<&str>) -> String {
     let recent = RecentMailOutcomes { hour: [3, 1, 0, 0], since_start: [4, 1, 0, 0], minutes: vec![0; 60] };
-    Document {
+    StatusPage {
         node: "n1",
         stage,
         not_ready,
-        checks: &[Check::new("raft", None), Check::new("leader", not_ready.map(str::to_owned))],
+        checks: &[
+            ReadinessCheck::new("raft", None),
+            ReadinessCheck::new("leader", not_ready.map(str::to_owned)),
+        ],
         report,
         recent: report.map(|_| &recent),
         log_size: report.map(|_| 1234),
@@ -190,9 +193,9 @@ fn the_policy_has_the_digests_of_what_the_page_has() {
         assert_eq!(inline, text);
         let digest = STANDARD.encode(Sha256::digest(inline));
         assert!(
-            Document::policy().contains(&format!("{tag}-src 'sha256-{digest}'")),
+            StatusPage::policy().contains(&format!("{tag}-src 'sha256-{digest}'")),
             "{}",
-            Document::policy()
+            StatusPage::policy()
         );
     }
 }

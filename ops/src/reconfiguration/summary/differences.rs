@@ -13,7 +13,7 @@ use serde::Serialize;
 
 /// One value that a change sets, adds or removes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Difference {
+pub(super) struct ConfigDifference {
     /// The kind of value, such as `agreeing` or `operator`.
     what: &'static str,
     /// Null if it is added.
@@ -22,7 +22,7 @@ pub(super) struct Difference {
     after: Option<String>,
 }
 
-impl Difference {
+impl ConfigDifference {
     /// For people.
     pub(super) fn line(&self) -> String {
         let what = self.what;
@@ -35,23 +35,26 @@ impl Difference {
 }
 
 /// What `change` makes different from `view`.
-pub(super) fn differences(view: &View, change: &Change) -> Vec<Difference> {
+pub(super) fn differences(view: &View, change: &Change) -> Vec<ConfigDifference> {
     let before = values(&view.constitution().draft(), view.quorum());
     let after = values(change.next().draft(), change.next().quorum());
     let mut differences = Vec::new();
     for ((what, before), (_, mut after)) in before.into_iter().zip(after) {
         for (key, before) in before {
-            differences.push(Difference { what, before: Some(before), after: after.remove(&key) });
+            differences.push(ConfigDifference { what, before: Some(before), after: after.remove(&key) });
         }
-        differences.extend(after.into_values().map(|after| Difference {
+        differences.extend(after.into_values().map(|after| ConfigDifference {
             what,
             before: None,
             after: Some(after),
         }));
     }
     differences.retain(|difference| difference.before != difference.after);
-    let loss =
-        change.loss().map(|time| Difference { what: "loss", before: None, after: Some(time.to_string()) });
+    let loss = change.loss().map(|time| ConfigDifference {
+        what: "loss",
+        before: None,
+        after: Some(time.to_string()),
+    });
     differences.extend(loss);
     differences
 }

@@ -12,7 +12,7 @@
 //! a round decides, is for the server's own rules to say ([`combine`], [`choose`], [`may_vote_on_inherited`]).
 
 use fairpost_node::ledger::voting_round::{PriorVoteReport, SafeProposal, choose};
-use fairpost_node::reconfiguration::state_transfer::merge_member_reports::{ReportedMailState, combine};
+use fairpost_node::reconfiguration::state_transfer::merge_mail_states::{ReportedMailState, combine};
 use fairpost_node::signing::safety_rules::may_vote_on_inherited;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};

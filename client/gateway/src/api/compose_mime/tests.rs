@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::api::problem::Code;
 
-const ATTEMPT: SeedAndTimestamp = SeedAndTimestamp { seed: [7; 16], time: Timestamp::EPOCH };
+const ATTEMPT: ReplayInputs = ReplayInputs { seed: [7; 16], time: Timestamp::EPOCH };
 
 /// A whole request, with these fields in place of its own.
 fn with(fields: Value) -> NewMail {

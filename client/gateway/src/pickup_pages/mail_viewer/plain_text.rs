@@ -14,7 +14,7 @@ const MAX_FILES: usize = 100;
 
 /// A text without its uuencoded files.
 #[derive(Default)]
-pub(super) struct ExtractedFiles {
+pub(super) struct UudecodedText {
     pub(super) text: Vec<u8>,
     pub(super) is_truncated: bool,
     /// Raw names, and content that is still uuencoded.
@@ -30,8 +30,8 @@ struct Begin {
 }
 
 /// Keeps about `limit` bytes of text, and finds the files in all of it.
-pub(super) fn split(content: &TempFileRange, limit: usize) -> io::Result<ExtractedFiles> {
-    let (mut split, mut input) = (ExtractedFiles::default(), content.reader());
+pub(super) fn split(content: &TempFileRange, limit: usize) -> io::Result<UudecodedText> {
+    let (mut split, mut input) = (UudecodedText::default(), content.reader());
     let (mut line, mut offset, mut begin) = (Vec::new(), 0, None);
     while input.by_ref().take(MAX_LINE).read_until(b'\n', &mut line)? > 0 {
         let (end, trimmed) = (offset + line.len() as u64, line.trim_ascii_end());

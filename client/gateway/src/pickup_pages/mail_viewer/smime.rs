@@ -20,20 +20,20 @@ const SIGNED_DATA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x07\x02";
 const ENVELOPED_DATA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x07\x03";
 const AUTH_ENVELOPED_DATA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x09\x10\x01\x17";
 
-pub(super) enum Content {
+pub(super) enum SignedContent {
     Signed(TempFileRange),
     Encrypted,
 }
 
 /// Opens a CMS ContentInfo.
-pub(super) fn open(cms: &TempFileRange) -> io::Result<Content> {
+pub(super) fn open(cms: &TempFileRange) -> io::Result<SignedContent> {
     let mut ber = Ber { input: cms.reader(), offset: 0 };
     ber.enter(SEQUENCE)?;
     let length = ber.enter(OID)?.unwrap_or_default();
     let content_type = cms.slice(ber.offset..ber.offset + length).head(16)?;
     match content_type.as_slice() {
         SIGNED_DATA => ber.skip(length)?,
-        ENVELOPED_DATA | AUTH_ENVELOPED_DATA => return Ok(Content::Encrypted),
+        ENVELOPED_DATA | AUTH_ENVELOPED_DATA => return Ok(SignedContent::Encrypted),
         _ => return Err(ErrorKind::InvalidData.into()),
     }
     ber.enter(EXPLICIT_0)?;
@@ -44,7 +44,7 @@ pub(super) fn open(cms: &TempFileRange) -> io::Result<Content> {
     ber.enter(SEQUENCE)?;
     ber.skip_value(OID)?;
     let end = ber.enter(EXPLICIT_0)?.map(|length| ber.offset + length);
-    cms.store(Octets { ber, end, left: 0, open: usize::from(end.is_none()) }).map(Content::Signed)
+    cms.store(Octets { ber, end, left: 0, open: usize::from(end.is_none()) }).map(SignedContent::Signed)
 }
 
 struct Ber {

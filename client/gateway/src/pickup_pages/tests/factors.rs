@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::{Browser, Page, RECIPIENT, World};
-use crate::pickup_pages::one_time_codes::{CodeCheck, Codes};
+use crate::pickup_pages::one_time_codes::{CodeCheck, OneTimeCodes};
 use crate::testing::submit;
 use crate::{Config, Gateway};
 
@@ -105,12 +105,15 @@ async fn guessing_closes_the_factor_for_an_hour() {
     for _ in 0..10 {
         ben.accept("factor=guess").await;
         // A new code gives no new tries.
-        Codes::of(&world.gateway).issue("another link", fairpost::now()).await.unwrap();
+        OneTimeCodes::of(&world.gateway).issue("another link", fairpost::now()).await.unwrap();
     }
     assert_eq!(ben.accept("factor=blue+harbour").await.status, StatusCode::TOO_MANY_REQUESTS);
     assert!(world.signed().is_empty());
     let (key, later) = (format!("{}:factor", ben.link), fairpost::now().plus(Span::from_seconds(3601)));
-    assert_eq!(Codes::of(&world.gateway).count_try(&key, true, later).await.unwrap(), CodeCheck::Right);
+    assert_eq!(
+        OneTimeCodes::of(&world.gateway).count_try(&key, true, later).await.unwrap(),
+        CodeCheck::Right
+    );
 }
 
 #[tokio::test]

@@ -40,7 +40,7 @@ pub(super) struct LimiterState {
     strangers: Arc<ConcurrencyLimit<ClientNetwork>>,
     endless: Arc<ConcurrencyLimit<ClientNetwork>>,
     known: Arc<ConcurrencyLimit<KeyId>>,
-    allowances: Mutex<HashMap<KeyId, MemoryAllowance>>,
+    allowances: Mutex<HashMap<KeyId, PerPeerMemoryLimit>>,
     /// Strangers' requests, in order; and at how many those that are over are forgotten.
     pub(super) noted: Mutex<(VecDeque<Weak<InFlightRequest>>, usize)>,
     pub(super) limit: Duration,
@@ -48,7 +48,7 @@ pub(super) struct LimiterState {
 
 /// What one member or operator may have of the memory.
 #[derive(Clone)]
-pub(super) struct MemoryAllowance {
+pub(super) struct PerPeerMemoryLimit {
     pub(super) reading: Arc<Semaphore>,
     /// Bytes of answers that have not gone out yet.
     pub(super) untaken: Arc<Semaphore>,
@@ -82,7 +82,7 @@ impl LimiterState {
         &self,
         info: &ConnectInfo,
         path: &str,
-    ) -> (Option<InFlightRequestPermit>, Option<MemoryAllowance>) {
+    ) -> (Option<InFlightRequestPermit>, Option<PerPeerMemoryLimit>) {
         let arrival = |taken| InFlightRequestPermit::new(&info.connection, taken);
         if let Some(peer) = info.peer.as_deref().filter(|peer| self.gate.knows(peer)) {
             let key = peer.identity_key_id();
@@ -133,8 +133,8 @@ impl LimiterState {
         noted.push_back(Arc::downgrade(&arrival.0));
     }
 
-    fn allowance(&self, key: KeyId) -> MemoryAllowance {
-        let new = || MemoryAllowance {
+    fn allowance(&self, key: KeyId) -> PerPeerMemoryLimit {
+        let new = || PerPeerMemoryLimit {
             reading: Arc::new(Semaphore::new(READ)),
             untaken: Arc::new(Semaphore::new(UNTAKEN)),
         };

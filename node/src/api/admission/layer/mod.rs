@@ -26,7 +26,7 @@ use tower::Layer;
 
 pub use self::in_flight_limiter::InFlightRequestLimiter;
 pub(crate) use self::in_flight_limiter::InFlightRequestPermit;
-use self::in_flight_limiter::MemoryAllowance;
+use self::in_flight_limiter::PerPeerMemoryLimit;
 use super::Client;
 use super::retry_backoff::RETRY;
 use crate::api::error;
@@ -110,7 +110,7 @@ where
         let next = self.service.clone();
         let mut service = std::mem::replace(&mut self.service, next);
         Box::pin(async move {
-            let response = if let Some(MemoryAllowance { reading, .. }) = &allowance {
+            let response = if let Some(PerPeerMemoryLimit { reading, .. }) = &allowance {
                 let mut turn = Arc::clone(reading).acquire_owned().await.ok();
                 let read = move |part: BodyFramePoll, is_last: bool| {
                     if is_last || matches!(part, Poll::Ready(None | Some(Err(_)))) {

@@ -8,12 +8,12 @@ use fairpost_proto::ids::{Digest, Span, Verdict};
 use super::*;
 use crate::ledger::{AppliedEntry, DecidedMailRecord, LedgerState};
 use crate::store::stored_votes::{ACKNOWLEDGEMENTS, CERTIFICATES, certificate_key, round_key};
-use crate::store::{ColumnFamilySpec, Database, Durability, IdPage, LogExtensionPolicy, WriteBatchSink as _};
+use crate::store::{AppendPolicy, ColumnFamilySpec, Database, Durability, IdPage, WriteBatchSink as _};
 use crate::testing::{World, after};
 
 const RECEIPTS: ColumnFamilySpec = ColumnFamilySpec::new("receipts");
 const RECEIPT: &[u8] = b"q7zk2vxw9jh4";
-const OWN: LogExtensionPolicy<'_> = LogExtensionPolicy::From("n1");
+const OWN: AppendPolicy<'_> = AppendPolicy::From("n1");
 
 /// The databases of an epoch, and its log as another member would send it.
 struct Epoch {

@@ -5,7 +5,7 @@ use super::{KeyShareStatus, MemberStatus};
 /// What is wrong. Each has a word, which operators type and metrics have as a label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
-pub enum Kind {
+pub enum AlarmKind {
     NoAnswer,
     /// A member would answer no request.
     NotReady,
@@ -37,8 +37,8 @@ pub enum Kind {
     HistoryLost,
 }
 
-impl Kind {
-    /// All of them: first those that are a member's, see [`Kind::is_members`].
+impl AlarmKind {
+    /// All of them: first those that are a member's, see [`AlarmKind::is_members`].
     pub const ALL: [Self; 16] = [
         Self::NoAnswer,
         Self::NotReady,
@@ -107,18 +107,18 @@ impl Kind {
     }
 }
 
-impl std::fmt::Display for Kind {
+impl std::fmt::Display for AlarmKind {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(self.word())
     }
 }
 
 /// The kind of what [`super::node_problem`] says of a node.
-pub(super) const fn of_node_problem(node: &MemberStatus) -> Kind {
+pub(super) const fn of_node_problem(node: &MemberStatus) -> AlarmKind {
     match (&node.error, node.share) {
-        (Some(_), _) => Kind::NoAnswer,
-        (None, Some(KeyShareStatus::Bad)) => Kind::ShareBad,
-        (None, Some(KeyShareStatus::Closed)) => Kind::ShareClosed,
-        (None, _) => Kind::NotReady,
+        (Some(_), _) => AlarmKind::NoAnswer,
+        (None, Some(KeyShareStatus::Bad)) => AlarmKind::ShareBad,
+        (None, Some(KeyShareStatus::Closed)) => AlarmKind::ShareClosed,
+        (None, _) => AlarmKind::NotReady,
     }
 }

@@ -2,8 +2,8 @@
 
 use fairpost_node::ledger::voting_round::{self, PriorVoteReport, SafeProposal};
 use fairpost_node::signing::safety_rules::{
-    AckCount, MailFirstSeenTimes, PriorSignatures, ReasonsToRetryVoting, VotingRoundStatus, may_acknowledge,
-    may_share, may_state, may_vote,
+    AcknowledgementCount, MailFirstSeenTimes, PriorSignatures, ReasonsToRetryVoting, VotingRoundStatus,
+    may_acknowledge, may_share, may_state, may_vote,
 };
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict as Decided};
 use fairpost_proto::quorum::Quorum;
@@ -208,7 +208,7 @@ impl Rules {
                     let signed =
                         PriorSignatures { promised: promise(promised), ..PriorSignatures::default() };
                     for found in 0..=HONEST + LIAR {
-                        let acknowledged = AckCount { needed: HONEST, found };
+                        let acknowledged = AcknowledgementCount { needed: HONEST, found };
                         let asked = (leaf.exchange, leaf.round);
                         share.push(may_share(&signed, asked, Some(&leaf), acknowledged).is_ok());
                     }

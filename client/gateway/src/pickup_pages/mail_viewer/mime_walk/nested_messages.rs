@@ -53,8 +53,8 @@ impl Walk<'_> {
     pub(super) fn smime(&mut self, part: Part, context: Context) -> io::Result<()> {
         let Some(inner) = self.enter(&part, context) else { return self.list(part, context) };
         let content = match smime::open(&part.decoded()?) {
-            Ok(smime::Content::Signed(content)) => content,
-            Ok(smime::Content::Encrypted) => {
+            Ok(smime::SignedContent::Signed(content)) => content,
+            Ok(smime::SignedContent::Encrypted) => {
                 return self.list_unopened(part, OmittedContent::Encrypted, context);
             }
             Err(error) if is_malformed(&error) => {

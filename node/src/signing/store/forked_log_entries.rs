@@ -31,7 +31,7 @@ pub(super) struct LastCheckpoint {
 }
 
 /// What is left of one entry: its block, when it was first seen, and its exchanges.
-pub struct TruncatedEntry {
+pub struct ForkedLogEntry {
     pub block: AppliedEntryRecord,
     /// When this server first saw it.
     pub seen: Timestamp,
@@ -42,7 +42,7 @@ pub struct TruncatedEntry {
     pub commands: Vec<Command>,
 }
 
-impl TruncatedEntry {
+impl ForkedLogEntry {
     /// About how many bytes it takes in memory.
     pub fn size(&self) -> usize {
         let signed = |exchange: &DecidedMailRecord| {
@@ -103,9 +103,9 @@ impl Store {
 
     /// Keeps, synced and as a whole, what this server had in these entries of a branch that it leaves, the last one first: blocks, evidence, and
     /// when it first saw the receipts. The same again changes nothing.
-    pub async fn leave(&self, branch: &[TruncatedEntry]) -> Result<(), Error> {
+    pub async fn leave(&self, branch: &[ForkedLogEntry]) -> Result<(), Error> {
         let mut ops = WriteOps::new();
-        for TruncatedEntry { block, seen, exchanges, openings, commands } in branch {
+        for ForkedLogEntry { block, seen, exchanges, openings, commands } in branch {
             ops.put(LEFT_BLOCKS, certificate_key(block), block.to_bytes());
             put_openings(&mut ops, openings);
             for bytes in commands.iter().map(Command::to_bytes) {

@@ -23,7 +23,7 @@ use tracing::{info, warn};
 use super::{Inner, metrics};
 use crate::host::{background_work, ticker};
 use crate::ledger::MailOutcomeLookup as _;
-use crate::members::Members;
+use crate::members::PeerRpcClient;
 use crate::messages::TOKENS;
 use crate::signing;
 use crate::signing::collect_signature_shares::SignatureShareCollector;
@@ -80,12 +80,12 @@ enum Lack {
     Certificate,
 }
 
-pub(super) struct RepairScan {
+pub(super) struct MissingSignatureScanner {
     inner: Arc<Inner>,
     index: u16,
-    members: Arc<dyn Members>,
+    members: Arc<dyn PeerRpcClient>,
     collector: SignatureShareCollector,
-    witness: signing::Handle,
+    witness: signing::SigningHandle,
     /// Which of the ledger's databases it looks at.
     database: u32,
     /// The next entry to look at.
@@ -96,13 +96,13 @@ pub(super) struct RepairScan {
     lacking: BTreeMap<ExchangeId, Lacking>,
 }
 
-impl RepairScan {
+impl MissingSignatureScanner {
     pub(super) const fn new(
         inner: Arc<Inner>,
         index: u16,
-        members: Arc<dyn Members>,
+        members: Arc<dyn PeerRpcClient>,
         collector: SignatureShareCollector,
-        witness: signing::Handle,
+        witness: signing::SigningHandle,
     ) -> Self {
         Self {
             inner,
@@ -235,7 +235,7 @@ impl RepairScan {
                 let answer = self.members.tokens(member, exchanges.to_vec());
                 async move { (member, answer.await) }
             });
-        let handle = super::Handle(Arc::clone(&self.inner));
+        let handle = super::ReplicationHandle(Arc::clone(&self.inner));
         for (member, answer) in join_all(asked).await {
             match answer {
                 Ok(copies) => handle.ingest(member, copies)?,
@@ -276,7 +276,7 @@ impl RepairScan {
 /// The exchanges of these entries that lack anything, and where each was decided.
 fn lacking(
     inner: &Inner,
-    witness: &signing::Handle,
+    witness: &signing::SigningHandle,
     from: u64,
     to: u64,
 ) -> Result<Vec<(u64, ExchangeId)>, Error> {
@@ -299,7 +299,7 @@ fn lacking(
 }
 
 /// What an exchange lacks to be proved from here alone.
-fn lack(inner: &Inner, witness: &signing::Handle, exchange: &ExchangeId) -> Result<Lack, Error> {
+fn lack(inner: &Inner, witness: &signing::SigningHandle, exchange: &ExchangeId) -> Result<Lack, Error> {
     let Some(last) = inner.ledger.standing(exchange)? else { return Ok(Lack::Nothing) };
     let has_token = inner.ledger.token(exchange, last.verdict)?.is_some();
     Ok(if !has_token && inner.pending.has(exchange, last.verdict) {

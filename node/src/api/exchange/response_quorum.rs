@@ -38,12 +38,12 @@ impl ForwardedResponse for Streaming<Outcome> {}
 
 /// What a client compares of an answer that it cannot verify.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) enum UnverifiableResponse {
+pub(super) enum ComparableResponse {
     Undecided,
     Rejected { code: Code, reason: String },
 }
 
-impl UnverifiableResponse {
+impl ComparableResponse {
     /// None if the answer is a verdict, which the client verifies.
     pub(super) fn of<T: ForwardedResponse>(answer: &GrpcResult<T>) -> Option<Self> {
         match answer {
@@ -68,7 +68,7 @@ pub(super) struct ResponseTally {
     /// The epochs that may own the exchange.
     epochs: Range<u32>,
     /// By key, because a member may be asked at several addresses.
-    answers: BTreeMap<KeyId, UnverifiableResponse>,
+    answers: BTreeMap<KeyId, ComparableResponse>,
 }
 
 impl ResponseTally {
@@ -81,7 +81,7 @@ impl ResponseTally {
     }
 
     /// Records a member's answer. Returns whether that answer may now be passed on.
-    pub(super) fn add(&mut self, member: KeyId, answer: &UnverifiableResponse) -> bool {
+    pub(super) fn add(&mut self, member: KeyId, answer: &ComparableResponse) -> bool {
         self.answers.insert(member, answer.clone());
         let owners = || self.epochs.clone().filter_map(|epoch| self.trust.view_of(epoch));
         // Current members answer from their history.
@@ -89,11 +89,11 @@ impl ResponseTally {
             .chain([self.trust.view()])
             .any(|view| self.count(view, |other| other == answer) > view.quorum().f());
         let rules_out_token =
-            |view: &View| self.count(view, UnverifiableResponse::is_denial) >= view.quorum().denials();
+            |view: &View| self.count(view, ComparableResponse::is_denial) >= view.quorum().denials();
         has_honest_source && (!answer.is_denial() || owners().any(rules_out_token))
     }
 
-    fn count(&self, view: &View, matches: impl Fn(&UnverifiableResponse) -> bool) -> usize {
+    fn count(&self, view: &View, matches: impl Fn(&ComparableResponse) -> bool) -> usize {
         self.answers
             .iter()
             .filter(|(key, answer)| view.member_by_key(**key).is_some() && matches(answer))

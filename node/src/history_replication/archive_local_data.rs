@@ -14,15 +14,15 @@ use fairpost_proto::evidence_log::{Entry, VerdictRecord, VoteRecord};
 use fairpost_proto::ids::Timestamp;
 use tracing::{error, info};
 
-use super::{Error, Handle, fetch_plan};
+use super::{Error, HistoryReplicator, fetch_plan};
 use crate::host::background_work;
 use crate::ledger::AppliedEntryRecord;
 use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::handover::EpochHandover;
 use crate::signing::vote_tally::Tally;
-use crate::signing::{self, verdict_signature_replication};
+use crate::signing::{self, signature_replication};
 use crate::store::{
-    self, ArchivedLogEntry, EpochImportStatus, Ledger, LegacyArchive, LogExtensionPolicy, StoredVerdictRecord,
+    self, AppendPolicy, ArchivedLogEntry, EpochImportStatus, Ledger, LegacyArchive, StoredVerdictRecord,
 };
 
 /// How many entries, leaves or records are written at once, about.
@@ -33,8 +33,8 @@ pub struct RunningEpochStores {
     pub name: String,
     pub view: Arc<View>,
     pub ledger: Ledger,
-    pub witness: signing::Handle,
-    pub copies: verdict_signature_replication::Handle,
+    pub witness: signing::SigningHandle,
+    pub copies: signature_replication::ReplicationHandle,
     pub hand_over: EpochHandover,
     pub files: EpochFilePaths,
 }
@@ -127,7 +127,7 @@ async fn link_ledger(store: &store::PastEpochStore, local: &Arc<RunningEpochStor
     Ok(background_work::spawn_for(0, link).await??)
 }
 
-impl Handle {
+impl HistoryReplicator {
     /// Archives what the store lacks of this ledger. Tokens and votes may still arrive, so it can be repeated.
     pub(super) async fn copy_ledger(&self, local: &Arc<RunningEpochStores>) -> Result<(), Error> {
         let history = self.clone();
@@ -157,7 +157,7 @@ impl Handle {
                 let entries =
                     local.read(sequences.take_while(|sequence| !matches!(sequence, Ok(it) if *it > last)))?;
                 let next = entries.last().map(|read| read.entry.sequence + 1).filter(|next| *next <= last);
-                store.put_entries(&local.view, LogExtensionPolicy::From(&local.name), entries)?;
+                store.put_entries(&local.view, AppendPolicy::From(&local.name), entries)?;
                 if next.is_none() {
                     store.put_records(&local.view, local.handed_over()?)?;
                 }

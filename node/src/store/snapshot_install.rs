@@ -9,12 +9,12 @@
 //! # Guarantees
 //!
 //! - After a crash at any moment, the ledger is entirely the old one or entirely the new one
-//!   ([`PartlyRestoredLedger::install`]; test
+//!   ([`StagedLedger::install`]; test
 //!   `a_node_killed_while_it_takes_a_snapshot_starts_with_the_old_ledger_or_the_new_one`).
 //! - A snapshot is installed only if it agrees with the entries applied during its transfer
 //!   ([`RestoredLedger::check`];
 //!   `a_snapshot_that_has_something_else_than_came_meanwhile_does_not_take_the_ledgers_place`).
-//! - Other generations are removed at start-up, and when their last reader is gone ([`LedgerDatabaseInstance`]).
+//! - Other generations are removed at start-up, and when their last reader is gone ([`LedgerDatabase`]).
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -34,10 +34,10 @@ use super::ledger::records::{
     put_nodes,
 };
 use super::{
-    ColumnFamilySpec, DataDir, Database, DatabaseKind, Durability, Error, Handle, Ledger, MemoryBudget,
-    ScanOrder, WriteOps, Writer,
+    ColumnFamilySpec, DataDir, Database, DatabaseKind, Durability, Error, Ledger, MemoryBudget, ScanOrder,
+    WriteOps, Writer, WriterHandle,
 };
-use crate::ledger::{DecidedMailRecord, LedgerState, Progress, VerifiedEntryRecord};
+use crate::ledger::{DecidedMailRecord, LedgerState, RebuildProgress, VerifiedEntryRecord};
 
 /// How many bytes of a snapshot are written at once.
 const BATCH_BYTES: usize = 2 << 20;
@@ -67,7 +67,7 @@ impl LedgerOpenOptions {
     }
 
     /// The generation that is the ledger; others are removed.
-    pub(super) fn current(&self) -> Result<LedgerDatabaseInstance, Error> {
+    pub(super) fn current(&self) -> Result<LedgerDatabase, Error> {
         let number = self.folder.generation()?;
         self.folder.remove_other_generations(number)?;
         let generation = self.open(number)?;
@@ -75,7 +75,7 @@ impl LedgerOpenOptions {
         Ok(generation)
     }
 
-    fn open(&self, number: u32) -> Result<LedgerDatabaseInstance, Error> {
+    fn open(&self, number: u32) -> Result<LedgerDatabase, Error> {
         let path = self.folder.ledger(number);
         let open = if self.is_read_only { Database::open_read_only } else { Database::open_up_to_damage };
         let database = open(&path, Ledger::COLUMNS, &self.memory)?;
@@ -83,21 +83,21 @@ impl LedgerOpenOptions {
         let (writer, thread) =
             Writer::start(database.clone(), DatabaseKind::Ledger, move |error| on_fatal(error))?;
         let (thread, leftover) = (Mutex::new(Some(thread)), Leftover(AtomicBool::new(true), path));
-        Ok(LedgerDatabaseInstance { number, database, writer, thread, leftover })
+        Ok(LedgerDatabase { number, database, writer, thread, leftover })
     }
 }
 
 /// One database of the ledger. It is removed when it is dropped, unless it is the ledger.
-pub(super) struct LedgerDatabaseInstance {
+pub(super) struct LedgerDatabase {
     pub(super) number: u32,
     pub(super) database: Database,
-    pub(super) writer: Handle,
+    pub(super) writer: WriterHandle,
     thread: Mutex<Option<JoinHandle<Result<(), Error>>>>,
     // Last, so that the database is closed before it.
     leftover: Leftover,
 }
 
-impl LedgerDatabaseInstance {
+impl LedgerDatabase {
     /// It is not the ledger, or has ceased to be.
     fn retire(&self) {
         self.leftover.0.store(true, Ordering::SeqCst);
@@ -129,10 +129,10 @@ impl Drop for Leftover {
     }
 }
 
-/// A generation on its way. Dropped before `PartlyRestoredLedger::install`, it is removed.
-pub struct PartlyRestoredLedger {
+/// A generation on its way. Dropped before `StagedLedger::install`, it is removed.
+pub struct StagedLedger {
     ledger: Ledger,
-    generation: LedgerDatabaseInstance,
+    generation: LedgerDatabase,
     ops: WriteOps,
     /// The exchanges in `ops`, and their last rounds.
     fresh: HashMap<ExchangeId, VotingRound>,
@@ -144,7 +144,7 @@ pub struct PartlyRestoredLedger {
     turn: OwnedMutexGuard<()>,
 }
 
-impl PartlyRestoredLedger {
+impl StagedLedger {
     pub(super) fn new(ledger: Ledger, turn: OwnedMutexGuard<()>) -> Result<Self, Error> {
         Self::make(ledger, turn, false)
     }
@@ -153,7 +153,7 @@ impl PartlyRestoredLedger {
     pub(super) fn copy_of(
         ledger: Ledger,
         turn: OwnedMutexGuard<()>,
-    ) -> Result<(Self, Option<Progress>), Error> {
+    ) -> Result<(Self, Option<RebuildProgress>), Error> {
         let staging = Self::make(ledger, turn, true)?;
         let progress = progress(&staging.generation.database)?;
         Ok((staging, progress))
@@ -267,7 +267,7 @@ impl PartlyRestoredLedger {
 /// A generation that is whole and synced. Dropped before [`RestoredLedger::install`], it is removed.
 pub struct RestoredLedger {
     ledger: Ledger,
-    generation: LedgerDatabaseInstance,
+    generation: LedgerDatabase,
     state: LedgerState,
     /// The ledger's last entry that was compared, or was there when this began.
     checked: AtomicU64,

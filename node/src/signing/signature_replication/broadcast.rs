@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use crate::ledger::{EpochHandoverStage, EpochTimeRange};
-use crate::members::Members;
+use crate::members::PeerRpcClient;
 use crate::messages::{ReplicatedVerdictSignature, TOKENS};
 
 /// How long tokens gather.
@@ -18,7 +18,7 @@ const GATHER: Duration = Duration::from_millis(400);
 pub(super) async fn run(
     mut made: mpsc::Receiver<ReplicatedVerdictSignature>,
     others: Vec<u16>,
-    members: Arc<dyn Members>,
+    members: Arc<dyn PeerRpcClient>,
     ownership: &EpochTimeRange,
 ) {
     while let Some(first) = made.recv().await {

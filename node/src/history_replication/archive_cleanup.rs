@@ -7,7 +7,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep_until;
 use tracing::{info, warn};
 
-use super::{Error, Handle, remove};
+use super::{Error, HistoryReplicator, remove};
 use crate::host::{background_work, clock, ticker};
 use crate::reconfiguration::{directory_layout, gradual_file_deletion};
 use crate::recovery::evidence_retention;
@@ -16,7 +16,7 @@ use crate::store;
 const RETENTION_EVERY: Duration = Duration::from_secs(1);
 const RETENTION_RETRY: Duration = Duration::from_secs(30);
 
-impl Handle {
+impl HistoryReplicator {
     /// Enforces retention in the linked ledgers. The first pass also opens them, so that neither the server's start nor
     /// most requests wait for that.
     pub(super) async fn retain_in_linked_ledgers(&self) {
@@ -47,8 +47,10 @@ impl Handle {
         if let Some(current) = self.current_engine() {
             linked.ledger.pace_by(&current.ledger);
         }
-        let retention =
-            evidence_retention::Service::without_witness(linked.ledger.clone(), view.parameters().retention);
+        let retention = evidence_retention::RetentionTask::without_witness(
+            linked.ledger.clone(),
+            view.parameters().retention,
+        );
         Box::pin(retention.drop_due(evidence_retention::STEP)).await?;
         // Erasing rewrites the files.
         if has_room {

@@ -40,12 +40,12 @@ use super::misbehavior;
 use crate::host::shutdown::halted;
 use crate::host::{background_work, ticker};
 use crate::ledger::MailOutcomeLookup as _;
-use crate::members::Members;
+use crate::members::PeerRpcClient;
 use crate::messages::ReplicatedVerdictSignature;
 use crate::signing;
 use crate::store::{self, Ledger, StoredVotes, VerifiedVerdictSignature};
 use pending::VerificationQueue;
-use repair::RepairScan;
+use repair::MissingSignatureScanner;
 use verification::VerificationResult;
 
 /// How many tokens may wait to be handed to the others. Whoever misses one asks for it.
@@ -55,7 +55,7 @@ const SUMMARIZE_EVERY: Duration = Duration::from_secs(5);
 struct Inner {
     view: Arc<View>,
     ledger: Ledger,
-    blame: misbehavior::Handle,
+    blame: misbehavior::MisbehaviorReporter,
     pending: VerificationQueue,
     arrived: Notify,
     made: mpsc::Sender<ReplicatedVerdictSignature>,
@@ -63,9 +63,9 @@ struct Inner {
 
 /// Finds tokens, and takes them in.
 #[derive(Clone)]
-pub struct Handle(Arc<Inner>);
+pub struct ReplicationHandle(Arc<Inner>);
 
-impl Handle {
+impl ReplicationHandle {
     /// Whether a token for this verdict is here, checked or not.
     pub fn has(&self, exchange: &ExchangeId, verdict: Verdict) -> Result<bool, store::Error> {
         Ok(self.0.pending.has(exchange, verdict) || self.0.ledger.token(exchange, verdict)?.is_some())
@@ -189,37 +189,38 @@ impl Inner {
 }
 
 /// The tasks that spread, check and look for what is missing.
-pub struct Service {
+pub struct ReplicationTask {
     inner: Arc<Inner>,
     made: mpsc::Receiver<ReplicatedVerdictSignature>,
     index: u16,
-    members: Arc<dyn Members>,
+    members: Arc<dyn PeerRpcClient>,
 }
 
-impl Service {
+impl ReplicationTask {
     /// For the member at `index`.
     pub fn new(
         view: Arc<View>,
         index: u16,
         ledger: Ledger,
-        blame: misbehavior::Handle,
-        members: Arc<dyn Members>,
-    ) -> (Self, Handle) {
+        blame: misbehavior::MisbehaviorReporter,
+        members: Arc<dyn PeerRpcClient>,
+    ) -> (Self, ReplicationHandle) {
         let (sender, made) = mpsc::channel(QUEUE);
         let (pending, arrived) = (VerificationQueue::default(), Notify::new());
         let inner = Arc::new(Inner { view, ledger, blame, pending, arrived, made: sender });
-        (Self { inner: Arc::clone(&inner), made, index, members }, Handle(inner))
+        (Self { inner: Arc::clone(&inner), made, index, members }, ReplicationHandle(inner))
     }
 
     pub async fn run(
         self,
         collector: SignatureShareCollector,
-        witness: signing::Handle,
+        witness: signing::SigningHandle,
         mut stop: watch::Receiver<bool>,
     ) {
         let Self { inner, made, index, members } = self;
         let votes = witness.stored_votes();
-        let survey = RepairScan::new(Arc::clone(&inner), index, Arc::clone(&members), collector, witness);
+        let survey =
+            MissingSignatureScanner::new(Arc::clone(&inner), index, Arc::clone(&members), collector, witness);
         let others = (0..inner.view.quorum().n() as u16).filter(|member| *member != index).collect();
         tokio::select! {
             () = halted(&mut stop) => {}
