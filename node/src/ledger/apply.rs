@@ -15,11 +15,11 @@ use super::revocation_check::revoked;
 use super::{AppliedEntryRecord, CommandDecision, DecidedMailRecord, LedgerState, decide, voting_round};
 use crate::messages::signer::{SignerError, signed_by};
 
-/// The exchanges decided so far.
+/// Read access to the outcomes and revocations that the ledger has recorded so far.
 pub trait MailOutcomeLookup {
     type Error;
 
-    /// How an exchange stands, if it was decided.
+    /// The recorded outcome of an exchange, if it has one.
     fn standing(&self, exchange: &ExchangeId) -> Result<Option<RecordedMailOutcome>, Self::Error>;
 
     /// Whether any certificate was revoked.
@@ -27,13 +27,13 @@ pub trait MailOutcomeLookup {
         false
     }
 
-    /// Whether the certificate with this SHA-256 was.
+    /// Whether the certificate with this SHA-256 was revoked.
     fn is_revoked(&self, _certificate: &Digest) -> Result<bool, Self::Error> {
         Ok(false)
     }
 }
 
-/// How a decided exchange stands: what its last round says, without the evidence.
+/// The outcome of an exchange's latest round, without the evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordedMailOutcome {
     pub exchange: ExchangeId,
@@ -41,7 +41,7 @@ pub struct RecordedMailOutcome {
     pub verdict: Verdict,
     /// The entry that decided it.
     pub sequence: u64,
-    /// The leaf's place among the entry's leaves.
+    /// The leaf's index within the entry.
     pub place: u32,
     pub round: VotingRound,
 }
@@ -53,7 +53,7 @@ impl From<&DecidedMailRecord> for RecordedMailOutcome {
     }
 }
 
-/// What became of a command.
+/// The result of applying one command.
 #[derive(Debug)]
 pub enum CommandOutcome {
     /// The exchange has this verdict, by this entry or an earlier one.
@@ -65,7 +65,7 @@ pub enum CommandOutcome {
     TooLate {
         time: Timestamp,
     },
-    /// An expiry before deadline and grace had passed.
+    /// An expiry before the end of the grace period.
     TooEarly {
         time: Timestamp,
     },
@@ -73,17 +73,17 @@ pub enum CommandOutcome {
     NotOpened(voting_round::Error),
     /// From the next entry on the cluster has at least this level.
     Upgraded(FeatureLevel),
-    /// It raises no level.
+    /// The upgrade was rejected.
     NotUpgraded(upgrade::Error),
-    /// The certificate with this SHA-256 counts no more.
+    /// The certificate with this SHA-256 is revoked.
     Revoked(Digest),
-    /// It revokes nothing.
+    /// The revocation was rejected.
     NotRevoked(revocation::Error),
-    /// Nothing is recorded: it rests on a signature under the certificate with this SHA-256, which was revoked.
+    /// Nothing was recorded, because the command relies on the revoked certificate with this SHA-256.
     UnderRevoked(Digest),
 }
 
-/// Why a whole entry changes nothing.
+/// Why a whole entry is ignored.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidEntry {
     #[error("the log entry's header is invalid: {0}")]
@@ -98,11 +98,11 @@ pub enum InvalidEntry {
     Time { last: Timestamp, found: Timestamp },
 }
 
-/// What an entry did.
+/// The effects of applying an entry.
 #[derive(Debug)]
 pub struct AppliedEntry {
     pub state: LedgerState,
-    /// What became of each command, in order.
+    /// The result of each command, in order.
     pub outcomes: Vec<CommandOutcome>,
     pub block: AppliedEntryRecord,
     /// The exchanges that it decided, in the order of the leaves.
@@ -111,9 +111,8 @@ pub struct AppliedEntry {
     pub nodes: Vec<(u8, u64, Digest)>,
 }
 
-/// Applies `entry`, at `index` of Raft's log, to the ledger at `state`. [`InvalidEntry`] means that it changes nothing;
-/// the outer error,
-/// that the exchanges can't be read, and nothing is known.
+/// Applies `entry`, at `index` of the Raft log, to the ledger at `state`. [`InvalidEntry`] means that the entry changes
+/// nothing. The outer error means that a lookup failed, so the result is unknown.
 pub fn apply<E: MailOutcomeLookup>(
     view: &View,
     state: &LedgerState,

@@ -1,27 +1,27 @@
-//! What a command does to an exchange: the whole rule, in one function.
+//! The rule that decides a command's effect on an exchange.
 
 use fairpost_proto::cluster_view::Parameters;
 use fairpost_proto::evidence::VerifiedEvidence;
 use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
-/// What a command does.
+/// The effect of a command on an exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CommandDecision {
-    /// The exchange gets its verdict: this leaf.
+    /// The exchange gets its verdict, recorded in this leaf.
     Decided(Leaf),
-    /// It has one already, which stands.
+    /// The exchange already has this verdict, and keeps it.
     Stands(Verdict),
     /// The receipt was ordered at or after the deadline.
     TooLate { expires: Timestamp },
-    /// The expiry was ordered before deadline and grace had passed.
+    /// The expiry was ordered before the end of the grace period.
     TooEarly {
-        /// Deadline and grace.
+        /// The end of the grace period.
         due: Timestamp,
     },
 }
 
-/// Decides a command whose signatures hold, at the time of its entry, on an exchange with this standing verdict.
+/// Decides a verified command at the time of its entry. `standing` is the exchange's existing verdict, if any.
 pub fn decide(
     parameters: &Parameters,
     standing: Option<Verdict>,

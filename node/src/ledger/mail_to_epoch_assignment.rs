@@ -12,18 +12,19 @@ use tokio::sync::watch;
 
 use super::voted_mail_index::{MailsOwnedByEarlierEpochs, VoteIndexFile};
 
-/// The time of an epoch, as far as it is known. It has neither beginning nor end at first.
+/// The range of creation times that an epoch is responsible for, as far as it is known, and the state of its handovers.
+/// The range is initially unbounded.
 #[derive(Debug, Default)]
 pub struct EpochTimeRange {
     begins: OnceLock<Beginning>,
     ends: RwLock<Option<EpochEndTime>>,
     /// The earliest end that this server has signed, where a quorum may have agreed on that as well as on another.
     promised_end: OnceLock<Timestamp>,
-    /// Set if the epoch before has handed over by closings, and not by claims.
+    /// Set if the previous epoch handed over by state transfer (closings) rather than by claims.
     closings: OnceLock<Weak<dyn PreviousEpochState>>,
-    /// The claims of the members before, by their places in their view.
+    /// The claims of the previous epoch's members, by their index in its view.
     before: watch::Sender<BTreeMap<u16, Arc<VoteIndexFile>>>,
-    /// Whether a quorum of this epoch has enough of those to vote by them.
+    /// Whether a quorum of this epoch has enough of those claims to vote.
     is_taken_over: watch::Sender<bool>,
     stage: watch::Sender<EpochHandoverStage>,
 }
@@ -31,40 +32,40 @@ pub struct EpochTimeRange {
 #[derive(Debug)]
 struct Beginning {
     behind: Timestamp,
-    /// Of the epoch before.
+    /// The previous epoch's quorum size.
     quorum: usize,
 }
 
-/// What the members of the epoch before know, [as they tell it](crate::reconfiguration::state_transfer).
+/// What the previous epoch's members [report](crate::reconfiguration::state_transfer) about its exchanges.
 pub trait PreviousEpochState: Send + Sync {
     fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus;
-    /// Whether they need not be asked any more.
+    /// Whether the state transfer is complete, so that they need not be queried any more.
     fn are_complete(&self) -> bool;
-    /// Asks them about this exchange, once. It may stay unknown.
+    /// Queries them once about this exchange. Its status may remain unknown.
     fn consult(self: Arc<Self>, exchange: ExchangeId) -> BoxFuture<'static, ()>;
 }
 
-/// Whose an exchange is that was created in an earlier epoch.
+/// Which epoch is responsible for an exchange that was created in an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InheritedMailStatus {
     Unknown,
-    /// An earlier epoch has decided it, or may have without anybody remembering.
+    /// An earlier epoch has decided it, or may have done so without any surviving record.
     Earlier,
     Inherited,
 }
 
-/// How far a server is with leaving its undecided exchanges to the next epoch.
+/// How far this server has got in handing its undecided exchanges over to the next epoch.
 #[derive(Clone, Debug, Default)]
 pub enum EpochHandoverStage {
     #[default]
     Deciding,
-    /// It has nothing new ordered.
+    /// It submits no new commands.
     Stopped,
-    /// Nor does it vote, until its claims are on disk.
+    /// It has also stopped voting, until its claims are on disk.
     Closing,
     /// It votes for these exchanges, and never for another.
     Closed(Arc<VoteIndexFile>),
-    /// From level 4 on, in place of the last two: it gives no vote and no share any more.
+    /// Replaces `Closing` and `Closed` from level 4 on: it no longer votes or gives signature shares.
     Frozen,
 }
 
@@ -78,11 +79,11 @@ impl EpochHandoverStage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEndTime {
     pub with: Timestamp,
-    /// Whether a quorum says so, and not this server alone.
+    /// Whether a quorum has agreed on this time, rather than only this server.
     pub is_agreed: bool,
 }
 
-/// Whose exchange it is.
+/// Which epoch decides an exchange, relative to this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EpochResponsibleForMail {
     Before,
@@ -91,12 +92,12 @@ pub enum EpochResponsibleForMail {
 }
 
 impl EpochTimeRange {
-    /// It begins behind this time, after an epoch with this quorum. Once that is known, it stays.
+    /// Sets the time after which the epoch begins, and the previous epoch's quorum size. Only the first call counts.
     pub fn begin(&self, behind: Timestamp, quorum: usize) {
         let _ = self.begins.set(Beginning { behind, quorum });
     }
 
-    /// It ends with this time, as this server says, or a quorum: then that stays.
+    /// Sets the epoch's end. An end that a quorum has agreed on is final; one of only this server can be replaced.
     pub fn end(&self, end: EpochEndTime) {
         let mut ends = self.ends.write();
         if !ends.is_some_and(|known| known.is_agreed) {
@@ -109,7 +110,7 @@ impl EpochTimeRange {
         let _ = self.promised_end.set(end);
     }
 
-    /// This server has not said after all that it ends.
+    /// Clears the end, unless a quorum has agreed on it.
     pub fn cancel_end(&self) {
         let mut ends = self.ends.write();
         *ends = ends.filter(|known| known.is_agreed);
@@ -119,12 +120,12 @@ impl EpochTimeRange {
         *self.ends.read()
     }
 
-    /// Whether there is another epoch beside it.
+    /// Whether the epoch has a known predecessor or successor.
     pub fn is_bounded(&self) -> bool {
         self.begins.get().is_some() || self.ends().is_some()
     }
 
-    /// In whose time terms were created.
+    /// The epoch whose time range contains this creation time.
     pub fn owner(&self, created: Timestamp) -> EpochResponsibleForMail {
         if self.begins.get().is_some_and(|begins| created <= begins.behind) {
             EpochResponsibleForMail::Before
@@ -137,7 +138,7 @@ impl EpochTimeRange {
         }
     }
 
-    /// Who decides the exchange of this NRO. What is none is for whoever is asked to refuse.
+    /// The epoch that decides the exchange of this NRO. A malformed NRO is assigned to this epoch, which rejects it.
     pub fn owner_of(&self, nro: &[u8]) -> EpochResponsibleForMail {
         if !self.is_bounded() {
             return EpochResponsibleForMail::This;
@@ -168,7 +169,7 @@ impl EpochTimeRange {
             || !matches!(self.stage(), EpochHandoverStage::Closing) && terms(nro).is_some_and(is_own)
     }
 
-    /// Whether this server has what a party asks about the exchange of this NRO left unordered, because its epoch is over.
+    /// Whether this server refuses to submit requests for the exchange of this NRO, because its epoch is over.
     pub fn rejects(&self, nro: &[u8]) -> bool {
         match self.stage() {
             EpochHandoverStage::Deciding => false,
@@ -178,7 +179,7 @@ impl EpochTimeRange {
     }
 }
 
-/// What the epoch before leaves to this one.
+/// Exchanges inherited from the previous epoch.
 impl EpochTimeRange {
     /// Any quorum that has voted for an exchange has an honest member in common with a quorum that leaves it.
     fn was_left(&self, exchange: &ExchangeId, created: Timestamp) -> bool {
@@ -189,7 +190,7 @@ impl EpochTimeRange {
         self.begins.get().is_some_and(|begins| leave >= begins.quorum)
     }
 
-    /// These are the claims of the member at this place of the view before.
+    /// Records the claims of the member with this index in the previous view.
     pub fn hear(&self, member: u16, claims: VoteIndexFile) {
         self.before.send_modify(|before| {
             before.entry(member).or_insert_with(|| Arc::new(claims));
@@ -200,12 +201,12 @@ impl EpochTimeRange {
         self.before.borrow().get(&member).cloned()
     }
 
-    /// Whether any member before claims this exchange.
+    /// Whether any member of the previous epoch claims this exchange.
     pub fn is_claimed_before(&self, exchange: &ExchangeId) -> bool {
         self.before.borrow().values().any(|claims| claims.has(exchange).unwrap_or(false))
     }
 
-    /// Whether so many of the `members` before keep this exchange that no quorum can leave it any more.
+    /// Whether enough of the previous epoch's `members` keep this exchange that no quorum can pass it on any more.
     pub fn is_kept_before(&self, exchange: &ExchangeId, created: Timestamp, members: usize) -> bool {
         if self.has_closings() {
             return self.ownership(exchange, created) == InheritedMailStatus::Earlier;
@@ -214,7 +215,7 @@ impl EpochTimeRange {
         self.begins.get().is_some_and(|begins| members.saturating_sub(keep) < begins.quorum)
     }
 
-    /// Whether this server has the claims of a quorum before, or all of their closings.
+    /// Whether this server has the claims of a quorum of the previous epoch, or has completed the state transfer.
     pub fn has_taken_over(&self) -> bool {
         if self.has_closings() {
             return self.closings().is_some_and(|closings| closings.are_complete());
@@ -222,7 +223,7 @@ impl EpochTimeRange {
         self.begins.get().is_some_and(|begins| self.before.borrow().len() >= begins.quorum)
     }
 
-    /// Waits until it has those claims: in the first epoch for ever.
+    /// Waits until this server has those claims. Never returns in the first epoch.
     pub async fn taken_over(&self) {
         let mut heard = self.before.subscribe();
         while !self.has_taken_over() {
@@ -230,12 +231,12 @@ impl EpochTimeRange {
         }
     }
 
-    /// A quorum of this epoch says that it has.
+    /// Records that a quorum of this epoch reports having taken over.
     pub fn quorum_has_taken_over(&self) {
         self.is_taken_over.send_replace(true);
     }
 
-    /// Waits until a quorum can vote for the exchange of this NRO: an entry that comes too early would take another round.
+    /// Waits until a quorum can vote on the exchange of this NRO. Committing it earlier would cost an extra round.
     pub async fn until_votable(&self, nro: &[u8]) {
         let is_left = |created| self.owner(created) == EpochResponsibleForMail::Before;
         let awaits_claims =
@@ -245,7 +246,7 @@ impl EpochTimeRange {
         }
     }
 
-    /// What earlier epochs have kept by their claims, or because they never handed over.
+    /// The exchanges that earlier epochs have kept, either by their claims or because they never handed over.
     pub fn claimed_before(&self) -> MailsOwnedByEarlierEpochs {
         let Some(begins) = self.begins.get() else {
             return MailsOwnedByEarlierEpochs::until(Timestamp::EPOCH);
@@ -258,9 +259,9 @@ impl EpochTimeRange {
     }
 }
 
-/// The same by closings.
+/// Exchanges inherited by state transfer, in which old members report each exchange's state (its closing).
 impl EpochTimeRange {
-    /// Whoever calls this keeps them alive.
+    /// Switches to inheriting by state transfer. The caller must keep `closings` alive.
     pub fn inherit_by(&self, closings: Weak<dyn PreviousEpochState>) {
         let _ = self.closings.set(closings);
     }
@@ -277,7 +278,7 @@ impl EpochTimeRange {
         self.closings().map_or(InheritedMailStatus::Unknown, |closings| closings.ownership(exchange, created))
     }
 
-    /// None unless the exchange of this NRO was created before a hand-over by closings.
+    /// Returns `None` unless the exchange of this NRO was created before a handover by state transfer.
     pub fn ownership_of(&self, nro: &[u8]) -> Option<InheritedMailStatus> {
         let (exchange, created) = self.closings.get().and_then(|_| terms(nro))?;
         (self.owner(created) == EpochResponsibleForMail::Before).then(|| self.ownership(&exchange, created))
@@ -288,7 +289,7 @@ impl EpochTimeRange {
         self.has_closings() && !self.has_taken_over()
     }
 
-    /// Asks the epoch before about the exchange of this NRO, if that is necessary.
+    /// Queries the previous epoch about the exchange of this NRO, if its status is unknown.
     pub async fn consult(&self, nro: &[u8]) {
         if self.ownership_of(nro) == Some(InheritedMailStatus::Unknown)
             && let Some((closings, (exchange, _))) = self.closings().zip(terms(nro))
@@ -298,13 +299,13 @@ impl EpochTimeRange {
     }
 }
 
-/// What this epoch leaves to the next.
+/// Handover to the next epoch.
 impl EpochTimeRange {
     pub fn stage(&self) -> EpochHandoverStage {
         self.stage.borrow().clone()
     }
 
-    /// Goes on to this stage, unless it has reached a final one.
+    /// Moves to `stage`, unless the current stage is final.
     pub fn reach(&self, stage: EpochHandoverStage) {
         self.stage.send_modify(|reached| {
             if !reached.is_final() {
@@ -317,12 +318,12 @@ impl EpochTimeRange {
         matches!(*self.stage.borrow(), EpochHandoverStage::Frozen)
     }
 
-    /// Waits for a stage that is so.
+    /// Waits until the stage satisfies `is`.
     pub async fn reached(&self, is: impl Fn(&EpochHandoverStage) -> bool) {
         let _ = self.stage.subscribe().wait_for(is).await;
     }
 
-    /// This server's claims, once it has closed.
+    /// Waits until this server has closed the epoch, and returns its claims.
     pub async fn closed(&self) -> Arc<VoteIndexFile> {
         let mut stages = self.stage.subscribe();
         loop {
@@ -339,7 +340,7 @@ fn terms(nro: &[u8]) -> Option<(ExchangeId, Timestamp)> {
     Some((nro.payload().terms.exchange(), nro.payload().terms.created))
 }
 
-/// When the terms of this NRO were created; none if it is no NRO.
+/// The creation time in the terms of this NRO; `None` if it does not parse.
 pub fn created(nro: &[u8]) -> Option<Timestamp> {
     Signed::<Nro>::parse(nro).ok().map(|nro| nro.payload().terms.created)
 }

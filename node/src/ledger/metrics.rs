@@ -4,7 +4,7 @@ use metrics::{counter, describe_counter, describe_gauge, gauge};
 
 use super::{CommandOutcome, LedgerState};
 
-/// What may become of a command: the values of the label `outcome`.
+/// The values of the label `outcome`.
 const OUTCOMES: [&str; 7] =
     ["decided", "too_late", "too_early", "invalid", "not_opened", "upgraded", "not_upgraded"];
 
@@ -20,7 +20,7 @@ pub fn describe() {
     );
 }
 
-/// Counts what became of an entry's commands.
+/// Counts the outcomes of an entry's commands.
 pub fn decided(outcomes: &[CommandOutcome]) {
     for outcome in outcomes {
         let outcome = match outcome {
@@ -39,7 +39,7 @@ pub fn decided(outcomes: &[CommandOutcome]) {
     }
 }
 
-/// Brings the gauges up to date.
+/// Updates the gauges.
 pub fn sample(state: &LedgerState) {
     gauge!("fairpost_ledger_sequence").set(state.sequence as f64);
     gauge!("fairpost_evidence_log_size").set(state.log.size() as f64);

@@ -10,7 +10,7 @@ use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::merkle::{self, MerkleFrontier};
 use fairpost_proto::verdict_leaf::Leaf;
 
-/// Why a record is not one.
+/// Why a record is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("a ledger record is damaged: {0}")]
@@ -21,42 +21,42 @@ pub enum Error {
     Inconsistent(String),
 }
 
-/// Where the ledger stands after an entry.
+/// The ledger's state after an entry.
 #[derive(Clone, Debug)]
 pub struct LedgerState {
     /// Sequence of the last entry; 0 before the first.
     pub sequence: u64,
-    /// Digest of its head; zeros before the first.
+    /// Digest of that entry's header; zeros before the first.
     pub head: Digest,
-    /// All that led there, as [`AppliedEntryRecord::history`] has it; zeros before the first.
+    /// Digest of the whole history, as in [`AppliedEntryRecord::history`]; zeros before the first entry.
     pub history: Digest,
     pub time: Timestamp,
     /// The evidence log's right edge.
     pub log: MerkleFrontier,
-    /// The level to which the cluster was raised; none: it has that of its view.
+    /// The level to which the cluster was raised; `None` if it still has the level of its view.
     pub raised: Option<FeatureLevel>,
 }
 
 impl LedgerState {
-    /// Before the first entry.
+    /// The state before the first entry.
     pub fn empty() -> Self {
         let none = Digest::new([0; 32]);
         let (time, log) = (Timestamp::EPOCH, MerkleFrontier::new());
         Self { sequence: 0, head: none, history: none, time, log, raised: None }
     }
 
-    /// By which rules the next entry is judged.
+    /// The feature level that applies to the next entry.
     pub fn level(&self, view: &View) -> FeatureLevel {
         self.raised.unwrap_or_else(|| view.level())
     }
 
-    /// The block of the entry after which the ledger stands here, at `index` of Raft's log and with these leaves. Until now the history is that of
-    /// the block before; it goes on to this one's.
+    /// Builds the block for the entry just applied, at `index` of the Raft log and with these leaves. Advances
+    /// `history` from the previous block's digest to this one's.
     pub fn close(&mut self, index: u64, leaves: Vec<Leaf>) -> AppliedEntryRecord {
         self.close_with(index, leaves, Vec::new())
     }
 
-    /// The same for an entry that revoked certificates.
+    /// Like `close`, for an entry that revoked certificates.
     pub fn close_with(
         &mut self,
         index: u64,
@@ -112,32 +112,33 @@ impl LedgerState {
     }
 }
 
-/// What one entry added: its leaves, and the evidence log after them.
+/// A *block*: the leaves that one entry added, and the state of the evidence log after them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppliedEntryRecord {
     pub sequence: u64,
-    /// Its index in Raft's log, by which its first-seen time is found.
+    /// The entry's index in the Raft log, used to look up its arrival time.
     pub index: u64,
     pub time: Timestamp,
     pub log_size: u64,
     pub log_root: Digest,
     pub head: Digest,
     pub leaves: Vec<Leaf>,
-    /// One digest for all blocks up to this one ([`Self::history_behind`]): members that have the same have the same exchanges under the same
-    /// entries.
+    /// A hash chain over all blocks up to this one ([`Self::history_behind`]). Members with the same digest have the
+    /// same exchanges in the same entries.
     pub history: Digest,
     /// The level to which the cluster was raised by this entry or an earlier one.
     pub raised: Option<FeatureLevel>,
-    /// The revocations of certificates by this entry, as they came ([`fairpost_proto::revocation`]).
+    /// The certificate revocations in this entry, as received ([`fairpost_proto::revocation`]).
     pub revocations: Vec<Vec<u8>>,
 }
 
 impl AppliedEntryRecord {
-    /// The history with this block, behind one with the history `before`, or zeros: SHA-256 over that and the CBOR array of sequence, time, log
-    /// size, log root, head and leaves, the level if it was ever raised, and revocations if there are any.
+    /// The history digest after this block: SHA-256 over `before` (the previous block's digest, or zeros) and the CBOR
+    /// array of sequence, time, log size, log root, head and leaves, the level if it was ever raised, and revocations
+    /// if there are any.
     ///
-    /// The index is no part of it. A leader that lies can put one entry into two places of two members' logs, and they go on together without
-    /// noticing: they must not differ for ever by that.
+    /// The Raft index is excluded. A Byzantine leader can put one entry at different indexes in two members' logs
+    /// without either noticing, and that must not make their histories differ permanently.
     pub fn history_behind(&self, before: &Digest) -> Digest {
         let mut writer = Writer::new();
         writer.array(6 + self.later_parts()).uint(self.sequence).uint(self.time.millis());
@@ -146,7 +147,8 @@ impl AppliedEntryRecord {
         Digest::of_parts(&[before.as_bytes(), &writer.finish()])
     }
 
-    /// How many parts it has that came with later versions. Only what needs them has them: until then an earlier version reads it.
+    /// The number of optional fields that later versions added. They are written only when needed, so that earlier
+    /// versions can read the record until then.
     const fn later_parts(&self) -> usize {
         match (self.revocations.is_empty(), self.raised) {
             (false, _) => 2,
@@ -236,19 +238,19 @@ fn read_raised(reader: &mut Reader<'_>, is_there: bool) -> Result<Option<Feature
     Ok(Some(level))
 }
 
-/// A decided exchange, with the evidence as it came.
+/// A decided exchange, with its evidence as received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecidedMailRecord {
     pub leaf: Leaf,
     /// The entry that decided it.
     pub sequence: u64,
-    /// The leaf's place among the entry's leaves.
+    /// The leaf's index within the entry.
     pub place: u32,
     /// The sender's NRO; empty once it was dropped.
     pub nro: Vec<u8>,
     /// NRR, withdrawal or refusal; none for Expired, or once it was dropped.
     pub evidence: Option<Vec<u8>>,
-    /// When the signed bytes were dropped, because the time for which they are kept was over; none while they are here.
+    /// When the signed messages were deleted at the end of the retention period; `None` while they are still stored.
     pub dropped: Option<Timestamp>,
 }
 
@@ -277,7 +279,7 @@ impl DecidedMailRecord {
         Ok(Self { leaf, sequence, place, nro, evidence, dropped })
     }
 
-    /// Without the signed bytes.
+    /// Removes the signed messages, and records when.
     pub fn drop_bytes(self, now: Timestamp) -> Self {
         Self { nro: Vec::new(), evidence: None, dropped: Some(now), ..self }
     }
@@ -292,7 +294,7 @@ pub(crate) fn read_place(reader: &mut Reader<'_>) -> Result<u32, cbor::Error> {
     })
 }
 
-/// A time in milliseconds.
+/// Reads a timestamp in milliseconds.
 pub(crate) fn read_time(reader: &mut Reader<'_>) -> Result<Timestamp, cbor::Error> {
     let millis = reader.uint()?;
     Timestamp::from_millis(millis).ok_or(cbor::Error::Value {

@@ -7,10 +7,10 @@ use fairpost_proto::ids::{Digest, Verdict};
 
 use super::MailOutcomeLookup;
 
-/// The first certificate that is revoked, of those under which this verdict was asked for. An expiry needs nobody's word but the clock's: so an exchange of
-/// somebody who lost a key comes to its end.
+/// The first revoked certificate among those that the request for this verdict relies on. An expiry depends only on the
+/// clock and is exempt, so that an exchange still ends if a party has lost its key.
 ///
-/// `also` are those that are revoked beside the ones in the ledger.
+/// `also` lists certificates that are revoked in addition to those in the ledger.
 pub fn revoked<E: MailOutcomeLookup + ?Sized>(
     exchanges: &E,
     also: &[Digest],

@@ -38,7 +38,7 @@ use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 use super::{AppliedEntryRecord, DecidedMailRecord, Error, LedgerState, read_place};
 
-/// A log as it stood after an entry.
+/// The evidence log's size and root after an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MerkleRootAtEntry {
     pub sequence: u64,
@@ -52,30 +52,30 @@ impl From<&AppliedEntryRecord> for MerkleRootAtEntry {
     }
 }
 
-/// Up to where somebody has a ledger.
+/// How much of a ledger a server has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LedgerPosition {
-    /// The last entry that is there,
+    /// Sequence of its last entry.
     pub sequence: u64,
-    /// its history ([`AppliedEntryRecord::history`]),
+    /// That entry's history digest ([`AppliedEntryRecord::history`]).
     pub history: Digest,
-    /// and how many of its exchanges.
+    /// How many of that entry's exchanges it has.
     pub exchanges: u32,
 }
 
 impl LedgerPosition {
-    /// As it is told to whoever sends the rest.
+    /// Encodes the position for the snapshot's sender, which resumes from there.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.array(3).uint(self.sequence).bytes(self.history.as_bytes()).uint(u64::from(self.exchanges));
         writer.finish()
     }
 
-    /// From what [`Self::to_bytes`] gave.
+    /// Parses the output of [`Self::to_bytes`].
     ///
     /// # Errors
     ///
-    /// If it is something else.
+    /// If the bytes are malformed.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
         reader.array_of("the snapshot receiver's log position", 3, "3")?;
@@ -87,19 +87,19 @@ impl LedgerPosition {
     }
 }
 
-/// Where a snapshot says that everybody's ledger stood.
+/// A snapshot's claim about the state of every member's ledger at one position of the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnverifiedSnapshotPosition {
-    /// When Raft's log was committed, and applied, up to this position
-    /// ([`AppliedEntry::position`](crate::consensus::state_machine_trait::AppliedPosition::position)),
+    /// The position up to which the Raft log was committed and applied
+    /// ([`AppliedEntry::position`](crate::consensus::state_machine_trait::AppliedPosition::position)).
     pub position: Bytes,
-    /// this was the last entry,
+    /// Sequence of the ledger's last entry at that position.
     pub sequence: u64,
-    /// and this its history ([`AppliedEntryRecord::history`]).
+    /// That entry's history digest ([`AppliedEntryRecord::history`]).
     pub history: Digest,
 }
 
-/// Where the next record goes on.
+/// How far a rebuild has got: the state against which the next record is verified.
 pub struct RebuildProgress {
     log: MerkleFrontier,
     /// Sequence, index and time of the last block.
@@ -114,20 +114,20 @@ pub struct RebuildProgress {
 }
 
 impl RebuildProgress {
-    /// Behind the entry of this block, after which the ledger stood so.
+    /// The progress after the complete block `last`. `state` is the ledger's state after that block.
     pub fn behind(state: LedgerState, last: &AppliedEntryRecord) -> Self {
         let place = u32::try_from(last.leaves.len()).unwrap_or(u32::MAX);
         let (led, last) = ((last.head, last.history), (last.sequence, last.index, last.time));
         Self { log: state.log, last, led, raised: state.raised, awaited: VecDeque::new(), place }
     }
 
-    /// Up to where the records have come.
+    /// The position up to which records have been received.
     pub const fn held(&self) -> LedgerPosition {
         LedgerPosition { sequence: self.last.0, history: self.led.1, exchanges: self.place }
     }
 }
 
-/// Records on their way in.
+/// Verifies a snapshot's records as they arrive.
 pub struct LedgerRebuilder {
     state: LedgerState,
     retention: Span,
@@ -135,7 +135,7 @@ pub struct LedgerRebuilder {
     progress: RebuildProgress,
 }
 
-/// A block that holds so far.
+/// A block that is consistent with the records before it.
 pub struct VerifiedEntryRecord {
     pub block: AppliedEntryRecord,
     /// The evidence log's nodes that it completed.
@@ -147,11 +147,12 @@ fn wrong(problem: String) -> Error {
 }
 
 impl LedgerRebuilder {
-    /// Begins with the state, which comes first. Signed bytes are kept for `retention`, and no entry can be of a time after `latest`.
+    /// Starts a rebuild from the snapshot's first record, the target state. Signed messages must be kept for
+    /// `retention`, and no entry can be later than `latest`.
     ///
     /// # Errors
     ///
-    /// If it is no state.
+    /// If `state` does not parse.
     pub fn toward(state: &[u8], retention: Span, latest: Timestamp) -> Result<Self, Error> {
         let state = LedgerState::parse(state)?;
         let LedgerState { log, head, history, .. } = LedgerState::empty();
@@ -160,22 +161,22 @@ impl LedgerRebuilder {
         Ok(Self { state, retention, latest, progress })
     }
 
-    /// Goes on where other records have come to. Whether they belong to this ledger, the end will show.
+    /// Resumes from earlier progress. Whether those records belong to this ledger is known only at the end.
     pub fn resume_from(&mut self, progress: RebuildProgress) {
         self.progress = progress;
     }
 
-    /// How far it has come, for the next one.
+    /// Returns the progress, so that another rebuild can resume from it.
     pub fn into_progress(self) -> RebuildProgress {
         self.progress
     }
 
-    /// The state that the rest leads to.
+    /// The target state, which the remaining records must produce.
     pub const fn state(&self) -> &LedgerState {
         &self.state
     }
 
-    /// The log that the rest leads to.
+    /// The evidence log that the remaining records must produce.
     pub fn target_root(&self) -> MerkleRootAtEntry {
         MerkleRootAtEntry {
             sequence: self.state.sequence,
@@ -184,11 +185,11 @@ impl LedgerRebuilder {
         }
     }
 
-    /// Takes the next block.
+    /// Verifies the next block.
     ///
     /// # Errors
     ///
-    /// If it does not follow, or is not what it says.
+    /// If it does not follow the previous block, or its digests do not match its contents.
     pub fn block(&mut self, bytes: &[u8]) -> Result<VerifiedEntryRecord, Error> {
         let block = AppliedEntryRecord::parse(bytes)?;
         let (sequence, index, time) = self.progress.last;
@@ -250,11 +251,11 @@ impl LedgerRebuilder {
         Ok(VerifiedEntryRecord { block, nodes })
     }
 
-    /// Takes the next exchange of the last block.
+    /// Verifies the next exchange of the last block.
     ///
     /// # Errors
     ///
-    /// If it is not the one that comes next, or is not what its leaf says.
+    /// If it is out of order, or does not match its leaf.
     pub fn exchange(&mut self, bytes: &[u8]) -> Result<DecidedMailRecord, Error> {
         let exchange = DecidedMailRecord::parse(bytes)?;
         let id = exchange.leaf.exchange;
@@ -300,11 +301,11 @@ impl LedgerRebuilder {
         Ok(exchange)
     }
 
-    /// Says that nothing more comes.
+    /// Ends the rebuild, and checks that the records produce the target state.
     ///
     /// # Errors
     ///
-    /// If something is missing.
+    /// If records are missing, or do not match the target state.
     pub fn finish(self) -> Result<LedgerState, Error> {
         self.complete()?;
         let found = MerkleRootAtEntry {

@@ -21,11 +21,11 @@ use std::sync::Arc;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use sha2::{Digest as _, Sha256};
 
-/// How the file begins.
+/// The file's magic bytes.
 pub const TAG: &[u8; 24] = b"fairpost/claims/v1\0\0\0\0\0\0";
 /// The bytes of the head, of an id and of the digest.
 const RECORD: u64 = 32;
-/// How many ids are read at a time by whoever reads all.
+/// How many IDs are read at a time during a full scan.
 const TOGETHER: u64 = 2048;
 
 #[derive(Debug)]
@@ -45,7 +45,7 @@ fn damaged(problem: &str) -> io::Error {
 }
 
 impl VoteIndexFile {
-    /// Writes the file for these exchanges, which ascend, of all that were created after `since`.
+    /// Writes the file. `exchanges` must be in ascending order, and list every claimed one created after `since`.
     ///
     /// # Errors
     ///
@@ -73,11 +73,11 @@ impl VoteIndexFile {
         bytes
     }
 
-    /// Reads all of the file once: an exchange that is missing in it could be decided twice.
+    /// Opens the file and verifies all of it, because an exchange that is missing from it could be decided twice.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidData`] if it is something else, or not whole.
+    /// [`ErrorKind::InvalidData`] if the file is malformed or truncated.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
         let size = file.metadata()?.len();
@@ -104,12 +104,12 @@ impl VoteIndexFile {
         }
     }
 
-    /// The file's size.
+    /// The file's size in bytes.
     pub const fn size(&self) -> u64 {
         (self.count + 2) * RECORD
     }
 
-    /// At most so many of the file's bytes, from this one on.
+    /// Reads up to `most` bytes of the file, starting at `offset`.
     ///
     /// # Errors
     ///
@@ -157,7 +157,7 @@ impl VoteIndexFile {
         Ok(Err(low))
     }
 
-    /// Whether the member has never voted for this exchange, and never will. What can't be read says no such thing.
+    /// Whether the member has never voted for this exchange, and never will. Returns `false` on a read error.
     pub fn leaves(&self, exchange: &ExchangeId, created: Timestamp) -> bool {
         created > self.since && self.has(exchange).is_ok_and(|has| !has)
     }
@@ -191,21 +191,21 @@ pub fn merge(mut lists: Vec<SortedIds<'_>>, least: usize) -> SortedIds<'_> {
     Box::new(std::iter::from_fn(move || next().transpose()))
 }
 
-/// What earlier epochs have kept: of all that was created after `since`, the exchanges that no quorum leaves.
+/// The exchanges that earlier epochs have kept: all created up to `since`, and later ones that no quorum passes on.
 pub struct MailsOwnedByEarlierEpochs {
     pub since: Timestamp,
     claims: Vec<Arc<VoteIndexFile>>,
-    /// By so many of them an exchange is kept.
+    /// How many members must claim an exchange for it to be kept.
     least: usize,
 }
 
 impl MailsOwnedByEarlierEpochs {
-    /// Everything that was created until then, and nothing else.
+    /// Exactly the exchanges that were created up to `since`.
     pub const fn until(since: Timestamp) -> Self {
         Self { since, claims: Vec::new(), least: 1 }
     }
 
-    /// What these members' claims amount to; none if they are too few.
+    /// Combines the members' claims; `None` if there are fewer than `quorum`.
     pub fn by(mut claims: Vec<Arc<VoteIndexFile>>, quorum: usize) -> Option<Self> {
         claims.sort_by_key(|claims| claims.since);
         let since = claims.get(quorum.checked_sub(1)?)?.since;
@@ -221,7 +221,7 @@ impl MailsOwnedByEarlierEpochs {
         Ok(found.sum::<io::Result<usize>>()? >= self.least)
     }
 
-    /// The exchanges from this one on.
+    /// The exchanges in ascending order, starting at `from`.
     ///
     /// # Errors
     ///

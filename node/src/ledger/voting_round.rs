@@ -61,7 +61,7 @@ pub enum Error {
     NoMore(ExchangeId),
     #[error("a request for a new voting round (number {place} in the list) is invalid: {source}")]
     Statement { place: usize, source: cose::Error },
-    /// The statements do not stand in ascending order of their signers, so that one may be there twice.
+    /// The statements are not in strictly ascending order of signer, so one could be a duplicate.
     #[error(
         "the requests for a new voting round must be in ascending order of signer, but number {place} is signed by \
          {found} and follows one signed by {before}"
@@ -104,8 +104,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether a member that answers with such a statement, asked for its own for an exchange and a round, does what no honest
-    /// one does.
+    /// Whether this error proves a member Byzantine, if it returned the statement when asked for its own for an
+    /// exchange and round.
     pub const fn is_lie(&self) -> bool {
         match self {
             Self::Signer { source, .. } => !matches!(source, SignerError::Epoch { .. }),
@@ -118,13 +118,13 @@ impl Error {
     }
 }
 
-/// The NRO that was handed in, which says what exchange it is about. It is not checked yet.
+/// Parses the submitted NRO, which identifies the exchange. Does not verify it.
 pub fn nro(opening: &NewRoundJustification) -> Result<Signed<Nro>, Error> {
     Signed::parse(&opening.nro).map_err(Error::Nro)
 }
 
-/// Whether the NRO is one and the statements are a quorum's about its exchange, all for one round: what everybody finds alike who
-/// has the view, whatever the ledger has. A leader orders nothing that fails here.
+/// Checks that the NRO parses, and that the statements are a quorum's, for its exchange and for a single round. The
+/// result depends only on the view, not on the ledger. A leader proposes nothing that fails this check.
 pub fn check(view: &View, opening: &NewRoundJustification) -> Result<(), Error> {
     let exchange = nro(opening)?.payload().terms.exchange();
     let first = opening.statements.first().map(|bytes| Signed::<RoundChangeStatement>::parse(bytes));
@@ -133,8 +133,8 @@ pub fn check(view: &View, opening: &NewRoundJustification) -> Result<(), Error> 
     statements(view, exchange, round, &opening.statements).map(drop)
 }
 
-/// The one leaf that may be voted for in the round after `last`, which is the last one in the applied log of the exchange
-/// that the NRO is about; `now` is the time of the entry that opens it, and `level` has the rules that count in it.
+/// Derives the only leaf that may be voted for in the round after `last`, the exchange's latest round in the applied
+/// log. `now` is the time of the entry that opens the round, and `level` is that entry's feature level.
 pub fn open(
     level: FeatureLevel,
     view: &View,
@@ -194,15 +194,15 @@ pub fn open(
     Ok(expired)
 }
 
-/// What a statement says, without its signatures.
+/// The contents of a statement, without its signatures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PriorVoteReport {
-    /// The leaf of the highest certificate that its author holds.
+    /// The leaf of the author's highest-round quorum certificate.
     pub certified: Option<Leaf>,
-    /// The same, if that certificate is of an earlier epoch. It counts as its author's word and no more, since the
-    /// keys of past members are not guarded for ever.
+    /// Set instead of `certified` if that certificate is from an earlier epoch. It counts only as the author's claim,
+    /// because the keys of past members are not protected indefinitely.
     pub inherited: Option<Leaf>,
-    /// When it first saw a receipt.
+    /// When the author first saw a receipt.
     pub receipt: Option<Timestamp>,
     pub clock: Timestamp,
 }
@@ -222,14 +222,14 @@ impl PriorVoteReport {
 /// What the statements of a quorum decide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SafeProposal {
-    /// The leaf of the highest certificate, with another round.
+    /// The leaf of the highest-round quorum certificate, to be proposed again in the new round.
     Certified(Leaf),
     Released(Timestamp),
-    /// At this time whatever else there is evidence for: no certificate is there, and too few saw a receipt in time.
+    /// There is no certificate, and too few members saw a receipt in time. Any other evidence decides, at this time.
     Unreleased(Timestamp),
 }
 
-/// The choice that is in the statements of a quorum, for terms that expire at `expires`.
+/// Chooses the safe proposal from a quorum's statements, for terms that expire at `expires`.
 pub fn choose(stated: &[PriorVoteReport], expires: Timestamp, f: usize) -> SafeProposal {
     // Two certificates of one round have one leaf: any two quorums share an honest member.
     let highest = stated.iter().filter_map(|stated| stated.certified).max_by_key(|leaf| leaf.round);
@@ -281,7 +281,7 @@ fn statements(
     Ok(stated)
 }
 
-/// One statement, at its place among the others, if it holds for this exchange and round.
+/// Verifies one statement for this exchange and round. `place` is its index in the list.
 fn statement(
     view: &View,
     exchange: ExchangeId,
@@ -306,7 +306,7 @@ fn statement(
     Ok(known)
 }
 
-/// Whether a statement, by itself, would hold for this exchange and round.
+/// Verifies a single statement for this exchange and round.
 pub fn holds(
     view: &View,
     exchange: ExchangeId,
@@ -316,8 +316,8 @@ pub fn holds(
     statement(view, exchange, round, 0, signed).map(drop)
 }
 
-/// What opened this leaf's round in this entry, with only the evidence that the leaf names. Nobody has read the rest: it may be anything, and so large that
-/// no leader could order it again.
+/// Extracts from `entry` the command that opened this leaf's round, with only the evidence that the leaf names. The
+/// rest was never validated, and may be too large for any leader to propose again.
 pub fn opening(view: &View, leaf: &Leaf, entry: &Entry) -> Option<NewRoundJustification> {
     let last = leaf.round.get().checked_sub(1).and_then(VotingRound::new)?;
     let time = entry.head.payload().time;

@@ -22,7 +22,7 @@ use fairpost_proto::ids::KeyId;
 use tonic::codegen::http;
 use tonic::{Request, Status};
 
-/// Tells members and operators from everybody else.
+/// Identifies members and operators by their TLS client certificates.
 #[derive(Clone)]
 pub struct Authenticator(Arc<ArcSwap<Roster>>);
 
@@ -57,26 +57,26 @@ impl Authenticator {
         Self(Roster::new(view.members(), operators, format!("epoch {}", view.epoch())))
     }
 
-    /// The gate before there is a view: for those whom the proposal names.
+    /// Authenticates the members and operators that a cluster proposal names, before any view exists.
     pub fn of_proposal(proposal: &Proposal) -> Self {
         Self(Roster::new(proposal.members(), &proposal.draft().operators, "the cluster proposal".into()))
     }
 
-    /// The gate before an epoch: for the members after a change, and the operators of before and after it.
+    /// Authenticates callers during a reconfiguration: the next epoch's members, and both old and new operators.
     pub fn of_change(view: &View, next: &Proposal) -> Self {
         let before = &view.constitution().operators;
         let operators = [&before[..], &next.draft().operators[..]].concat();
         Self(Roster::new(next.members(), &operators, "the reconfiguration".into()))
     }
 
-    /// From now on this gate and its clones admit these members, and the operators of the newest view alone.
+    /// Makes this authenticator and its clones accept only `members` and the operators of the `newest` view.
     pub fn admit(&self, members: &[Member], newest: &View) {
         let roster =
             Roster::new(members, &newest.constitution().operators, format!("epoch {}", newest.epoch()));
         self.0.store(roster.load_full());
     }
 
-    /// The index of the member that calls.
+    /// Requires the caller to be a member, and returns its index.
     pub fn member<T>(&self, request: &Request<T>) -> Result<u16, Status> {
         let certificate = certificate(request)?;
         let key = certificate.identity_key_id();
@@ -90,7 +90,7 @@ impl Authenticator {
         Ok(index)
     }
 
-    /// That an operator or a member calls, before the request is read.
+    /// Requires the caller to be an operator or a member. Works before the request body is read.
     pub fn known(&self, extensions: &http::Extensions) -> Result<(), Status> {
         let mut request = Request::new(());
         if let Some(info) = extensions.get::<ConnectInfo>() {
@@ -107,7 +107,7 @@ impl Authenticator {
         known.is_some_and(|identity| certificate.speaks_for(&identity).is_ok())
     }
 
-    /// That an operator calls, and no member; gives the operator's key.
+    /// Requires the caller to be an operator, and returns its key. Being a member is not enough.
     pub fn operator_alone<T>(&self, request: &Request<T>) -> Result<KeyId, Status> {
         let certificate = certificate(request)?;
         let key = certificate.identity_key_id();
@@ -121,7 +121,7 @@ impl Authenticator {
         Ok(key)
     }
 
-    /// That an operator calls, or the member with this index and no other.
+    /// Requires the caller to be an operator, or the member with index `own`.
     pub fn operator_or<T>(&self, request: &Request<T>, own: u16) -> Result<(), Status> {
         let key = certificate(request)?.identity_key_id();
         match self.0.load().member(key) {
@@ -130,7 +130,7 @@ impl Authenticator {
         }
     }
 
-    /// That an operator or a member calls; gives the member's index.
+    /// Requires the caller to be an operator or a member. Returns the member's index, or `None` for an operator.
     pub fn operator<T>(&self, request: &Request<T>) -> Result<Option<u16>, Status> {
         let certificate = certificate(request)?;
         let key = certificate.identity_key_id();
@@ -146,7 +146,7 @@ impl Authenticator {
         }
     }
 
-    /// The same; gives the operator's or the member's key.
+    /// Requires the caller to be an operator or a member, and returns its key.
     pub fn caller<T>(&self, request: &Request<T>) -> Result<KeyId, Status> {
         self.operator(request)?;
         Ok(certificate(request)?.identity_key_id())

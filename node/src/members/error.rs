@@ -9,7 +9,7 @@ use metrics::counter;
 use tonic::{Code, Response, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
-/// What a service answers.
+/// The result of a gRPC handler.
 pub type GrpcResult<T> = Result<Response<T>, Status>;
 
 const DOMAIN: &str = "fairpost";
@@ -30,7 +30,7 @@ pub fn bad_field(field: &'static str, reason: &'static str, message: String) -> 
     Status::with_error_details(Code::InvalidArgument, message, details)
 }
 
-/// The request is sound, and can't be granted as things are.
+/// The request is well-formed, but cannot be granted in the current state.
 pub fn precondition(reason: &'static str, message: String, metadata: &[(&str, String)]) -> Status {
     rejected(reason);
     let metadata: HashMap<String, String> =
@@ -53,21 +53,22 @@ pub fn too_early(time: Timestamp) -> Status {
     )
 }
 
-/// The caller is no party of the exchange.
+/// The caller is not a party to the exchange.
 pub fn stranger(message: String) -> Status {
     rejected("stranger");
     let details = ErrorDetails::with_error_info("STRANGER", DOMAIN, HashMap::new());
     Status::with_error_details(Code::PermissionDenied, message, details)
 }
 
-/// No quorum just now: asking again later, or another node, helps.
+/// There is currently no quorum. The client should retry later, or on another node.
 pub fn unavailable(message: impl Into<String>) -> Status {
     rejected("unavailable");
     let details = ErrorDetails::with_retry_info(Some(Duration::from_millis(200)));
     Status::with_error_details(Code::Unavailable, message, details)
 }
 
-/// This node's disk is full, so that nothing new can be decided here. It is like no quorum: asking again later, or another node, helps.
+/// This node's disk is full, so it cannot decide new exchanges. As with a lost quorum, the client should retry later,
+/// or on another node.
 pub fn disk_full() -> Status {
     rejected("disk_full");
     let mut details = ErrorDetails::with_retry_info(Some(Duration::from_secs(1)));
@@ -77,7 +78,7 @@ pub fn disk_full() -> Status {
     Status::with_error_details(Code::Unavailable, message, details)
 }
 
-/// There is too much to do. Asking again after `retry` helps, or another node.
+/// This node is overloaded. The client should retry after `retry`, or on another node.
 pub fn overloaded(what: &str, retry: Duration) -> Status {
     rejected("overloaded");
     overloaded_status(what, retry)
@@ -91,7 +92,7 @@ pub(crate) fn overloaded_status(what: &str, retry: Duration) -> Status {
     Status::with_error_details(Code::ResourceExhausted, message, details)
 }
 
-/// Time ran out. What was asked may still happen; asking again is safe.
+/// The request timed out. It may still take effect, and is safe to retry.
 pub fn deadline(waited: Duration) -> Status {
     rejected("deadline");
     let details = ErrorDetails::with_retry_info(Some(Duration::from_millis(200)));

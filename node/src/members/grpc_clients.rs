@@ -43,12 +43,12 @@ use crate::messages::{
 
 /// How long a call to a member may take.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a member may take for a statement: it may try first to make the token.
+/// Timeout for a statement request. It is longer because the member may first try to assemble the token.
 const STATEMENT: Duration = Duration::from_secs(6);
 /// How many messages may wait for one member.
 const QUEUE: usize = 256;
 
-/// Why the other members can't be called at all.
+/// Why the clients for the other members cannot be created.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("the address of member {name}: {source}")]
@@ -75,7 +75,7 @@ pub struct MemberClients {
 }
 
 impl MemberClients {
-    /// Prepares a connection to each member (the own one is never used) and starts the tasks that send.
+    /// Prepares a connection to each member (the one to this server is never used), and starts the sender tasks.
     pub fn start(view: &View, index: u16, credentials: &Credentials) -> Result<Arc<Self>, Error> {
         let hears = Arc::new(ArcSwapOption::empty());
         let mut members = Vec::new();
@@ -111,12 +111,12 @@ impl MemberClients {
         Ok(part(member).clone())
     }
 
-    /// Where answers with votes go.
+    /// Sets the receiver of the votes and acknowledgements that members return when asked.
     pub fn answer_to(&self, hears: impl VoteReceiver) {
         self.hears.store(Some(Arc::new(Box::new(hears))));
     }
 
-    /// Drops whoever got the answers: that one has these clients too, so neither would ever be freed.
+    /// Drops the vote receiver. It holds these clients too, and the reference cycle would leak both.
     pub fn close(&self) {
         self.hears.store(None);
     }
@@ -125,12 +125,12 @@ impl MemberClients {
         self.members.iter().map(|member| member.consensus.clone()).collect()
     }
 
-    /// Who tells how a member is.
+    /// The client for a member's admin service, which reports its status.
     pub(crate) fn admin(&self, member: u16) -> Option<AdminClient<EpochChannel>> {
         self.members.get(usize::from(member)).map(|member| member.admin.clone())
     }
 
-    /// Tells all other members of suspicions, or of a command that waits. Who gives no answer is not told.
+    /// Sends suspicions of the leader, or a pending command, to all other members. Failed calls are not retried.
     pub async fn suspect(&self, request: SuspectRequest) {
         let told = self.others().map(|(member, index)| {
             let (mut client, request) = (member.peer.clone(), timed(TIMEOUT, request.clone()));
@@ -147,7 +147,7 @@ impl MemberClients {
         join_all(told).await;
     }
 
-    /// Asks all other members the same; gives the answers that came.
+    /// Sends the same request to all other members, and returns the responses that arrive.
     fn ask_all(
         &self,
         request: &GetVotesRequest,
@@ -188,7 +188,7 @@ pub fn for_epoch(channel: Channel, epoch: u32) -> EpochChannel {
     InterceptedService::new(channel, EpochHeaderInterceptor(epoch))
 }
 
-/// A connection to a member, and to nobody else.
+/// A connection that is pinned to the member's identity key.
 pub(crate) fn connect(member: &cluster_view::Member, credentials: &Credentials) -> Result<Channel, Error> {
     let target: Target =
         member.address.parse().map_err(|source| Error::Address { name: member.name.clone(), source })?;
@@ -215,14 +215,14 @@ pub(crate) fn consensus_client(channel: Channel) -> ConsensusClient<Channel> {
         .max_encoding_message_size(limits::CONSENSUS)
 }
 
-/// A request that says how long its answer may take.
+/// Wraps `message` in a request with a gRPC timeout.
 pub(crate) fn timed<T>(limit: Duration, message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.set_timeout(limit);
     request
 }
 
-/// What a call gives if all of it comes within so much time: gRPC's own limit ends where an answer begins.
+/// Applies a deadline to the whole call. gRPC's own timeout covers only the time until the response starts.
 pub(crate) async fn within<T>(
     limit: Duration,
     call: impl Future<Output = Result<T, Status>>,
@@ -231,7 +231,7 @@ pub(crate) async fn within<T>(
     timeout(limit, call).await.unwrap_or_else(|_elapsed| Err(late()))
 }
 
-/// The same without what is about the call, and what went wrong, for the log.
+/// Like `within`, but strips the response metadata, and formats an error for logging.
 pub(crate) async fn answered<T>(
     limit: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,
@@ -239,7 +239,7 @@ pub(crate) async fn answered<T>(
     within(limit, call).await.map(Response::into_inner).map_err(|status| describe(&status))
 }
 
-/// What went wrong, for the log.
+/// Formats a status for logging.
 pub(crate) fn describe(status: &Status) -> String {
     format!("{:?}: {}", status.code(), status.message())
 }

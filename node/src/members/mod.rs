@@ -26,54 +26,54 @@ use crate::messages::{
     SignatureShareReply, SignatureShareRequestError,
 };
 
-/// Whoever takes in what members say of entries.
+/// Receives the votes and acknowledgements that other members return.
 pub trait VoteReceiver: Send + Sync + 'static {
     fn hear_votes(&self, member: u16, votes: Vec<ReceivedVote>);
     fn hear_acknowledgements(&self, member: u16, acknowledgements: Vec<Signed<QuorumCertificateAck>>);
 }
 
-/// What a member answers; an error says why there is no answer, for the log.
+/// The result of a call to a member. The error is a message for logging.
 pub type CallFuture<T> = BoxFuture<'static, Result<T, String>>;
 
 const UNREACHED: &str = "the member is unreachable";
 
-/// What members tell each other of the log's eras ([`crate::recovery::log_reset`]).
+/// The log reset state that members exchange ([`crate::recovery::log_reset`]).
 #[derive(Clone, Debug, Default)]
 pub struct LogResetStatus {
-    /// The era that runs at the member.
+    /// The member's current era.
     pub era: u32,
-    /// Its call for another, signed; empty if it does not call.
+    /// Its signed vote for a log reset; empty if it is not voting for one.
     pub call: Vec<u8>,
-    /// How an era has begun, signed; or empty.
+    /// The signed announcement that started an era; may be empty.
     pub start: Vec<u8>,
 }
 
-/// The other members, by their indices. What a method does by itself is what comes about where nobody is reached.
+/// Calls to the other members, addressed by index. The default implementations behave as if none were reachable.
 pub trait PeerRpcClient: Send + Sync + 'static {
-    /// Sends votes to all others. May drop them: whoever misses them asks.
+    /// Broadcasts votes to the other members. Best effort: a member that misses votes requests them.
     fn cast(&self, votes: Vec<ReceivedVote>) {
         drop(votes);
     }
 
-    /// Sends acknowledgements to all others. May drop them, too.
+    /// Broadcasts acknowledgements to the other members. Also best effort.
     fn acknowledge(&self, acknowledgements: Vec<Signed<QuorumCertificateAck>>) {
         drop(acknowledgements);
     }
 
-    /// Asks these members for the votes that they have on an entry, and for the acknowledgements of its leaves; answers come
-    /// to whoever [`VoteReceiver`] them.
+    /// Requests the votes on an entry, and the acknowledgements of its leaves, from `members`. The responses go to the
+    /// [`VoteReceiver`].
     fn ask(&self, members: Vec<u16>, sequence: u64) {
         let _ = (members, sequence);
     }
 
-    /// The object with the highest number that a member holds of this one's; none if it holds none.
+    /// Fetches the highest-numbered message signed by this server that `member` has, if any.
     fn newest(&self, member: u16) -> CallFuture<Option<Vec<u8>>> {
         let _ = member;
         unreached()
     }
 
-    /// Whether a member has an entry that this server, which has come to this position of Raft's log without it, can't get any
-    /// more. No answer says no.
+    /// Whether `member` has an entry that this server can no longer get, having reached `position` in the Raft log
+    /// without it. Returns `false` if the member does not respond.
     fn parted(&self, member: u16, sequence: u64, position: Vec<u8>) -> BoxFuture<'static, bool> {
         let _ = (member, sequence, position);
         Box::pin(ready(false))
@@ -95,7 +95,7 @@ pub trait PeerRpcClient: Send + Sync + 'static {
         Box::pin(ready(Err(SignatureShareRequestError::None(UNREACHED.to_owned()))))
     }
 
-    /// Hands a member what it lacks for its share; gives that.
+    /// Sends a member the quorum certificate that it lacks, and returns its signature share.
     fn hand_over(
         &self,
         member: u16,
@@ -115,25 +115,25 @@ pub trait PeerRpcClient: Send + Sync + 'static {
         unreached()
     }
 
-    /// The votes that the others hold on an entry, as they came.
+    /// Fetches the other members' votes on an entry, unverified.
     fn votes(&self, sequence: u64) -> BoxFuture<'static, Vec<ReceivedVote>> {
         let _ = sequence;
         Box::pin(ready(Vec::new()))
     }
 
-    /// How many of the others say that this is so by their own log and ledger.
+    /// How many other members confirm `claim` from their own log and ledger.
     fn committed(&self, claim: UnverifiedSnapshotPosition) -> BoxFuture<'static, usize> {
         drop(claim);
         Box::pin(ready(0))
     }
 
-    /// Tells a member of eras, and gives what it tells.
+    /// Sends this server's log reset state to a member, and returns the member's.
     fn heal(&self, member: u16, news: LogResetStatus) -> CallFuture<LogResetStatus> {
         let _ = (member, news);
         unreached()
     }
 
-    /// What a member has, or had, in the places of these heads, where it is something else.
+    /// Returns the differing entry headers that a member has, or had, at the same positions as `heads`.
     fn compare(&self, member: u16, heads: Vec<Signed<EntryHeader>>) -> CallFuture<Vec<Signed<EntryHeader>>> {
         let _ = (member, heads);
         unreached()

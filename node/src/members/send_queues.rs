@@ -30,17 +30,17 @@ use crate::messages::{
 
 /// How many votes go in one message.
 const VOTES: usize = 1024;
-/// How many shares are asked for with one call.
+/// Maximum number of signature shares requested in one call.
 const BATCH: usize = 256;
-/// How long commands wait for each other while a call with others is under way.
+/// How long new commands are batched while an earlier forwarding call is in flight.
 const HOLD: Duration = Duration::from_millis(20);
 /// How many commands are forwarded with one call.
 const COMMANDS: usize = 64;
-/// And how many bytes of them, where it is more than one: half of what goes in an entry.
+/// Maximum size of a forwarded batch of more than one command: half the capacity of an entry.
 const COMMAND_BYTES: usize = 2 << 20;
 /// How long the leader may take to order commands. Those that are forwarded again go to the end of its queue.
 const ORDERING: Duration = Duration::from_secs(4);
-/// How long shares may come that were asked for with one call: a member that signs many has a queue.
+/// Deadline for all the shares requested in one call. A member that signs many has a backlog.
 const ALL_SHARES: Duration = Duration::from_secs(6);
 
 pub(super) struct SignatureShareRequest {
@@ -54,14 +54,14 @@ pub(super) enum OutgoingVote {
     Acknowledgements(Vec<Signed<QuorumCertificateAck>>),
 }
 
-/// A command on its way to whoever leads.
+/// A command that is queued for forwarding to the leader.
 pub(super) struct ForwardedCommand {
     pub(super) command: Vec<u8>,
     pub(super) parent: Option<RemoteSpanContext>,
     pub(super) answer: oneshot::Sender<Result<CommandResult, String>>,
 }
 
-/// Casts what is queued over a stream that stays open: a call of its own for each vote would cost more than the vote.
+/// Sends queued votes over a long-lived stream, because a call per vote would cost more than the vote itself.
 pub(super) async fn cast(mut client: PeerClient<EpochChannel>, mut queue: mpsc::Receiver<OutgoingVote>) {
     while let Some(first) = queue.recv().await {
         let (sender, receiver) = mpsc::channel(1);
@@ -105,7 +105,7 @@ pub(super) async fn cast(mut client: PeerClient<EpochChannel>, mut queue: mpsc::
     }
 }
 
-/// Asks for the votes on what is queued, and hands in what comes.
+/// Requests the votes on the queued entries, and passes the responses to the vote receiver.
 pub(super) async fn ask(
     mut client: PeerClient<EpochChannel>,
     member: u16,
@@ -138,8 +138,7 @@ pub(super) async fn ask(
     }
 }
 
-/// Takes what waits in a queue, at most so many: what is queued at the same moment goes together. Nothing if the queue
-/// has ended.
+/// Receives up to `most` queued items, batching those queued at the same moment. Empty if the queue is closed.
 async fn gather<T>(queue: &mut mpsc::Receiver<T>, most: usize) -> Vec<T> {
     let mut gathered = Vec::new();
     if queue.recv_many(&mut gathered, most).await > 0 {
@@ -239,7 +238,7 @@ async fn collect_batch(client: PeerClient<EpochChannel>, asks: Vec<SignatureShar
     }
 }
 
-/// Answers asks as their shares come; what is left has no answer.
+/// Completes requests as their shares arrive. Those left in `waiting` got no response.
 async fn collect_shares(
     mut client: PeerClient<EpochChannel>,
     waiting: &mut HashMap<Vec<u8>, Vec<SignatureShareRequest>>,
@@ -260,7 +259,7 @@ async fn collect_shares(
     Ok(())
 }
 
-/// What a member gives, as it comes in.
+/// Parses a member's signature share or token, without verifying it.
 pub(super) fn read_share(result: &ShareResult) -> SignatureShareReply {
     let bytes = if result.token.is_empty() { &result.share } else { &result.token };
     if bytes.is_empty() {

@@ -13,17 +13,18 @@ use tonic::Status;
 use super::error;
 use crate::messages::{QuorumCertificateBundle, ReceivedVote, ReplicatedVerdictSignature};
 
-/// Of how many entries the votes are read from disk for one answer. They are proved and signed anew: that takes a thread its time.
+/// Maximum number of entries whose votes are read from disk for one response. Proving and signing them again ties up a
+/// thread.
 pub(crate) const OLD: usize = 64;
 
-/// The most heads that are compared at a time.
+/// Maximum number of entry headers compared in one call.
 pub(crate) const HEADS: usize = 64;
 
 pub(crate) fn ballot_vote(received: ReceivedVote) -> BallotVote {
     BallotVote { vote: received.vote.bytes().to_vec(), leaves: received.leaves }
 }
 
-/// A vote as it comes in: well-formed, not yet checked.
+/// Parses a vote, without verifying it.
 pub(crate) fn received(vote: BallotVote) -> Result<ReceivedVote, Status> {
     let malformed = |fault: String| error::bad_field("votes", "malformed", fault);
     bounded("votes.leaves", vote.leaves.len(), log_entry::MAX_COMMANDS / 8)?;
@@ -31,7 +32,7 @@ pub(crate) fn received(vote: BallotVote) -> Result<ReceivedVote, Status> {
     Ok(ReceivedVote { vote: signed, leaves: vote.leaves })
 }
 
-/// An acknowledgement as it comes in: well-formed, not yet checked.
+/// Parses an acknowledgement, without verifying it.
 pub(crate) fn acknowledgement(bytes: &[u8]) -> Result<Signed<QuorumCertificateAck>, Status> {
     Signed::parse(bytes).map_err(|fault| error::bad_field("acknowledgements", "malformed", fault.to_string()))
 }
@@ -45,7 +46,7 @@ pub(crate) fn hand_over(handed: &QuorumCertificateBundle) -> HandOverRequest {
     }
 }
 
-/// What is handed over, as it comes in: it holds.
+/// Parses and verifies a quorum certificate bundle.
 pub(crate) fn received_bundle(
     view: &View,
     message: HandOverRequest,
@@ -61,7 +62,7 @@ pub(crate) fn received_bundle(
     handed.map_err(|fault| error::bad_field("certificate", "invalid", fault.to_string()))
 }
 
-/// That a list is no longer than may be.
+/// Rejects a list with more than `most` items.
 pub(crate) fn bounded(field: &'static str, found: usize, most: usize) -> Result<(), Status> {
     if found <= most {
         return Ok(());
@@ -77,7 +78,7 @@ pub(crate) fn token(copy: &ReplicatedVerdictSignature) -> VerdictToken {
     }
 }
 
-/// A token as it comes in: not checked.
+/// Parses a replicated token, without verifying it.
 pub(crate) fn token_copy(message: &VerdictToken) -> Result<ReplicatedVerdictSignature, Status> {
     let malformed = |fault: &str| error::bad_field("tokens", "malformed", fault.to_owned());
     let verdict = u8::try_from(message.verdict).ok().and_then(Verdict::from_code);

@@ -13,25 +13,25 @@ use fairpost_proto::voting_round::RoundChangeStatement;
 
 pub use self::quorum_certificate::QuorumCertificateBundle;
 
-/// The most tokens in one call, and the most that are asked for with one.
+/// Maximum number of tokens sent or requested in one call.
 pub const TOKENS: usize = 500;
-/// How much evidence of one member is taken: there are four verdicts, and few objects that say the same in other words.
+/// Maximum evidence items accepted from one member: there are four verdicts, and few equivalent messages for each.
 pub const EVIDENCE: usize = 64;
 
 #[derive(Clone, Debug)]
 pub struct ReceivedVote {
     pub vote: Signed<Vote>,
-    /// The leaves that it is said to be for, as bytes.
+    /// The encoded bitmap of the leaves that the vote claims to cover.
     pub leaves: Vec<u8>,
 }
 
-/// What a member gives of its share of a token, and for which verdict.
+/// A member's reply to a request for its signature share, with the verdict that the share is for.
 pub type SignatureShareReply = Result<(Verdict, PartialOrFullSignature), SignatureShareRequestError>;
 
 #[derive(Clone, Copy, Debug)]
 pub enum PartialOrFullSignature {
     Share(SignatureShare),
-    /// The token: it has it already.
+    /// The member already has the token.
     Token(Token),
 }
 
@@ -51,7 +51,7 @@ pub enum SignatureShareRequestError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicatedVerdictSignature {
     pub exchange: ExchangeId,
-    /// The verdict that it is said to prove.
+    /// The verdict that the token claims to prove.
     pub verdict: Verdict,
     pub token: [u8; Token::SIZE],
 }

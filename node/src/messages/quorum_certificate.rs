@@ -43,10 +43,10 @@ use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use super::signer::{SignerError, signed_by};
 
-/// How long the own log gets to have a certificate that is handed over: then nothing is kept twice.
+/// How long to wait for the local log to produce a certificate that arrived in a bundle, to avoid storing it twice.
 pub const OWN: Duration = Duration::from_millis(100);
 
-/// Why something that is handed over does not hold.
+/// Why a bundle is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("the quorum certificate is invalid: {0}")]
@@ -56,7 +56,7 @@ pub enum Error {
          digests {expected:?}"
     )]
     Evidence { expected: (Digest, Option<Digest>), found: (Digest, Option<Digest>) },
-    /// An acknowledgement is by nobody in the view, for something else, or there twice.
+    /// An acknowledgement is a duplicate, or names a different exchange, round or leaf.
     #[error(
         "member {0}'s acknowledgement of the quorum certificate is a duplicate or names a different mail, round or \
          outcome"
@@ -68,7 +68,7 @@ pub enum Error {
     NotAcknowledged { needed: usize, found: usize },
 }
 
-/// A quorum's certificate, the evidence for its leaf, and in a later round the acknowledgements of a quorum.
+/// A quorum certificate, the evidence for its leaf, and in a later round a quorum's acknowledgements.
 #[derive(Clone, Debug)]
 pub struct QuorumCertificateBundle {
     certificate: QuorumCertificate,
@@ -77,7 +77,7 @@ pub struct QuorumCertificateBundle {
 }
 
 impl QuorumCertificateBundle {
-    /// All of it, if it holds in this view.
+    /// Builds a bundle after verifying all of its parts against `view`.
     pub fn new(
         view: &View,
         certificate: QuorumCertificate,
@@ -111,7 +111,7 @@ impl QuorumCertificateBundle {
         Ok(Self::held(certificate, nro, evidence, acknowledgements))
     }
 
-    /// What this server has on disk: it was checked before it came there.
+    /// Builds a bundle from this server's disk without verification: the parts were verified before they were stored.
     pub(crate) fn held(
         certificate: QuorumCertificate,
         nro: Vec<u8>,

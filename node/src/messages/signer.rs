@@ -7,7 +7,7 @@ use fairpost_proto::log_entry::EntryHeader;
 use fairpost_proto::vote::Vote;
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 
-/// What members sign names its cluster and its view's epoch.
+/// A member's message, which names the cluster and epoch that it belongs to.
 pub trait EpochScopedMessage: Payload<Signer = KeyId> {
     fn view(&self) -> (ClusterId, u32);
 }
@@ -24,7 +24,7 @@ macro_rules! of_view {
 
 of_view!(Vote, QuorumCertificateAck, RoundChangeStatement, EntryHeader);
 
-/// Why something was not signed by a member of this view.
+/// Why a message is not validly signed by a member of this view.
 #[derive(Debug, thiserror::Error)]
 pub enum SignerError {
     #[error("the signed message belongs to cluster {found}, expected {expected}")]
@@ -37,7 +37,7 @@ pub enum SignerError {
     Signature(#[from] cose::Error),
 }
 
-/// The member of this view whose signature this claims to bear.
+/// The member of this view that claims to have signed the message. Does not verify the signature.
 pub fn author<'v, P: EpochScopedMessage>(
     view: &'v View,
     signed: &Signed<P>,
@@ -52,7 +52,7 @@ pub fn author<'v, P: EpochScopedMessage>(
     view.member_by_key(*signed.signer()).ok_or_else(|| SignerError::NoMember(*signed.signer()))
 }
 
-/// The same, if the signature holds: the member's index.
+/// Like `author`, but also verifies the signature. Returns the member's index.
 pub fn signed_by<P: EpochScopedMessage>(view: &View, signed: &Signed<P>) -> Result<u16, SignerError> {
     let (index, member) = author(view, signed)?;
     signed.verify(&member.identity)?;
