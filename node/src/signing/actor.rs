@@ -47,19 +47,19 @@ use crate::keys::KeyShareProvider;
 use crate::members::PeerRpcClient;
 use crate::store::Ledger;
 
-/// How long votes may be missing before they are asked for.
+/// How long votes may be missing before they are requested.
 const MISSING: Duration = Duration::from_millis(200);
-/// How often it is looked for them while nothing happens and none are missing.
+/// Interval between checks for missing votes while the task is idle and none are missing.
 const REST: Duration = Duration::from_secs(1);
-/// How many votes of each member may wait to be counted, and how many who ask for statements.
+/// Queue capacity for each member's uncounted votes, and for statement requests.
 const QUEUE: usize = 1024;
-/// How many certificates that are handed over are kept with one sync.
+/// Maximum number of certificate bundles stored with one sync.
 const BATCH: usize = 64;
 /// How many shares are cached.
 const SIGNED: usize = 2048;
-/// How long after a member did not tell what it holds it is asked again, the first time; each time after that, twice as long.
+/// Initial delay before retrying a member that did not answer the rollback check. It doubles with each retry.
 const PAUSE: Duration = Duration::from_millis(50);
-/// The longest that it takes until it is asked again.
+/// Upper limit of that delay.
 const LONGEST: Duration = Duration::from_millis(500);
 
 pub struct Options {
@@ -71,13 +71,13 @@ pub struct Options {
     pub log: Arc<dyn LocalRaftLog>,
     pub members: Arc<dyn PeerRpcClient>,
     pub blame: misbehavior::MisbehaviorReporter,
-    /// Tells of entries that do not follow what is here.
+    /// Signals entries that do not follow the local log.
     pub signs: LogDivergenceSignals,
-    /// Hears to which of the ledger's entries this node must go back, if it must.
+    /// Set to the ledger entry to which this node must truncate its log, if it must.
     pub back: watch::Sender<Option<u64>>,
     pub clock: fn() -> Timestamp,
-    /// How many entries' tallies may be in memory that lack a certificate. Beyond that the oldest are dropped for which nobody
-    /// waits; whoever asks for one again has its votes collected anew.
+    /// Maximum number of tallies in memory that lack a certificate. Beyond that, the oldest without waiters are
+    /// evicted; their votes are collected again on demand.
     pub incomplete: usize,
 }
 
@@ -87,20 +87,20 @@ pub(super) struct NewVotingRoundRequest {
     pub(super) answer: oneshot::Sender<Result<Cose<RoundChangeStatement>, Error>>,
 }
 
-/// What was handed over, and who waits until it is kept.
+/// A certificate bundle to store, and the channel that is notified once it is durable.
 pub(super) type StoreQuorumCertRequest = (QuorumCertificateBundle, oneshot::Sender<()>);
-/// A member, and the newest that it holds of this one.
+/// A member, and the latest message signed by this server that it has.
 type RollbackReply = (u16, Option<Vec<u8>>);
-/// A member, an entry, and whether this server can't have the one that the member has behind it.
+/// A member, this server's last entry, and whether the member has a next entry that this server cannot get.
 type Parted = (u16, u64, bool);
 
-/// What the task and the handles share: the engine behind its one lock, and whom its messages are for.
+/// State shared by the task and its handles: the engine behind a single lock, and the recipients of its messages.
 pub(super) struct SharedEngine {
     engine: Mutex<SigningEngine<DiskStorage>>,
-    /// The same that the engine reads: for who needs no more than that.
+    /// The storage that the engine reads, for callers that do not need the engine itself.
     pub(super) past: OwnSignedMessages<DiskStorage>,
     pub(super) share: Box<dyn KeyShareProvider + Sync>,
-    /// The latest shares: a client that hedges has several contacts ask for the same one.
+    /// Recent shares, cached because a hedging client makes several contacts request the same one.
     pub(super) signed: Mutex<LruCache<(ExchangeId, Verdict), SignatureShare>>,
     pub(super) blame: misbehavior::MisbehaviorReporter,
     pub(super) refusals: RecentRefusalsToSign,
@@ -111,20 +111,20 @@ pub(super) struct SharedEngine {
     pub(super) asked: mpsc::Sender<NewVotingRoundRequest>,
     pub(super) handed: mpsc::Sender<StoreQuorumCertRequest>,
     pub(super) clock: fn() -> Timestamp,
-    /// The share was opened: the others are to be asked.
+    /// Notified when the key share is unlocked, to start the rollback check.
     pub(super) opened: Notify,
     /// Held from the choice of a ballot until that is on disk.
     pub(super) voting: tokio::sync::Mutex<()>,
-    /// An entry was taken up that may lack votes, or something is to be written.
+    /// Wakes the task when an entry was loaded that may lack votes, or a write is pending.
     called: Notify,
     members: Arc<dyn PeerRpcClient>,
     back: watch::Sender<Option<u64>>,
-    /// Who sent what does not count, or names another log.
+    /// Throttles log lines about invalid messages and forks, by member and kind.
     reported: LogThrottle<(u16, &'static str)>,
 }
 
 impl SharedEngine {
-    /// Hands an event to the engine, and sends what that says right away. What it wants written waits for the task.
+    /// Runs `event` on the engine, and immediately delivers the resulting messages. Writes are left to the task.
     pub(super) fn engine<T>(&self, event: impl FnOnce(&mut SigningEngine<DiskStorage>) -> T) -> T {
         let (outcome, messages, has_writes) = {
             let mut engine = self.engine.lock();
@@ -169,7 +169,7 @@ impl SharedEngine {
         }
     }
 
-    /// Logs what others can bring about: of each of them one line of a kind at a time.
+    /// Logs events that other members can trigger, throttled per member and kind.
     fn report(&self, report: ThrottledLogEvent) {
         let own = self.past.member.index;
         match report {
@@ -271,7 +271,7 @@ impl SigningTask {
         (Self { shared, received, acknowledged, asked, handed }, handle)
     }
 
-    /// Runs until `stop` says so or the store fails.
+    /// Runs until `stop` is signalled or the store fails.
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) -> Result<(), Error> {
         let mut ledger = self.shared.past.facts.ledger.watch();
         let resumed = self.shared.engine(|engine| engine.resume())?;
@@ -345,7 +345,8 @@ impl SigningTask {
         Ok(self.shared.store().write_newest().await?)
     }
 
-    /// Has on disk what the engine wants written, one after the other, and tells it of each: what it signs because of that is sent then, and never before.
+    /// Syncs the engine's pending writes in order, and reports each back to it. The signatures that depend on a write
+    /// are sent only then.
     pub(super) async fn sync(&self) -> Result<(), Error> {
         while let Some(write) = self.shared.engine(|engine| engine.take_write()) {
             let write = self.write(write).await?;
@@ -377,7 +378,7 @@ impl SigningTask {
         Ok(write)
     }
 
-    /// Votes on the entries from `next` to at most `last`, with one sync; gives the next sequence.
+    /// Votes on the entries from `next` to at most `last`, with one sync. Returns the next sequence.
     pub(super) async fn vote(&mut self, next: u64, last: u64) -> Result<u64, Error> {
         self.consult(next, last).await?;
         let voting = self.shared.voting.lock().await;
@@ -390,8 +391,8 @@ impl SigningTask {
         Ok(behind)
     }
 
-    /// Asks the epoch before about its exchanges in the entries that are voted on next. Those of which it tells too
-    /// late take a later round.
+    /// Queries the previous epoch about its exchanges in the entries to be voted on next. Exchanges for which the
+    /// response is too late need a later round.
     async fn consult(&self, next: u64, last: u64) -> Result<(), Error> {
         let disk = &self.shared.past.facts;
         if disk.ledger.tenure().lacks_closings() {
@@ -413,7 +414,7 @@ impl SigningTask {
         self.certify(touched).await
     }
 
-    /// Counts votes, each with the member that sent it; gives the entries that have new ones.
+    /// Counts votes, each paired with its sender. Returns the entries that gained votes.
     pub(super) fn count(&mut self, received: Vec<(u16, ReceivedVote)>) -> Result<BTreeSet<u64>, Error> {
         let mut touched = BTreeSet::new();
         for (from, vote) in received {
@@ -434,7 +435,7 @@ impl SigningTask {
         self.sync().await
     }
 
-    /// Counts acknowledgements, each with the member that sent it. Gives the members that sent some that no honest one sends.
+    /// Counts acknowledgements, each paired with its sender. Returns the senders of any that no honest member sends.
     pub(super) async fn confirm(
         &self,
         received: Vec<(u16, Cose<QuorumCertificateAck>)>,
@@ -451,7 +452,7 @@ impl SigningTask {
         Ok(forgers)
     }
 
-    /// Answers one who asks for a statement. Only a disk that can't be written is an error here.
+    /// Answers a statement request. Fails only if the disk cannot be written.
     async fn answer(&self, ask: NewVotingRoundRequest) -> Result<(), Error> {
         let NewVotingRoundRequest { exchange, round, answer } = ask;
         self.sync().await?;
@@ -479,7 +480,7 @@ impl SigningTask {
         Ok(())
     }
 
-    /// Has what was handed over on disk, with one sync, and says so to those who wait.
+    /// Stores certificate bundles with one sync, and notifies the waiters.
     async fn keep(&self, waiting: Vec<StoreQuorumCertRequest>) -> Result<(), Error> {
         let (handed, kept): (Vec<QuorumCertificateBundle>, Vec<oneshot::Sender<()>>) =
             waiting.into_iter().unzip();
@@ -491,7 +492,8 @@ impl SigningTask {
         Ok(())
     }
 
-    /// Asks all others what they hold of this member, each until it answers: also those that are not waited for may know better.
+    /// Asks every other member for this server's latest signature, retrying until it answers. Even a member beyond the
+    /// required number may know of a later one.
     fn inquire(&self) -> FuturesUnordered<BoxFuture<'static, RollbackReply>> {
         let answers = FuturesUnordered::new();
         if !self.shared.engine(|engine| engine.is_waiting()) {
@@ -519,8 +521,8 @@ impl SigningTask {
         answers
     }
 
-    /// Looks whether this server must leave its branch, and says to which entry it goes back. Gives the answers of members that are asked whether this server
-    /// can't have their next entry.
+    /// Checks whether this server must truncate a fork, and if so publishes the entry to truncate to. Returns the
+    /// pending replies of members that were asked whether their next entry is one that this server cannot get.
     fn look_for_branch(&self) -> Result<Vec<BoxFuture<'static, Parted>>, Error> {
         if self.shared.back.borrow().is_some() {
             return Ok(Vec::new());
@@ -547,7 +549,7 @@ impl SigningTask {
     }
 }
 
-/// Logs where the witness stands at its start.
+/// Logs at start-up whether this server can sign.
 pub fn announce(handle: &SigningHandle) {
     match handle.closed_because() {
         None => info!("the key share is unlocked: this server votes and signs"),

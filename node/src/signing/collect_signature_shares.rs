@@ -66,14 +66,15 @@ use crate::members::PeerRpcClient;
 use crate::messages::{PartialOrFullSignature, SignatureShareReply, SignatureShareRequestError};
 use crate::store::{self, Ledger, VerifiedVerdictSignature};
 
-/// How long a member has before the next one is asked as well, at least and at most.
+/// Lower and upper bound on the time that a member gets before the next one is asked as well.
 pub(super) const NEXT_MEMBER_AFTER: Duration = Duration::from_millis(100);
 const NEXT_MEMBER_AT_LATEST: Duration = Duration::from_secs(1);
-/// For how long a member is asked last whose share came too late to be used.
+/// How long a member is asked last after its share arrived too late to be used.
 const SLOW: Duration = Duration::from_secs(2);
-/// After how many such times, with all asked, the certificate is handed to those that say nothing. Under load some only take longer.
+/// Number of timeouts, once all members have been asked, before the certificate is sent to the silent ones. Under load
+/// some are merely slow.
 const SILENCES: usize = 5;
-/// How long it is tried to make a token before this node states that the exchange has none.
+/// How long this node tries to assemble the token before it signs a statement that the exchange has none.
 const TRY: Duration = Duration::from_secs(3);
 
 #[derive(Debug, thiserror::Error)]
@@ -99,14 +100,14 @@ struct PendingShare {
     under_way: FuturesUnordered<BoxFuture<'static, Answer>>,
     /// What they said before the verdict was certified here.
     early: Vec<Answer>,
-    /// Who was asked, and has said that it has nothing to give, or nothing at all, or has given something for another verdict.
+    /// Members that were asked, and have no share, have not responded, or sent one for a different verdict.
     lacking: BTreeSet<u16>,
     /// Who had given nothing when another was asked in its place.
     late: BTreeSet<u16>,
 }
 
 impl PendingShare {
-    /// Who was late, and is not among the authors of these shares.
+    /// The members that were late, and did not contribute to these shares.
     fn overtaken(
         &self,
         shares: &combine_signature_shares::SignatureSharesByMember,
@@ -114,7 +115,8 @@ impl PendingShare {
         self.late.iter().copied().filter(|member| !shares.contains_key(member))
     }
 
-    /// Who gives something for another verdict than this may have nothing but an earlier round in its log: it lacks the certificate, too.
+    /// Updates `lacking`. A member that answers for a different verdict may have only an earlier round in its log, so
+    /// it lacks the certificate too.
     fn hear(&mut self, member: u16, answer: &SignatureShareReply, verdict: Verdict) {
         let lacks = match answer {
             Ok((found, _)) => *found != verdict,
@@ -176,8 +178,8 @@ impl SignatureShareCollector {
         self.ledger.standing(id)?.map_or(Ok(false), |last| self.copies.has(id, last.verdict))
     }
 
-    /// Waits until the exchange is certified here, and gives it with its token. Takes as long as it takes: the caller
-    /// sets the deadline.
+    /// Waits until the exchange is certified here, and returns it with its token. Has no timeout: the caller sets the
+    /// deadline.
     pub async fn token(
         &self,
         id: &ExchangeId,
@@ -185,7 +187,7 @@ impl SignatureShareCollector {
         self.token_since(id, Instant::now()).await
     }
 
-    /// The same for a request whose work began at `since`.
+    /// Like `token`, for a request whose processing began at `since`.
     pub async fn token_since(
         &self,
         id: &ExchangeId,
@@ -210,8 +212,8 @@ impl SignatureShareCollector {
         Ok((self.ledger.with_evidence(&certified)?, token))
     }
 
-    /// What proves the verdict where the own log has none, or another without a token: the certificate that a member handed over, with
-    /// its evidence, and the token.
+    /// Returns the evidence and certificate of a bundle from another member, and the token. They prove the verdict when
+    /// the local log has none, or has a different one without a token.
     pub async fn received_bundle(
         &self,
         id: &ExchangeId,
@@ -245,8 +247,9 @@ impl SignatureShareCollector {
         }
     }
 
-    /// This server's statement for a round of an exchange, by the rules. Who asks may not know that nothing is wrong, and the promise
-    /// in a statement would make it so: if the exchange is certified here its token is tried first.
+    /// This server's statement for a round of an exchange, subject to the safety rules. If the exchange is certified
+    /// here, it first tries to assemble the token: the requester may not know that the round has succeeded, and the
+    /// statement's promise would obstruct it.
     pub async fn statement(
         &self,
         id: &ExchangeId,
@@ -345,8 +348,8 @@ impl SignatureShareCollector {
         true
     }
 
-    /// Hands the certificate to those that may lack it, if their shares would be enough with those found, and it can be shown here; whether
-    /// it does.
+    /// Sends the certificate to the members that may lack it, if it is available here and their shares would complete a
+    /// quorum with the `found` ones. Returns whether it was sent.
     fn hand_over(
         &self,
         asked: &mut PendingShare,
@@ -364,8 +367,8 @@ impl SignatureShareCollector {
         Ok(true)
     }
 
-    /// Takes a share to those that will be combined; that of a member that is blamed only if it verifies. Gives the token if that is
-    /// what came, and it verifies.
+    /// Adds a share to the set to be combined; a blamed member's share only if it verifies. If the member sent a valid
+    /// token instead, returns that.
     async fn take(
         &self,
         exchange: &ExchangeId,
@@ -410,7 +413,7 @@ impl SignatureShareCollector {
         }
     }
 
-    /// The other members, beginning with another one for each entry, and at each contact; slow and blamed ones come last.
+    /// The other members in the order to ask them, rotated by entry and by contact. Slow and blamed ones come last.
     fn order(&self, id: &ExchangeId) -> Result<Vec<u16>, Error> {
         // What is not decided here yet will be by the next entry.
         let next = || self.ledger.watch().borrow().saturating_add(1);
@@ -439,7 +442,7 @@ impl SignatureShareCollector {
         })
     }
 
-    /// The token of these shares; none if some were wrong: those are gone then.
+    /// Combines the shares into a token. If some are invalid, removes them and returns `None`.
     async fn combine(
         &self,
         exchange: ExchangeId,

@@ -29,7 +29,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::metrics;
 
-/// How many sets of shares may wait; whoever comes next waits for a place.
+/// How many sets of shares may be queued before callers have to wait.
 const QUEUE: usize = 1024;
 /// How many tokens are verified together.
 const BATCH: usize = 128;
@@ -54,7 +54,7 @@ pub struct CombinerHandle {
     expected: Arc<AtomicUsize>,
 }
 
-/// Somebody collects shares, until the value is dropped.
+/// Marks a collection of shares as in progress until it is dropped.
 pub struct CollectionInProgressGuard(Arc<AtomicUsize>);
 
 impl Drop for CollectionInProgressGuard {
@@ -64,13 +64,13 @@ impl Drop for CollectionInProgressGuard {
 }
 
 impl CombinerHandle {
-    /// Says that shares will soon be handed in.
+    /// Announces that shares will be submitted soon, so that the current batch waits for them.
     pub fn expect(&self) -> CollectionInProgressGuard {
         self.expected.fetch_add(1, Ordering::Relaxed);
         CollectionInProgressGuard(Arc::clone(&self.expected))
     }
 
-    /// Combines `q` or more shares of the token for this verdict; none when the node stops.
+    /// Combines `q` or more shares into the token for this verdict. Returns `None` if the node is shutting down.
     pub async fn combine(
         &self,
         exchange: ExchangeId,

@@ -34,7 +34,7 @@ use crate::store::Ledger;
 pub enum Error {
     #[error(transparent)]
     Refused(#[from] RefusalToSign),
-    /// This server does not sign: its share is closed.
+    /// Signing is disabled on this server.
     #[error("this server cannot sign votes or mail outcomes: {0}")]
     Closed(String),
     #[error(transparent)]
@@ -49,15 +49,16 @@ impl From<SigningDisabled> for Error {
     }
 }
 
-/// What there is between the witness and this node's log: when it first saw an entry, and what that says.
+/// The witness's interface to the local Raft log: entries, and when they arrived.
 pub trait LocalRaftLog: Send + Sync + 'static {
-    /// The time at which the entry at this index was first in this node's log; none if that is not known.
+    /// When the entry at this index first arrived in this node's log, if known.
     fn first_seen(&self, index: u64) -> Option<Timestamp>;
 
-    /// What was proposed in the entry at this index; none if that is not here any more.
+    /// The payload of the entry at this index, if it is still in the log.
     fn proposal(&self, index: u64) -> Option<Bytes>;
 
-    /// This node was rolled back or has lost its store, and perhaps its log with it: it may have forgotten votes and entries as well.
+    /// Records that this node was rolled back or lost its store, and perhaps its log too, so that it may also have
+    /// forgotten votes and entries.
     fn mark_rolled_back(&self);
 }
 
@@ -67,17 +68,17 @@ pub(super) struct DiskStorage {
     pub(super) store: Store,
     pub(super) ledger: Ledger,
     pub(super) log: Arc<dyn LocalRaftLog>,
-    /// Tells of entries that do not follow what is here.
+    /// Signals entries that do not follow the local log.
     pub(super) signs: LogDivergenceSignals,
-    /// Who waits for an exchange's certificate.
+    /// Tasks that wait for an exchange's quorum certificate.
     pub(super) waiting: Arc<QuorumCertificateWaiters>,
 }
 
-/// How many entries are looked through for an exchange that was created lately. With more there is one, in all likelihood.
+/// Maximum number of entries scanned for a recently created exchange. If there are more, one very likely exists.
 const LOOKED_THROUGH: usize = 10_000;
 
 impl DiskStorage {
-    /// Asks the epoch before about this exchange of the ledger, if that is necessary.
+    /// Queries the previous epoch about this exchange in the ledger, if necessary.
     pub(super) async fn consult(&self, exchange: &ExchangeId) {
         let tenure = self.ledger.tenure();
         // What can't be read gets no vote either.
@@ -88,8 +89,8 @@ impl DiskStorage {
         }
     }
 
-    /// Whether there may be an exchange, in the ledger or in a branch that this server has left, that was created after this time. None is created more than
-    /// the skew later than its entry's time.
+    /// Whether the ledger or a truncated fork may contain an exchange created after `time`. An exchange's creation time
+    /// is at most `skew` later than its entry's time.
     pub(super) fn has_any_since(&self, time: Timestamp, skew: Span) -> Result<bool, Error> {
         let is_later = |nro: &[u8]| created(nro).is_some_and(|created| created > time);
         for exchange in self.store.all_left()? {

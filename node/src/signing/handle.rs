@@ -41,10 +41,10 @@ pub enum UnlockError {
     Closed(String),
 }
 
-/// What this server has of an exchange apart from the ledger.
+/// This server's state for an exchange, outside the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LocalMailState {
-    /// When it first saw a receipt, if it keeps that.
+    /// When it first saw a receipt, if it recorded that.
     pub receipt: Option<Timestamp>,
     /// The highest round for which it has made a statement.
     pub promised: Option<VotingRound>,
@@ -62,7 +62,7 @@ impl SigningHandle {
         self.0.engine(|engine| engine.may_sign())
     }
 
-    /// Opens the share, with its passphrase if it is encrypted. It takes about a second.
+    /// Unlocks the key share, with its passphrase if it is encrypted. Takes about a second.
     pub fn open_share(&self, passphrase: Option<&Passphrase>) -> Result<(), UnlockError> {
         match self.signing_state() {
             SigningState::Locked => {}
@@ -76,14 +76,15 @@ impl SigningHandle {
         Ok(())
     }
 
-    /// Forgets the share until it is opened again.
+    /// Locks the key share, removing it from memory until it is unlocked again.
     pub fn close_share(&self) -> Result<(), UnlockError> {
         self.0.engine(|engine| engine.lock()).map_err(|closed| UnlockError::Closed(closed.0))?;
         self.0.share.lock();
         Ok(())
     }
 
-    /// Destroys the share for good. The server goes on to vote for what it has claimed, and to give the tokens that it has.
+    /// Destroys the key share permanently. The server still votes on the exchanges that it has claimed, and serves the
+    /// tokens that it has.
     pub fn erase_share(&self) -> Result<(), keys::Error> {
         let erased = self.0.share.erase();
         // No passphrase is owed for what is gone, and other reasons stay.
@@ -95,7 +96,7 @@ impl SigningHandle {
         self.0.share.is_erased()
     }
 
-    /// Whether it is known that this server signs nothing, as long as it runs and nobody opens its share.
+    /// Whether signing is known to be disabled until a restart or until the key share is unlocked.
     pub fn is_closed(&self) -> bool {
         !matches!(self.signing_state(), SigningState::Open | SigningState::Waits { .. })
     }
@@ -109,7 +110,7 @@ impl SigningHandle {
         matches!(self.signing_state(), SigningState::Lost { .. })
     }
 
-    /// Why it does not, if it does not.
+    /// Why this server cannot sign; `None` if it can.
     pub fn closed_because(&self) -> Option<String> {
         self.signing_state().problem()
     }
@@ -129,20 +130,20 @@ impl SigningHandle {
 
 /// Shares and statements.
 impl SigningHandle {
-    /// This server's share of the token for a decided exchange, by the rules.
+    /// This server's signature share for a decided exchange, subject to the safety rules.
     pub fn share(&self, last: &RecordedMailOutcome) -> Result<(Verdict, SignatureShare), Error> {
         let verdict = self.0.engine(|engine| engine.release(last))?;
         self.sign(last.exchange, verdict)
     }
 
-    /// This server's share of an exchange's token, by the rules: on the certificate that it has in its own log, or on one that was handed over for
-    /// a later round, or where it has none.
+    /// This server's signature share for an exchange, subject to the safety rules. Uses the local log's certificate, or
+    /// a bundle's if that is for a later round or the local log has none.
     pub fn share_for(&self, exchange: &ExchangeId) -> Result<(Verdict, SignatureShare), Error> {
         let verdict = self.0.engine(|engine| engine.release_any(exchange))?;
         self.sign(*exchange, verdict)
     }
 
-    /// Signs what the engine has released. It takes long, and nobody else waits for it.
+    /// Signs a verdict that the engine has approved. This is slow, so it runs outside the engine's lock.
     fn sign(&self, exchange: ExchangeId, verdict: Verdict) -> Result<(Verdict, SignatureShare), Error> {
         // The certificate was read before this, so every closing of this server has it.
         if self.ledger().tenure().is_frozen() {
@@ -159,7 +160,7 @@ impl SigningHandle {
         Ok((verdict, signed))
     }
 
-    /// This server's share of the token over the next view. Whoever asks sees to it that there is one.
+    /// This server's signature share for the next view. The caller must ensure that there is only one such view.
     pub fn sign_view(&self, view: &View) -> Result<SignatureShare, Error> {
         self.0.engine(|engine| engine.check_open()).map_err(|closed| Error::Closed(closed.0))?;
         let share =
@@ -172,7 +173,7 @@ impl SigningHandle {
         self.0.past.facts.has_any_since(time, skew)
     }
 
-    /// As long as what this gives is held, all votes of this server are on disk, and it gives no other.
+    /// While the returned guard is held, all of this server's votes are on disk, and it casts no new ones.
     pub async fn pause_voting(&self) -> MutexGuard<'_, ()> {
         self.0.voting.lock().await
     }
@@ -206,12 +207,12 @@ impl SigningHandle {
         Ok(self.0.past.facts.inherited(exchange)?.is_some_and(|inherited| inherited.certificate.is_some()))
     }
 
-    /// Whether this exchange of the ledger is known to be an earlier epoch's for ever.
+    /// Whether this exchange in the ledger is known to belong permanently to an earlier epoch.
     pub(super) fn is_of_earlier_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
         self.0.past.facts.is_of_earlier_epoch(exchange)
     }
 
-    /// This server's statement for a round of an exchange, by the rules.
+    /// This server's statement for a round of an exchange, subject to the safety rules.
     pub async fn statement(
         &self,
         exchange: &ExchangeId,
@@ -231,15 +232,15 @@ impl SigningHandle {
         stated.await.unwrap_or_else(|_| Err(busy()))
     }
 
-    /// Why this server did not sign, the newest refusals first.
+    /// This server's recent refusals to sign, newest first.
     pub fn refusals(&self) -> Vec<RefusalRecord> {
         self.0.refusals.newest()
     }
 }
 
-/// What members send.
+/// Messages from other members.
 impl SigningHandle {
-    /// Hands in what a member sends of itself: it waits until there is room.
+    /// Queues the votes and acknowledgements that a member pushes, waiting while its queue is full.
     pub async fn ingest(
         &self,
         from: u16,
@@ -254,7 +255,7 @@ impl SigningHandle {
         }
     }
 
-    /// Hands in votes, which this member sent. They are checked before they count; when too many wait, they are dropped.
+    /// Queues votes from member `from`. They are verified before they count, and dropped if the queue is full.
     pub fn receive(&self, from: u16, votes: Vec<ReceivedVote>) {
         for vote in votes {
             if !self.0.received.push(from, vote) {
@@ -263,7 +264,8 @@ impl SigningHandle {
         }
     }
 
-    /// Hands in acknowledgements, which this member sent. They are checked before they count; when too many wait, they are dropped.
+    /// Queues acknowledgements from member `from`. They are verified before they count, and dropped if the queue is
+    /// full.
     pub fn receive_acknowledgements(&self, from: u16, acknowledgements: Vec<Cose<QuorumCertificateAck>>) {
         for acknowledgement in acknowledgements {
             if !self.0.acknowledged.push(from, acknowledgement) {
@@ -275,7 +277,8 @@ impl SigningHandle {
         }
     }
 
-    /// Keeps, synced, what a member hands over, unless it is here already or comes in time.
+    /// Durably stores a certificate bundle, unless the certificate is already here or the local log produces it in
+    /// time.
     pub async fn take_over(&self, bundle: QuorumCertificateBundle) -> Result<(), Error> {
         let (exchange, round) = (bundle.leaf().exchange, bundle.leaf().round);
         if self.0.store().received_bundle(&exchange)?.is_some_and(|held| held.leaf().round >= round) {
@@ -292,7 +295,7 @@ impl SigningHandle {
         done.await.map_err(|_| stops())
     }
 
-    /// Keeps, synced, a receipt, the NRO that it answers, and when it was seen.
+    /// Durably stores a receipt, the NRO that it answers, and when it was seen.
     pub async fn saw_receipt(
         &self,
         exchange: &ExchangeId,
@@ -307,13 +310,13 @@ impl SigningHandle {
             .await?)
     }
 
-    /// Keeps a statement, which holds, if it is the newest that its author has signed.
+    /// Records a verified statement for rollback detection, if it is its author's latest signed message.
     pub fn note(&self, author: KeyId, number: u64, statement: &[u8]) -> Result<(), Error> {
         self.0.engine(|engine| engine.note(author, number, statement))
     }
 
-    /// Looks whether a member that voted in this certificate voted for another leaf of the same round here. The
-    /// certificate was checked.
+    /// Checks whether a voter in this certificate also voted here for a different leaf of the same round. The
+    /// certificate must already be verified.
     pub fn compare(&self, certificate: &QuorumCertificate) -> Result<(), Error> {
         let theirs = certificate.leaf();
         let rounds = self.0.past.facts.rounds(&theirs.exchange)?;
@@ -336,10 +339,10 @@ impl SigningHandle {
     }
 }
 
-/// Waiting for certificates, and exchanges that lack something: the engine says what each means.
+/// Waiting for certificates, and finding contested exchanges. The engine documents the methods that delegate to it.
 impl SigningHandle {
-    /// Waits until the certificate of an exchange is stored here, and in a later round the acknowledgements of a quorum;
-    /// gives how the exchange stands. Takes as long as it takes: the caller sets the deadline.
+    /// Waits until an exchange's certificate is stored here, and in a later round a quorum's acknowledgements. Returns
+    /// the recorded outcome. Has no timeout: the caller sets the deadline.
     pub async fn certified(&self, id: &ExchangeId) -> Result<RecordedMailOutcome, Error> {
         let waiter = self.0.past.facts.waiting.join(*id);
         loop {
@@ -359,7 +362,7 @@ impl SigningHandle {
         self.0.engine(|engine| engine.is_releasable(&last))
     }
 
-    /// Tells the last entry all of whose leaves are certified here.
+    /// Watches the last entry whose leaves are all certified here.
     pub fn watch_certified(&self) -> watch::Receiver<u64> {
         self.0.certified.subscribe()
     }
@@ -391,31 +394,31 @@ impl SigningHandle {
         self.0.engine(|engine| engine.round_timed_out(exchange, time))
     }
 
-    /// How many exchanges' certificates somebody waits for.
+    /// The number of exchanges whose certificates are being waited for.
     #[cfg(test)]
     pub(crate) fn waiting(&self) -> usize {
         self.0.past.facts.waiting.len()
     }
 }
 
-/// What is stored here.
+/// Reads of stored state.
 impl SigningHandle {
     pub fn now(&self) -> Timestamp {
         (self.0.clock)()
     }
 
-    /// By which rules the ledger judges its next entry.
+    /// The feature level that applies to the ledger's next entry.
     pub fn level(&self) -> FeatureLevel {
         self.0.past.facts.level(&self.0.past.member.view)
     }
 
-    /// The object with the highest number that a member has signed, as far as this server has seen it.
+    /// A member's highest-numbered signed message that this server has seen.
     pub fn newest(&self, member: u16) -> Option<Vec<u8>> {
         let member = self.0.past.member.view.members().get(usize::from(member))?;
         self.0.store().newest(&member.key_id())
     }
 
-    /// Whether the log has grown since a quorum has signed it last, and this server may sign it as it is.
+    /// Whether the log has grown since the last checkpoint, and this server may sign it in its current state.
     pub(crate) fn lacks_votes(&self) -> Result<bool, Error> {
         let (facts, ledger) = (&self.0.past.facts, &self.0.past.facts.ledger);
         let (log, vouched) = (ledger.state().log, ledger.block(self.checkpoint())?);
@@ -433,8 +436,8 @@ impl SigningHandle {
         self.0.engine(|engine| engine.checkpoint())
     }
 
-    /// The last entry that this server needs nothing of the log for any more: it has voted on it, if it signs at all, and will not go
-    /// back behind it.
+    /// The last entry that this server no longer needs in the Raft log: it has voted on it, if it signs at all, and
+    /// will not truncate past it.
     pub fn done_with(&self) -> Result<u64, Error> {
         let vouched = self.checkpoint();
         Ok(if self.is_closed() { vouched } else { self.voted()?.min(vouched) })
@@ -444,8 +447,8 @@ impl SigningHandle {
         self.0.past.facts.last_chosen()
     }
 
-    /// The token of an exchange, if it is here, and its verdict: that of its last round in the log. One for another verdict, from a
-    /// branch that this server left, decides nothing that others could see here.
+    /// The verdict of an exchange's last round in the log, and its token, if that is here. A token for a different
+    /// verdict, from a truncated fork, is ignored because it decides nothing that others could see here.
     pub fn token(&self, exchange: &ExchangeId) -> Result<Option<(Verdict, VerifiedVerdictSignature)>, Error> {
         let ledger = &self.0.past.facts.ledger;
         let Some(last) = ledger.standing(exchange)? else { return Ok(None) };
@@ -456,7 +459,8 @@ impl SigningHandle {
         self.0.past.evidence(exchange)
     }
 
-    /// Whether an entry's votes and acknowledgements are in memory. Those of others are read, and the own vote is signed anew.
+    /// Whether an entry's votes and acknowledgements are in memory. Otherwise they must be read from disk, and this
+    /// server's vote signed again.
     pub fn is_held(&self, sequence: u64) -> bool {
         self.0.engine(|engine| engine.is_held(sequence))
     }
@@ -494,8 +498,8 @@ impl SigningHandle {
         }
     }
 
-    /// The certificate of a decided exchange, if one is stored here: of its last round, or of an earlier one that says the
-    /// same.
+    /// The stored quorum certificate of a decided exchange, if any: that of its last round, or of an earlier round with
+    /// the same verdict and evidence.
     pub fn certificate(&self, exchange: &DecidedMailRecord) -> Result<Option<QuorumCertificate>, Error> {
         let last = self.certificate_of(exchange)?;
         if last.is_some() || exchange.leaf.round == VotingRound::FIRST {
@@ -519,8 +523,8 @@ impl SigningHandle {
         }
     }
 
-    /// What to hand to a member that has no certificate for an exchange, which is certified here as it stands; nothing if the evidence was
-    /// dropped.
+    /// Builds the bundle for a member that lacks the certificate of this locally certified outcome. Returns `None` if
+    /// the evidence has been deleted.
     pub fn to_hand_over(
         &self,
         certified: &RecordedMailOutcome,
@@ -536,7 +540,7 @@ impl SigningHandle {
         Ok(Some(QuorumCertificateBundle::held(certificate, nro, evidence, acknowledgements)))
     }
 
-    /// The exchange as the last certificate that was handed over shows it, with that certificate, if its evidence is here still.
+    /// The exchange's record and certificate from the latest bundle received, if its evidence is still stored.
     pub fn handed_over(
         &self,
         exchange: &ExchangeId,
@@ -596,20 +600,21 @@ impl SigningHandle {
         Ok(self.0.store().received_bundle(exchange)?.is_some())
     }
 
-    /// What this server has of an exchange apart from the ledger.
+    /// This server's state for an exchange, outside the ledger.
     pub fn inspect(&self, exchange: &ExchangeId) -> Result<LocalMailState, Error> {
         let receipt = self.0.store().receipt(exchange)?.map(|receipt| receipt.seen);
         let promised = self.0.store().signed(exchange, VotingRound::FIRST)?.promised;
         Ok(LocalMailState { receipt, promised })
     }
 
-    /// The places of the leaves of `block` of which no certificate is stored here.
+    /// The indexes of the leaves in `block` that have no stored certificate.
     pub fn uncertified_in(&self, block: &AppliedEntryRecord) -> Result<Vec<usize>, Error> {
         let tally = self.tally(block)?;
         Ok((0..block.leaves.len()).filter(|place| tally.stored(*place).is_none()).collect())
     }
 
-    /// Whether this server can show what the verdict on an exchange rests on: it has a certificate, or has dropped the evidence, so that it needs none.
+    /// Whether this server can justify an exchange's verdict: it has a certificate, or needs none because the evidence
+    /// has been deleted.
     pub fn can_show(&self, last: &RecordedMailOutcome) -> Result<bool, Error> {
         let exchange = self.0.past.facts.ledger.with_evidence(last)?;
         Ok(exchange.dropped.is_some() || self.certificate(&exchange)?.is_some())

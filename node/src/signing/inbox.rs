@@ -15,34 +15,34 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
-/// How many of one member are taken in one turn.
+/// Maximum number of messages taken from one member per turn.
 const TURN: usize = 64;
-/// How long nothing is taken of one that has sent what does not hold.
+/// How long a member's queue is paused after it has sent an invalid message.
 const HOLD: Duration = Duration::from_millis(100);
 
-/// Where what members send is handed in, by their indices.
+/// The sending side: one queue per member, by index.
 pub(super) struct VoteInboxSender<T>(Vec<mpsc::Sender<T>>);
 
-/// Where it is taken out.
+/// The receiving side.
 pub(super) struct VoteInbox<T> {
     queues: Vec<mpsc::Receiver<T>>,
-    /// Until when nothing is taken of each.
+    /// Until when each member's queue is paused.
     held: Vec<Option<Instant>>,
 }
 
-/// An inbox for so many members, of each of which so much may wait.
+/// Creates an inbox with `members` queues, each with a capacity of `most`.
 pub(super) fn inbox<T>(members: usize, most: usize) -> (VoteInboxSender<T>, VoteInbox<T>) {
     let (senders, queues) = (0..members).map(|_| mpsc::channel(most)).unzip();
     (VoteInboxSender(senders), VoteInbox { queues, held: vec![None; members] })
 }
 
 impl<T> VoteInboxSender<T> {
-    /// Hands something in; `false` if too much of this member waits, or it is none: then it is dropped.
+    /// Queues an item. Drops it and returns `false` if the member's queue is full, or there is no such member.
     pub(super) fn push(&self, member: u16, item: T) -> bool {
         self.0.get(usize::from(member)).is_some_and(|queue| queue.try_send(item).is_ok())
     }
 
-    /// Hands something in once there is room. What nobody looks at any more is dropped.
+    /// Queues an item, waiting for capacity. Drops it if the receiver is gone.
     pub(super) async fn send(&self, member: u16, item: T) {
         if let Some(queue) = self.0.get(usize::from(member)) {
             let _ = queue.send(item).await;
@@ -51,7 +51,7 @@ impl<T> VoteInboxSender<T> {
 }
 
 impl<T> VoteInbox<T> {
-    /// Waits until there is something, and takes a turn of each member's. Nothing is lost if the future is dropped.
+    /// Waits for messages, and takes one turn's worth from each member. Cancel-safe.
     pub(super) async fn turn(&mut self) -> Vec<(u16, T)> {
         loop {
             let now = Instant::now();
@@ -89,7 +89,7 @@ impl<T> VoteInbox<T> {
         tokio::task::unconstrained(turn).await
     }
 
-    /// This member has sent what does not hold.
+    /// Pauses the queue of a member that has sent an invalid message.
     pub(super) fn hold(&mut self, member: u16) {
         if let Some(held) = self.held.get_mut(usize::from(member)) {
             *held = Some(Instant::now() + HOLD);

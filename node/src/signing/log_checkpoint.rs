@@ -14,7 +14,7 @@ use super::vote_tally::{CountedVote, ReceivedVote, Tally, VoteBitmap};
 use crate::ledger::{AppliedEntryRecord, MerkleRootAtEntry};
 use crate::messages::signer::{author, signed_by};
 
-/// The members, by index, whose signed votes among these name just this log.
+/// The indexes of the members that have a validly signed vote for exactly this log among `votes`.
 pub fn signers(view: &View, root: &MerkleRootAtEntry, votes: &[ReceivedVote]) -> BTreeSet<u16> {
     let mut signers = BTreeSet::new();
     for received in votes {
@@ -29,14 +29,14 @@ pub fn signers(view: &View, root: &MerkleRootAtEntry, votes: &[ReceivedVote]) ->
     signers
 }
 
-/// Whether the vote names just this log, whoever has signed it.
+/// Whether the vote names exactly this log, regardless of its signer.
 fn names(root: &MerkleRootAtEntry, vote: &Signed<Vote>) -> bool {
     let vote = vote.payload();
     (vote.sequence, vote.log_size, vote.log_root) == (root.sequence, root.size, root.root)
 }
 
-/// The votes among these that count for the last block of the log, as a record that goes along with it: who has taken the log over can
-/// show them in turn, whoever of their authors is gone by then.
+/// Encodes the valid votes on the log's last block, to be stored with the log. A server that installed the snapshot can
+/// then present them to others, even if their authors are gone.
 pub fn keep(view: &View, last: AppliedEntryRecord, votes: &[ReceivedVote]) -> Vec<u8> {
     let (root, count) = (MerkleRootAtEntry::from(&last), last.leaves.len());
     let mut tally = Tally::new(last);

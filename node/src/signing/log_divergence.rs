@@ -5,28 +5,29 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::watch;
 
-/// Tells of entries that do not follow what is here. A leader that lies can bring that about, too: it is a reason to ask the others.
+/// Signals entries that do not follow the local log. A Byzantine leader can trigger this too, so it is only a reason to
+/// query the other members.
 #[derive(Clone, Debug)]
 pub struct LogDivergenceSignals {
-    /// The highest sequence in whose place an entry was applied that names another history, or a snapshot has one; 0 if none does.
+    /// The highest sequence at which an applied entry or a snapshot named a different history; 0 if none has.
     strange: Arc<AtomicU64>,
     /// Whether the leader's log contradicts what is committed here.
     contradicted: watch::Receiver<bool>,
 }
 
 impl LogDivergenceSignals {
-    /// What Raft tells, as to what is committed; and the ledger's machine is to tell the rest.
+    /// `contradicted` is set by Raft, for conflicts with committed entries, and `strange` by the state machine.
     pub fn new(contradicted: watch::Receiver<bool>, strange: Arc<AtomicU64>) -> Self {
         Self { strange, contradicted }
     }
 
-    /// Nothing is ever told.
+    /// Signals that never fire.
     #[cfg(test)]
     pub(crate) fn none() -> Self {
         Self::new(watch::channel(false).1, Arc::default())
     }
 
-    /// Up to which sequence others may have entries that this node can't have.
+    /// The sequence up to which others may have entries that this node cannot get.
     pub fn beyond(&self) -> u64 {
         if *self.contradicted.borrow() { u64::MAX } else { self.strange.load(Ordering::SeqCst) }
     }

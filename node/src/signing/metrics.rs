@@ -6,7 +6,7 @@ use super::handle::SigningHandle;
 use super::persistent_state::SigningState;
 use super::safety_rules::RefusalToSign;
 
-/// What may be the matter with this node's share: the values of the label `state`.
+/// The states of this node's key share: the values of the label `state`.
 const STATES: [&str; 4] = ["working", "waiting", "closed", "used_up"];
 
 impl SigningState {
@@ -22,7 +22,7 @@ impl SigningState {
 }
 
 impl SigningHandle {
-    /// Has all metrics of these members there from the start.
+    /// Registers the per-member counters, so that they are exported from the start.
     pub fn expect<'a>(&self, members: impl Iterator<Item = &'a str>) {
         for member in members {
             for name in [
@@ -35,7 +35,7 @@ impl SigningHandle {
         }
     }
 
-    /// Brings the gauges up to date; `members` are all, in the view's order.
+    /// Updates the gauges. `members` lists all members, in the view's order.
     pub fn sample<'a>(&self, members: impl Iterator<Item = (u16, &'a str)>) {
         let state = self.signing_state().word();
         for word in STATES {
@@ -54,7 +54,7 @@ impl SigningHandle {
     }
 }
 
-/// Describes them to the exporter, and has the counters begin.
+/// Describes the metrics to the exporter, and initializes the counters.
 pub fn describe() {
     for name in [
         "fairpost_certificates_total",

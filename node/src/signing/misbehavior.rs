@@ -57,13 +57,13 @@ use crate::host::ticker;
 
 /// How many contradictions are remembered, so that none counts twice.
 pub const PLACES: usize = 1024;
-/// How often counts that have grown are written.
+/// Interval at which changed counts are written.
 const EVERY: Duration = Duration::from_secs(1);
 const SUBJECT: usize = 200;
-/// The most bytes that are kept of what is no share at all.
+/// Maximum number of bytes kept of a malformed share.
 const MALFORMED: usize = 1024;
 
-/// The node stops: what was changed last may not be on disk.
+/// The node is shutting down, so the latest changes may not be on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the server is shutting down")]
 pub struct ShuttingDownError;
@@ -113,7 +113,7 @@ struct Inner {
     state: Mutex<State>,
     urgent: Notify,
     convicted: watch::Sender<BTreeSet<u16>>,
-    /// Whose contradictions the log has had, by kind; none: what convicted nobody.
+    /// Throttles log lines by member and kind. The kind is `None` for invalid proofs.
     reported: LogThrottle<(KeyId, Option<MisbehaviorKind>)>,
 }
 
@@ -123,7 +123,7 @@ pub struct MisbehaviorReporter(Arc<Inner>);
 pub struct MisbehaviorRecorder(Arc<Inner>);
 
 impl MisbehaviorRecorder {
-    /// What this store has on the members of the newest view.
+    /// Loads the stored records on the members of the newest view.
     pub fn open(options: Options, store: Store) -> Result<(Self, MisbehaviorReporter), store::Error> {
         let (records, cleared) = store.blamed()?;
         let records = records.into_iter().map(|record| ((record.member, record.kind), record));
@@ -148,7 +148,7 @@ impl MisbehaviorRecorder {
         Ok((Self(Arc::clone(&inner)), MisbehaviorReporter(inner)))
     }
 
-    /// Runs until `stop` says so, or the store fails.
+    /// Runs until `stop` is signalled or the store fails.
     pub async fn run(self, mut stop: watch::Receiver<bool>) -> Result<(), store::Error> {
         let result = loop {
             let last = tokio::select! {
@@ -167,7 +167,7 @@ impl MisbehaviorRecorder {
         result
     }
 
-    /// Writes what has changed, synced and as a whole.
+    /// Syncs all changes atomically.
     async fn write(&self) -> Result<(), store::Error> {
         let (records, gone, cleared, waiting) = {
             let mut state = self.0.state.lock();
@@ -206,7 +206,7 @@ impl MisbehaviorReporter {
         self.0.is_blamed(member)
     }
 
-    /// Tells which members, by index, are convicted by their own signatures, and not cleared.
+    /// Watches the indexes of the members that are convicted by their own signatures, and not cleared.
     pub fn watch_convicted(&self) -> watch::Receiver<BTreeSet<u16>> {
         self.0.convicted.subscribe()
     }
@@ -215,7 +215,7 @@ impl MisbehaviorReporter {
         self.0.state.lock().records.values().cloned().collect()
     }
 
-    /// Who was cleared, the last time of each.
+    /// The most recent clearing of each member that has been cleared.
     pub fn cleared(&self) -> Vec<(KeyId, ClearedByOperator)> {
         self.0.state.lock().cleared.iter().map(|(member, cleared)| (*member, *cleared)).collect()
     }
@@ -225,7 +225,7 @@ impl MisbehaviorReporter {
         members.filter(|(_, index)| self.is_blamed(*index)).map(|(member, _)| member.name.clone()).collect()
     }
 
-    /// Returns when all that was said so far is on disk.
+    /// Waits until everything reported so far is on disk.
     pub async fn flush(&self) -> Result<(), ShuttingDownError> {
         let written = {
             let mut state = self.0.state.lock();
@@ -240,8 +240,8 @@ impl MisbehaviorReporter {
         written.await.map_err(|_| ShuttingDownError)
     }
 
-    /// An operator has cleared a member: it is blamed for nothing that was found so far. Gives how many records that were,
-    /// when it is on disk.
+    /// Clears all blame against `member` on behalf of operator `by`. Returns the number of records removed, once the
+    /// change is on disk.
     pub async fn clear(&self, member: KeyId, by: KeyId) -> Result<u64, ShuttingDownError> {
         let records = {
             let mut state = self.0.state.lock();
@@ -279,19 +279,19 @@ impl MisbehaviorReporter {
         self.sent(member, MisbehaviorKind::Share, format!("exchange {exchange}: {problem}"), bytes);
     }
 
-    /// A member sent something with a signature that does not hold. It may bear another's name: whoever sent it has not
-    /// checked it, or made it.
+    /// Blames `sender` for a message with an invalid signature. The message may name another signer: the sender either
+    /// forged it or forwarded it unverified.
     pub fn signature(&self, sender: u16, what: String, bytes: &[u8]) {
         self.sent(sender, MisbehaviorKind::Vote, what, bytes);
     }
 
-    /// Asked for its statement on an exchange, a member sent one that does not hold.
+    /// Blames `sender` for answering a statement request with an invalid statement.
     pub fn statement(&self, sender: u16, exchange: &ExchangeId, problem: &impl Display, bytes: &[u8]) {
         self.sent(sender, MisbehaviorKind::Statement, format!("exchange {exchange}: {problem}"), bytes);
     }
 
-    /// A member signed the head of an entry that opens a round by statements that do not hold. The head's signature holds, and
-    /// its batch has this command.
+    /// Blames the signer of an entry that opens a round with invalid statements. The header's signature must already be
+    /// verified, and its batch must contain `command`.
     pub fn opening(&self, head: &Signed<EntryHeader>, problem: &impl Display, command: &Command) {
         let (signer, place) = (*head.signer(), head.payload());
         let subject = format!("entry {} of term {}: {problem}", place.sequence, place.term);
@@ -333,8 +333,8 @@ impl MisbehaviorReporter {
         self.0.keep(member.key_id(), kind, subject, bytes.to_vec());
     }
 
-    /// A member signed these two votes, which no honest member signs both: on one size of the log, or on one entry. Both
-    /// signatures hold.
+    /// Blames a member for two conflicting votes, on the same log size or the same entry. Both signatures must already
+    /// be verified.
     pub fn votes(&self, both: [Signed<Vote>; 2]) {
         let [first, second] = both.each_ref().map(Signed::payload);
         if first.log_size == second.log_size && first.log_root != second.log_root {
@@ -366,7 +366,7 @@ impl MisbehaviorReporter {
         self.convict(Equivocation::Entries(Box::new(both)));
     }
 
-    /// Keeps the proof of an act, if it is one: whoever is convicted by it is blamed. Gives whether it was new.
+    /// Verifies and stores a proof of equivocation, and blames the culprit. Returns whether it was valid and new.
     pub fn convict(&self, act: Equivocation) -> bool {
         let (kind, signer, place) = match &act {
             Equivocation::Leaves(both) => {

@@ -12,33 +12,33 @@ pub use crate::store::stored_votes::name;
 /// Whether this server may sign at all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SigningState {
-    /// The store is the one that the share is bound to.
+    /// Signing is enabled: the store is the one that the key share is bound to.
     Open,
-    /// This server has no share: the key was made without it.
+    /// This server has no key share: the cluster key was generated without it.
     NoShare,
-    /// The share is damaged in its file.
+    /// The key share's file is damaged.
     Damaged { problem: String },
-    /// The share is encrypted, or was closed: it can be opened.
+    /// The key share is encrypted or was locked, and can be unlocked.
     Locked,
     /// The share is bound to a store that is not here: this server forgot what it signed.
     Lost { expected: String, found: Option<String> },
-    /// The share is open, and too few members have told yet what they hold of this server's.
+    /// The key share is unlocked, but too few members have answered the rollback check so far.
     Waits {
-        /// How many have, this server included.
+        /// How many have answered, this server included.
         told: usize,
         needed: usize,
     },
-    /// A member holds what this server has signed and forgotten: its disk or machine was set back.
+    /// A member has a signature of this server that it has no record of: its disk or machine was rolled back.
     RolledBack {
-        /// The number of what it remembered to have signed last.
+        /// The last signature number in its own records.
         own: u64,
-        /// The number under which it has signed something.
+        /// The higher number found on one of its signatures.
         found: u64,
     },
 }
 
 impl SigningState {
-    /// Why this server does not sign, if it does not.
+    /// Why this server cannot sign; `None` if it can.
     pub fn problem(&self) -> Option<String> {
         match self {
             Self::Open => None,
@@ -73,9 +73,9 @@ pub struct PersistedVoteBatch {
 }
 
 impl PersistedVoteBatch {
-    /// The choice, if it was made for just this block: if it ends in the same log, and its leaves still make the ballot that
-    /// was chosen. A ledger that was lost and rebuilt may have other leaves under the same sequence, or other leaves before
-    /// them, and those were never chosen. Choices of before do not name the log.
+    /// Returns the choice if it was made for exactly this block: the log root is the same, and the leaves still produce
+    /// the chosen ballot. A ledger that was lost and rebuilt may have different leaves at or before the same sequence,
+    /// which were never chosen. Older records have no log root.
     pub(super) fn of(
         block: &AppliedEntryRecord,
         number: u64,
@@ -89,17 +89,17 @@ impl PersistedVoteBatch {
     }
 }
 
-/// Where the certificate of a leaf lies.
+/// The location of a leaf's quorum certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuorumCertificateLocation {
     pub round: VotingRound,
     pub sequence: u64,
-    /// Which entry it is ([`name`]).
+    /// The digest that identifies the entry ([`name`]).
     pub entry: Digest,
     pub place: u32,
 }
 
-/// What a statement says beside where it belongs: stored before it was signed.
+/// The contents of a statement, without its exchange and round. Stored before the statement is signed.
 #[derive(Clone, Debug)]
 pub struct StoredPriorVoteReport {
     pub number: u64,
@@ -118,14 +118,14 @@ pub struct SeenRecipientReceipt {
     pub signed: Option<(Vec<u8>, Vec<u8>)>,
 }
 
-/// What an exchange without a token brings from earlier epochs.
+/// The state that an exchange without a token inherits from earlier epochs.
 #[derive(Clone, Debug)]
 pub struct PreviousEpochMailState {
-    /// It can't be decided if it was created until this time.
+    /// The exchange cannot be decided if it was created at or before this time.
     pub since: Timestamp,
-    /// Whether an epoch has kept it by claims.
+    /// Whether an earlier epoch has kept the exchange through its members' claims.
     pub is_blocked: bool,
-    /// The highest round in which this very member has voted on it there.
+    /// The highest round in which this member voted on it in earlier epochs.
     pub voted: Option<VotingRound>,
     /// The certificate of the highest epoch and round.
     pub certificate: Option<QuorumCertificate>,
@@ -137,7 +137,7 @@ impl PreviousEpochMailState {
     }
 }
 
-/// What a member knows of an exchange that has no token there.
+/// What a member knows about an exchange for which it has no token.
 pub struct UndecidedMailState {
     pub certificate: Option<QuorumCertificate>,
     /// When it first saw a receipt.

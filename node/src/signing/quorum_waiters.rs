@@ -10,7 +10,7 @@ use fairpost_proto::ids::ExchangeId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// The exchanges that somebody waits for.
+/// The waiting tasks, by exchange.
 #[derive(Default)]
 pub(super) struct QuorumCertificateWaiters(Mutex<HashMap<ExchangeId, Waiters>>);
 
@@ -20,7 +20,7 @@ struct Waiters {
 }
 
 impl QuorumCertificateWaiters {
-    /// Waits for this exchange from now on, until the value is dropped.
+    /// Registers a waiter for this exchange, until the returned value is dropped.
     pub(super) fn join(&self, exchange: ExchangeId) -> Waiter<'_> {
         let mut waiting = self.0.lock();
         let waiters = waiting.entry(exchange).or_insert_with(|| Waiters { count: 0, woken: Arc::default() });
@@ -43,7 +43,7 @@ impl QuorumCertificateWaiters {
         }
     }
 
-    /// Wakes all who wait: each looks for itself.
+    /// Wakes all waiters, so that each rechecks its exchange.
     pub(super) fn wake_all(&self) {
         self.0.lock().values().for_each(|waiters| waiters.woken.notify_waiters());
     }
@@ -56,7 +56,7 @@ pub(super) struct Waiter<'w> {
 }
 
 impl Waiter<'_> {
-    /// What wakes it: whoever is woken between a call of `enable` on this and the `await` is not left waiting.
+    /// The wake-up future. A wake-up between calling `enable` on it and awaiting it is not lost.
     pub(super) fn woken(&self) -> tokio::sync::futures::Notified<'_> {
         self.woken.notified()
     }

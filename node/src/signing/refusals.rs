@@ -46,7 +46,7 @@ pub struct RefusalRecord {
     pub refusal: RefusalToSign,
     pub first: Timestamp,
     pub last: Timestamp,
-    /// How often, for the same reason.
+    /// How often it was refused for the same reason.
     pub count: u64,
 }
 
@@ -84,7 +84,7 @@ impl RecentRefusalsToSign {
         });
     }
 
-    /// All that are kept, the newest first.
+    /// All retained refusals, newest first.
     pub fn newest(&self) -> Vec<RefusalRecord> {
         self.0.lock().iter().rev().cloned().collect()
     }

@@ -33,7 +33,7 @@ use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 
 use crate::messages::signer::{SignerError, signed_by};
 
-/// Why an object tells a member nothing.
+/// Why a message is not evidence of a rollback.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("{0}")]
@@ -44,7 +44,7 @@ pub enum Error {
     Signer { expected: KeyId, found: KeyId },
 }
 
-/// Something that a member signs under its counter: well-formed, not yet checked.
+/// A signed message that carries its signer's counter. Parsed, but not yet verified.
 #[derive(Debug)]
 pub enum SequencedSignedMessage {
     Vote(Signed<Vote>),
@@ -80,7 +80,7 @@ impl SequencedSignedMessage {
         }
     }
 
-    /// Whose signature it claims to bear.
+    /// The claimed signer.
     pub fn signer(&self) -> KeyId {
         match self {
             Self::Vote(signed) => *signed.signer(),
@@ -89,7 +89,7 @@ impl SequencedSignedMessage {
         }
     }
 
-    /// Checks that `member` signed it in this view's epoch; gives its number.
+    /// Verifies that `member` signed the message in this view's epoch, and returns its number.
     pub fn check(&self, view: &View, member: KeyId) -> Result<u64, Error> {
         let found = self.signer();
         if found != member {
@@ -113,21 +113,21 @@ fn of_type<P: Payload>(parsed: Result<Signed<P>, cose::Error>) -> Result<Option<
     }
 }
 
-/// The object with the highest number of each member.
+/// Each member's highest-numbered signed message.
 #[derive(Debug, Default)]
 pub struct LatestSignatures {
     held: BTreeMap<KeyId, (u64, Vec<u8>)>,
-    /// Whose is not on disk yet.
+    /// The members whose latest message is not on disk yet.
     changed: BTreeSet<KeyId>,
 }
 
 impl LatestSignatures {
-    /// Takes back what was stored.
+    /// Restores a message from disk.
     pub fn restore(&mut self, member: KeyId, number: u64, bytes: Vec<u8>) {
         self.held.insert(member, (number, bytes));
     }
 
-    /// Keeps an object, which was checked, if its number is higher than that of the one kept before.
+    /// Keeps a verified message if its number is higher than that of the member's previous one.
     pub fn note(&mut self, member: KeyId, number: u64, bytes: &[u8]) {
         if self.held.get(&member).is_none_or(|(held, _)| *held < number) {
             self.held.insert(member, (number, bytes.to_vec()));
@@ -143,7 +143,7 @@ impl LatestSignatures {
         self.held.iter().map(|(member, (number, _))| (member, *number))
     }
 
-    /// What has changed since it was last asked for.
+    /// Takes the messages that have changed since the last call.
     pub fn take_changed(&mut self) -> Vec<(KeyId, Vec<u8>)> {
         let changed = std::mem::take(&mut self.changed);
         changed.into_iter().filter_map(|member| Some((member, self.held.get(&member)?.1.clone()))).collect()

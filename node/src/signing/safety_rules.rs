@@ -134,11 +134,11 @@ impl RefusalToSign {
     }
 }
 
-/// Whether this server, which remembers to have numbered as far as `own`, may begin to sign. `told` has for each other
-/// member that has answered the highest number that it holds under this server's signature, 0 for none.
+/// Whether this server, whose signature counter is `own`, may begin to sign. `told` has, for each other member that has
+/// answered, the highest number that it has seen this server sign, or 0.
 ///
-/// As many must have answered, itself included, as there are members that are neither down nor lie: no more can be waited
-/// for.
+/// `n - f` members must have answered, including this one. Waiting for more is impossible, because `f` may be down or
+/// Byzantine.
 pub fn start(own: u64, told: &[u64], quorum: Quorum) -> SigningState {
     let found = told.iter().copied().max().unwrap_or(0);
     if found > own {
@@ -148,7 +148,7 @@ pub fn start(own: u64, told: &[u64], quorum: Quorum) -> SigningState {
     if told < needed { SigningState::Waits { told, needed } } else { SigningState::Open }
 }
 
-/// An evidence log, by what a vote says of it.
+/// The size and root of an evidence log, as a vote names them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MerkleTreeHead {
     pub size: u64,
@@ -161,9 +161,10 @@ impl MerkleTreeHead {
     }
 }
 
-/// Whether this server may sign a vote that names the log `asked`, if it has signed no vote on this entry yet; `signed` is
-/// the longest log that it has signed, if any. Two roots of one size would convict it: so in a ledger that came about
-/// anew it waits until the log is longer than any that it has signed. An entry without leaves leaves the log as it was.
+/// Whether this server may sign a vote that names the log `asked`, given that it has not voted on this entry yet.
+/// `signed` is the longest log that it has signed, if any. Two roots for one size would convict it, so with a rebuilt
+/// ledger it waits until the log is longer than any that it has signed. An entry without leaves does not change the
+/// log.
 pub fn may_sign_log(signed: Option<MerkleTreeHead>, asked: MerkleTreeHead) -> Result<(), RefusalToSign> {
     match signed {
         Some(held) if asked != held && asked.size <= held.size => Err(RefusalToSign::NotLonger {
@@ -176,7 +177,7 @@ pub fn may_sign_log(signed: Option<MerkleTreeHead>, asked: MerkleTreeHead) -> Re
     }
 }
 
-/// What this server has signed about one exchange, as its store has it.
+/// What this server has signed about one exchange, according to its store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PriorSignatures {
     /// The leaf that it voted for in the round in question, by its hash.
@@ -196,7 +197,7 @@ impl PriorSignatures {
     }
 }
 
-/// What this server has seen of an exchange and of the entry that decides it.
+/// When this server first saw an exchange's receipt, and the entry that decides it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MailFirstSeenTimes {
     /// When the entry was first in its log, by its own clock.
@@ -205,8 +206,8 @@ pub struct MailFirstSeenTimes {
     pub receipt: Option<Timestamp>,
 }
 
-/// Whether this server may vote for `leaf`, which its own ledger decided. In a later round, what is to be voted for was
-/// computed from statements: whether somebody saw the entry late does not matter there.
+/// Whether this server may vote for `leaf`, which its own ledger decided. In a later round the leaf is derived from
+/// statements, so the entry's arrival time does not matter.
 pub fn may_vote(
     signed: &PriorSignatures,
     seen: &MailFirstSeenTimes,
@@ -234,9 +235,9 @@ pub fn may_vote(
     }
 }
 
-/// Whether this server may vote in the round `asked` on an exchange of an earlier epoch. An inherited certificate
-/// counts through statements, so it takes a later round. And judges convict a member by two votes in one round even if
-/// they are of two epochs: `voted` is the highest round in which it has voted before.
+/// Whether this server may vote in round `asked` on an exchange from an earlier epoch. An inherited certificate counts
+/// only through statements, so it requires a later round. Also, verifiers treat two votes in one round as equivocation
+/// even across epochs: `voted` is the highest round in which this server voted before.
 pub fn may_vote_on_inherited(
     is_certified: bool,
     voted: Option<VotingRound>,
@@ -266,16 +267,16 @@ pub fn may_acknowledge(signed: &PriorSignatures, leaf: &Leaf) -> Result<(), Refu
     signed.not_promised_above(asked)
 }
 
-/// How many members have acknowledged the certificate of a leaf, as this server's store has it.
+/// How many acknowledgements of a leaf's certificate this server has stored, and how many it needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AcknowledgementCount {
     pub needed: usize,
-    /// Distinct members of the view that acknowledged just this leaf, round included.
+    /// Distinct members of the view that acknowledged exactly this leaf, including its round.
     pub found: usize,
 }
 
-/// For which verdict this server may give its share when it is asked about a round of an exchange: that of the leaf whose certificate is in its
-/// store, if it is the leaf of just that round and exchange. Its own vote does not matter.
+/// The verdict for which this server may give its share when asked about a round of an exchange: that of the leaf whose
+/// certificate it has stored, if the leaf is for exactly that round and exchange. Its own vote does not matter.
 ///
 /// In round 1 it must not have promised a higher round. In a later one a quorum must have acknowledged the certificate;
 /// then what it has promised does not matter either.
@@ -296,35 +297,35 @@ pub fn may_share(
     Ok(leaf.verdict)
 }
 
-/// How an exchange stands here when its next round is asked for.
+/// An exchange's local state when a statement for its next round is requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VotingRoundStatus {
     /// Its last round in the applied log; none if it is not there.
     pub last: Option<VotingRound>,
     /// How long ago that round was applied here.
     pub waited: Span,
-    /// Whether its token is here, and that round certified: then others come to that token as well.
+    /// Whether its token is here and that round is certified, in which case others can obtain the token too.
     pub token: bool,
     pub outlook: ReasonsToRetryVoting,
 }
 
-/// What could decide an exchange in another round. Where there is nothing of it, a statement would only use a round up:
-/// the clock in it stays as it is, however often it is sent.
+/// What could decide an exchange in another round. Without any of these, a statement would only waste a round, because
+/// its timestamp stays the same however often it is sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReasonsToRetryVoting {
-    /// A certificate of a quorum is stored here.
+    /// A quorum certificate is stored here.
     pub certified: bool,
-    /// A receipt was seen here in time, and there is no withdrawal or refusal that has ceased to hold.
+    /// A receipt was seen here in time, and there is no withdrawal or refusal that has become invalid.
     pub receipt: bool,
     /// A withdrawal or refusal is here, and valid now.
     pub answered: bool,
-    /// Deadline and grace have passed, by this server's clock.
+    /// The grace period has ended, by this server's clock.
     pub due: bool,
 }
 
 impl ReasonsToRetryVoting {
-    /// By this evidence, at this time, for an exchange that expires at `expires`; and by whether a certificate is stored, and when a receipt
-    /// was first seen.
+    /// Evaluates `evidence` at time `clock`, for an exchange that expires at `expires`. `certified` is whether a
+    /// certificate is stored, and `receipt` is when a receipt was first seen.
     pub fn of(
         level: FeatureLevel,
         view: &View,
@@ -357,8 +358,9 @@ impl ReasonsToRetryVoting {
     }
 }
 
-/// As when seen a receipt is stated that this server first saw at `seen`, for terms made at `created`. By a clock that is behind, that
-/// can be further before `created` than the skew, if it came in an entry; and no leaf of such a time would hold.
+/// The time to report for a receipt first seen at `seen`, for terms created at `created`. If the receipt arrived in an
+/// entry and the local clock is slow, `seen` can precede `created` by more than the skew, and a leaf with such a time
+/// would be invalid.
 pub fn receipt_seen(seen: Timestamp, created: Timestamp, skew: Span) -> Timestamp {
     let earliest = created.millis().saturating_sub(skew.millis());
     Timestamp::from_millis(earliest).map_or(seen, |earliest| seen.max(earliest))

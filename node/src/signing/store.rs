@@ -82,15 +82,15 @@ const ACKNOWLEDGED: ColumnFamilySpec = ColumnFamilySpec::new("acknowledged");
 const RECEIPTS: ColumnFamilySpec = ColumnFamilySpec::new("receipts");
 /// By member and kind: what a member is blamed for.
 const BLAMED: ColumnFamilySpec = ColumnFamilySpec::new("blamed");
-/// By member: the object with the highest number that it signed.
+/// By member: its highest-numbered signed message.
 const NEWEST: ColumnFamilySpec = ColumnFamilySpec::new("newest");
-/// Blocks with certificates, and those of branches that this server has left, by sequence and [`name`].
+/// Blocks with certificates, and blocks of truncated forks, by sequence and [`name`].
 const LEFT_BLOCKS: ColumnFamilySpec = ColumnFamilySpec::new("left-blocks");
-/// Of branches that this server has left: evidence, by exchange, round and the record's digest.
+/// Evidence from truncated forks, by exchange, round and the record's digest.
 const LEFT: ColumnFamilySpec = ColumnFamilySpec::new("left");
-/// What opened later rounds there, or in what may be such a branch, by exchange and round: a command.
+/// By exchange and round: the commands that opened later rounds in truncated forks, or in what may be a fork.
 const LEFT_OPENINGS: ColumnFamilySpec = ColumnFamilySpec::new("left-openings");
-/// By exchange and round: certificates that other members handed over.
+/// By exchange and round: certificates received in bundles from other members.
 const HANDED: ColumnFamilySpec = ColumnFamilySpec::new("handed");
 /// The evidence that came with them, by exchange and round.
 const HANDED_EVIDENCE: ColumnFamilySpec = ColumnFamilySpec::new("handed-evidence");
@@ -100,16 +100,16 @@ const ID: &[u8] = b"id";
 const NUMBER: &[u8] = b"number";
 /// The longest evidence log that this server has signed.
 const LOG: &[u8] = b"log";
-/// The last entry of whose log a quorum has signed the root.
+/// The checkpoint: the last entry whose log root a quorum has signed.
 const VOUCHED: &[u8] = b"vouched";
-/// How often this server has left a branch, and which votes of others count against its ledger no more.
+/// The number of truncations, and the other members' votes that no longer count as evidence of a fork.
 const TIMES: &[u8] = b"times left";
 const HEARD: &[u8] = b"heard";
-/// How often in a row that was in vain, so far, and what was vouched for then.
+/// The number of consecutive unsuccessful truncations, and the checkpoint at the last one.
 const VAIN: &[u8] = b"left in vain";
-/// The first entry of which there may be what parties have signed.
+/// The first entry whose signed evidence may still be stored.
 const KEPT: &[u8] = b"kept from";
-/// Before the digest of a command: what operators had ordered in branches that this server has left.
+/// Key prefix, followed by a digest, for operators' commands from truncated forks.
 const COMMAND: &[u8] = b"left command ";
 /// That this server was rolled back.
 const ROLLED_BACK: &[u8] = b"rolled back";
@@ -175,9 +175,9 @@ impl SeenRecipientReceipt {
 }
 
 pub struct MailDeadlinePage {
-    /// By exchange.
+    /// Each exchange with its deadline.
     pub found: Vec<(ExchangeId, Timestamp)>,
-    /// Where to go on, if there are more.
+    /// The key at which the next page starts, if there is one.
     pub next: Option<Vec<u8>>,
 }
 
@@ -210,7 +210,7 @@ impl Store {
         HANDED_EVIDENCE,
         META,
     ];
-    /// Those with what parties have signed.
+    /// The column families that contain the parties' signed evidence.
     pub const SIGNED: [ColumnFamilySpec; 4] = [RECEIPTS, LEFT, LEFT_OPENINGS, HANDED_EVIDENCE];
 
     /// Opens the store that belongs to `share`, and binds a share that was never used to a new one.
@@ -263,13 +263,12 @@ impl Store {
         Ok(())
     }
 
-    /// Keeps an object that a member has signed, which was checked, if its number is the highest; in memory, until
-    /// something is written.
+    /// Records a member's verified message if its number is the highest so far. It stays in memory until a later write.
     pub fn note(&self, member: KeyId, number: u64, bytes: &[u8]) {
         self.newest.lock().note(member, number, bytes);
     }
 
-    /// The object with the highest number that a member has signed, as far as this server has seen it.
+    /// A member's highest-numbered signed message that this server has seen.
     pub fn newest(&self, member: &KeyId) -> Option<Vec<u8>> {
         self.newest.lock().of(member).map(<[u8]>::to_vec)
     }
@@ -289,8 +288,8 @@ impl Store {
         }
     }
 
-    /// Keeps, synced, that this server was rolled back: it remembered to have numbered as far as `own`, and had signed
-    /// something under the number `found`.
+    /// Durably records that this server was rolled back: its counter was `own`, but it had signed a message numbered
+    /// `found`.
     pub async fn roll_back(&self, own: u64, found: u64) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         ops.put(META, ROLLED_BACK, Writer::new().array(2).uint(own).uint(found).finish());
@@ -355,7 +354,7 @@ impl Store {
         Ok(last.map(|(key, _)| key.get(32..).and_then(parse_round).unwrap_or(VotingRound::FIRST)))
     }
 
-    /// All exchanges of which this server has promised a round.
+    /// All exchanges for which this server has promised a round.
     pub fn all_promised(&self) -> Result<Vec<ExchangeId>, Error> {
         let promised = self.database.range(PROMISED, &[], None, ScanOrder::Ascending)?;
         promised
@@ -374,7 +373,7 @@ impl Store {
             .transpose()
     }
 
-    /// Keeps a receipt, synced; the first one stands.
+    /// Durably stores a receipt, unless the exchange already has one.
     pub async fn put_receipt(
         &self,
         exchange: &ExchangeId,
@@ -388,7 +387,7 @@ impl Store {
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
 
-    /// The first entry of which this store may have what parties have signed; what it had of those before it was dropped.
+    /// The first entry whose signed evidence may still be in this store. That of earlier entries has been deleted.
     pub fn kept_from(&self) -> Result<u64, Error> {
         match self.database.get(META, KEPT)? {
             None => Ok(1),
@@ -398,8 +397,8 @@ impl Store {
         }
     }
 
-    /// The deadlines of exchanges of which this store has what parties have signed: what so many records of a column of
-    /// [`Self::SIGNED`] say, from this key on.
+    /// The deadlines of exchanges whose signed evidence is in this store. Reads up to `most` records of a column of
+    /// [`Self::SIGNED`], starting at the key `from`.
     pub fn deadlines(
         &self,
         column: ColumnFamilySpec,
@@ -427,8 +426,8 @@ impl Store {
         Ok(MailDeadlinePage { found, next })
     }
 
-    /// Drops what parties have signed in these exchanges; there is nothing to drop any more of entries before `next`. When a receipt
-    /// was first seen stays.
+    /// Deletes the signed evidence of these exchanges, and records that entries before `next` have none left. Keeps the
+    /// time at which a receipt was first seen.
     pub async fn drop_signed(&self, exchanges: &[ExchangeId], next: u64) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for exchange in exchanges {
@@ -463,7 +462,7 @@ impl Store {
         })
     }
 
-    /// The ballot chosen for just this block.
+    /// The ballot chosen for exactly this block.
     pub fn chosen(&self, block: &AppliedEntryRecord) -> Result<Option<PersistedVoteBatch>, Error> {
         let Some(bytes) = self.database.get(BALLOTS, block.sequence.to_be_bytes())? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
@@ -484,7 +483,7 @@ impl Store {
         Ok(leaves.and_then(|leaves| PersistedVoteBatch::of(block, number, leaves, ballot, log)))
     }
 
-    /// Whether a ballot was chosen under this sequence, whatever the block: none if not, else whether it is for any leaf.
+    /// `None` if no ballot was chosen for this sequence, for any block; otherwise whether the ballot has a leaf.
     pub fn chose(&self, sequence: u64) -> Result<Option<bool>, Error> {
         let Some(bytes) = self.database.get(BALLOTS, sequence.to_be_bytes())? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
@@ -493,8 +492,8 @@ impl Store {
         Ok(Some(reader.bytes()?.iter().any(|byte| *byte != 0)))
     }
 
-    /// The number of what was signed last in this epoch: votes, statements and acknowledgements share one counter. Whoever
-    /// numbers is one task.
+    /// The number of the last message signed in this epoch. Votes, statements and acknowledgements share one counter,
+    /// which only a single task increments.
     pub fn number(&self) -> Result<u64, Error> {
         match self.database.get(META, NUMBER)? {
             None => Ok(0),
@@ -504,8 +503,8 @@ impl Store {
         }
     }
 
-    /// Writes, synced and as a whole, which leaves of these entries this server votes for, and when it first saw the
-    /// receipts that are among those that it does not vote for.
+    /// Atomically syncs which leaves of these entries this server votes for, and when it first saw the receipts among
+    /// the leaves that it does not vote for.
     pub async fn choose(
         &self,
         choices: &[(AppliedEntryRecord, VoteBitmap)],
@@ -548,13 +547,13 @@ impl Store {
         StoredVotes::new(self.database.clone())
     }
 
-    /// The votes that are stored for an entry: those of certificates, or those that vouch for the log.
+    /// The stored votes on an entry: those of its quorum certificates, or those that make it a checkpoint.
     pub fn certificate(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Error> {
         let votes = self.database.get(CERTIFICATES, certificate_key(block))?;
         votes.map_or_else(|| Ok(Vec::new()), |bytes| read_votes(&bytes, block))
     }
 
-    /// The certificate of the highest round that is stored for an exchange, whatever log it belongs to.
+    /// The location of an exchange's highest-round stored certificate, whichever log it belongs to.
     pub fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, Error> {
         let mut held = self.database.prefix(HELD, exchange.as_bytes(), ScanOrder::Descending)?;
         let Some((key, value)) = held.next().transpose()? else { return Ok(None) };
@@ -571,7 +570,7 @@ impl Store {
         Ok(Some(QuorumCertificateLocation { round, sequence, entry, place }))
     }
 
-    /// What was stated for an exchange and round.
+    /// The stored statement for an exchange and round.
     pub fn stated(
         &self,
         exchange: &ExchangeId,
@@ -581,8 +580,8 @@ impl Store {
         bytes.map(|bytes| StoredPriorVoteReport::parse(&bytes)).transpose()
     }
 
-    /// Writes, synced and as a whole, what will be stated for an exchange and round, the promise that goes with it, and what opened
-    /// rounds before that may be gone with the ledger. Gives it with its number.
+    /// Atomically syncs a statement for an exchange and round, its promise, and the commands that opened earlier
+    /// rounds, which could be lost with the ledger. Returns the statement with its number assigned.
     pub async fn state(
         &self,
         exchange: &ExchangeId,
@@ -617,7 +616,7 @@ impl Store {
         Ok(Some(acknowledged))
     }
 
-    /// Writes, synced and as a whole, that this server acknowledges the certificates of these leaves.
+    /// Atomically syncs this server's acknowledgements of the certificates of these leaves.
     pub async fn acknowledge(&self, leaves: &[Leaf]) -> Result<(), Error> {
         let (mut ops, mut number) = (WriteOps::new(), self.number()?);
         for leaf in leaves {
@@ -641,7 +640,7 @@ impl Store {
         Ok(parse_acknowledgements(&bytes)?)
     }
 
-    /// Writes, synced and as a whole, for each of these exchanges and rounds the acknowledgements of a quorum.
+    /// Atomically syncs a quorum's acknowledgements for each of these exchanges and rounds.
     pub async fn put_acknowledgements(
         &self,
         quorums: &[(ExchangeId, VotingRound, Vec<Cose<QuorumCertificateAck>>)],
@@ -654,8 +653,8 @@ impl Store {
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
 
-    /// Writes, synced and as a whole, the votes of these entries that certify these of their leaves, if any, and then their blocks. From then on the log counts as
-    /// checkpointed up to the sequence that was set ([`Self::set_checkpoint`]).
+    /// Atomically syncs the votes on these entries, and the blocks of those that have certified leaves. The log then
+    /// counts as checkpointed up to the sequence passed to [`Self::set_checkpoint`].
     pub async fn put_certificates(&self, tallies: &[(Tally, VoteBitmap)]) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for (tally, certified) in tallies {
@@ -689,7 +688,7 @@ fn write_acknowledgements(acknowledgements: &[Cose<QuorumCertificateAck>]) -> Ve
     writer.finish()
 }
 
-/// An entry's votes, as they are stored.
+/// Encodes an entry's votes for storage.
 pub(super) fn write_votes(tally: &Tally) -> Vec<u8> {
     let mut writer = Writer::new();
     writer.array(tally.shown().count());
@@ -699,7 +698,7 @@ pub(super) fn write_votes(tally: &Tally) -> Vec<u8> {
     writer.finish()
 }
 
-/// The votes on this block, from what is stored. They were checked before.
+/// Decodes the stored votes on this block. They were verified before they were stored.
 pub(super) fn read_votes(bytes: &[u8], block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Error> {
     let counted = parse_votes(bytes)?.into_iter().map(|VoteRecord { vote, leaves }| {
         let leaves = VoteBitmap::parse(&leaves, block.leaves.len()).ok_or_else(|| damaged("a vote"))?;
@@ -719,12 +718,12 @@ fn put_receipt(ops: &mut WriteOps, exchange: &ExchangeId, receipt: &SeenRecipien
     pending_mail_index::add(ops, exchange);
 }
 
-/// Most exchanges have one round, and its vote lies under their id alone.
+/// Most exchanges have a single round, so the first round's vote is keyed by the exchange ID alone.
 fn voted_key(exchange: &ExchangeId, round: VotingRound) -> Vec<u8> {
     if round == VotingRound::FIRST { exchange.as_bytes().to_vec() } else { round_key(exchange, round) }
 }
 
-/// The number of an object that was checked before it was stored.
+/// The number of a stored message, which was verified before it was stored.
 pub(crate) fn stored_number(bytes: &[u8]) -> Result<u64, Error> {
     SequencedSignedMessage::parse(bytes)
         .map(|object| object.number())

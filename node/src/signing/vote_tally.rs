@@ -26,7 +26,7 @@ use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
 pub use crate::messages::ReceivedVote;
 use crate::messages::signer::{self, SignerError};
 
-/// Which leaves of an entry: bit `i` stands for leaf `i`.
+/// A set of an entry's leaves: bit `i` stands for leaf `i`.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct VoteBitmap(Vec<u8>);
 
@@ -49,7 +49,7 @@ impl VoteBitmap {
         (bytes.len() == count.div_ceil(8) && !beyond).then_some(leaves)
     }
 
-    /// As they go over the wire.
+    /// The wire encoding.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
@@ -104,14 +104,15 @@ pub enum InvalidVoteReason {
 }
 
 impl InvalidVoteReason {
-    /// Whether it is of another cluster or view: no honest member sends it, and nobody looked at its signature.
+    /// Whether the message belongs to another cluster or view. No honest member sends such a message, and its signature
+    /// was not checked.
     pub fn is_foreign(&self) -> bool {
         matches!(self, Self::Signer(problem) if !matches!(problem, SignerError::Signature(_)))
     }
 }
 
-/// Whether the author of both left the branch in which it gave the first vote, and voted for nothing there: a later vote under the
-/// same sequence, for a longer log, takes its place, whichever comes first.
+/// Whether `first` was an empty vote in a fork that its author has truncated. A later vote for the same sequence and a
+/// longer log then replaces it, in whichever order they arrive.
 fn was_left(first: &Vote, second: &Vote) -> bool {
     first.ballot == merkle::empty_root() && first.log_size < second.log_size && first.number < second.number
 }
@@ -150,15 +151,15 @@ pub struct Tally {
     /// The leaves' hashes, in order.
     hashes: Vec<Digest>,
     votes: BTreeMap<u16, CountedVote>,
-    /// Empty votes on just this log, in whose place their authors' later ones count.
+    /// Empty votes on exactly this log that their authors' later votes have replaced.
     replaced: BTreeMap<u16, CountedVote>,
-    /// The leaves whose certificates lie in the store, synced.
+    /// The leaves whose certificates are synced to the store.
     stored: VoteBitmap,
     /// The leaves whose exchange has had a further round since.
     superseded: VoteBitmap,
-    /// For leaves of later rounds: who has acknowledged the certificate, by place and member's index.
+    /// For leaves of later rounds: the acknowledgements of the certificate, by leaf index and member index.
     acknowledged: BTreeMap<usize, BTreeMap<u16, Signed<QuorumCertificateAck>>>,
-    /// The leaves of later rounds of which the acknowledgements of a quorum lie in the store, synced.
+    /// The leaves of later rounds for which a quorum's acknowledgements are synced to the store.
     confirmed: VoteBitmap,
 }
 
@@ -175,7 +176,7 @@ impl Tally {
         &self.block
     }
 
-    /// The place of the leaf by which an exchange stands so; none if it is not here, where the exchange has it.
+    /// The index of the leaf for this recorded outcome; `None` if this block does not have that leaf there.
     pub fn place_of(&self, exchange: &RecordedMailOutcome) -> Option<usize> {
         let place = exchange.place as usize;
         let leaf = self.block.leaves.get(place).filter(|_| self.block.sequence == exchange.sequence)?;
@@ -216,7 +217,7 @@ impl Tally {
         Ok(true)
     }
 
-    /// Has the vote count for its author, and keeps what it takes the place of, if that vouches for this log.
+    /// Sets a member's vote, and keeps the one that it replaces if that names this log.
     fn put(&mut self, index: u16, counted: CountedVote) {
         if let Some(before) = self.votes.insert(index, counted)
             && self.names_this_log(before.vote.payload())
@@ -249,7 +250,7 @@ impl Tally {
         }
     }
 
-    /// Takes back votes that were counted and stored before, in the order of [`Self::shown`]; they are not checked again.
+    /// Restores stored votes, in the order of [`Self::shown`], without verifying them again.
     pub fn restore(&mut self, view: &View, stored: Vec<CountedVote>) {
         for counted in stored {
             if let Some((index, _)) = view.member_by_key(*counted.vote.signer()) {
@@ -259,7 +260,7 @@ impl Tally {
         self.stored = self.certified(view);
     }
 
-    /// Takes back acknowledgements that were stored before, by the places of their leaves.
+    /// Restores stored acknowledgements, grouped by leaf index.
     pub fn restore_acknowledgements(
         &mut self,
         view: &View,
@@ -274,13 +275,13 @@ impl Tally {
         }
     }
 
-    /// The leaves that a quorum voted for and whose certificates are not stored yet; none if there is none.
+    /// All leaves that a quorum has voted for, if any of their certificates is not stored yet.
     pub fn unstored(&self, view: &View) -> Option<VoteBitmap> {
         let certified = self.certified(view);
         (!self.stored.covers(&certified)).then_some(certified)
     }
 
-    /// The certificates of these leaves are stored, with the votes of `written`. Gives those of them that were not before.
+    /// Marks the certificates of these leaves as stored, with the votes of `written`. Returns the newly stored leaves.
     pub fn keep(&mut self, written: Self, certified: VoteBitmap) -> Vec<Leaf> {
         // This tally may have come into memory anew while they were written.
         for (member, counted) in written.votes {
@@ -302,25 +303,25 @@ impl Tally {
         leaves.filter(|(place, _)| certified.contains(*place) && !self.stored.contains(*place)).collect()
     }
 
-    /// Whether nothing more is to come: all that a share takes is stored, for each leaf that is its exchange's last.
+    /// Whether everything that a share requires is stored, for every leaf that has not been superseded.
     pub fn is_complete(&self) -> bool {
         self.pending().next().is_none()
     }
 
-    /// The leaf at `place`, if all that a share for it takes is stored: its certificate, and in a later round the
-    /// acknowledgements of a quorum.
+    /// The leaf at `place`, if everything that a share requires is stored: its certificate, and in a later round a
+    /// quorum's acknowledgements.
     pub fn releasable(&self, place: usize) -> Option<&Leaf> {
         self.stored(place).filter(|leaf| leaf.round == VotingRound::FIRST || self.confirmed.contains(place))
     }
 
-    /// The leaves that lack something, and are their exchange's last.
+    /// The leaves that lack a certificate or acknowledgements, and have not been superseded.
     pub fn pending(&self) -> impl Iterator<Item = &Leaf> {
         let lacking = |place: &usize| !self.superseded.contains(*place) && self.releasable(*place).is_none();
         let leaves = self.block.leaves.iter().enumerate();
         leaves.filter(move |(place, _)| lacking(place)).map(|(_, leaf)| leaf)
     }
 
-    /// The leaves of later rounds whose certificates are stored, and the acknowledgements not.
+    /// The leaves of later rounds whose certificates are stored, but not yet a quorum's acknowledgements.
     pub fn waiting(&self) -> impl Iterator<Item = (usize, &Leaf)> {
         let leaves = self.block.leaves.iter().enumerate();
         leaves.filter(|(place, leaf)| {
@@ -330,17 +331,17 @@ impl Tally {
         })
     }
 
-    /// Whether acknowledgements are to come of a leaf that is its exchange's last.
+    /// Whether a leaf that has not been superseded is waiting for acknowledgements.
     pub fn lacks_acknowledgements(&self) -> bool {
         self.waiting().any(|(place, _)| !self.superseded.contains(place))
     }
 
-    /// The exchange of the leaf at `place` has a further round.
+    /// Marks the leaf at `place` as superseded by a later round of its exchange.
     pub fn supersede(&mut self, place: usize) {
         self.superseded.insert(place);
     }
 
-    /// Counts an acknowledgement; gives the place of its leaf if it was not there already.
+    /// Counts an acknowledgement. Returns the index of its leaf, or `None` for a duplicate.
     pub fn acknowledge(
         &mut self,
         view: &View,
@@ -371,12 +372,12 @@ impl Tally {
         self.acknowledged.values().flat_map(BTreeMap::values)
     }
 
-    /// How many members' acknowledgements of the leaf at `place` lie in the store.
+    /// How many acknowledgements of the leaf at `place` are stored.
     pub fn confirmed(&self, place: usize) -> usize {
         if self.confirmed.contains(place) { self.acknowledgements(place).count() } else { 0 }
     }
 
-    /// The acknowledgements of the leaf at `place` are stored: if they are a quorum's, nothing more is to come.
+    /// Marks the acknowledgements of the leaf at `place` as stored, if they form a quorum.
     pub fn confirm(&mut self, view: &View, place: usize) {
         if self.acknowledgements(place).count() >= view.quorum().q() {
             self.confirmed.insert(place);
@@ -396,19 +397,19 @@ impl Tally {
         self.votes.values()
     }
 
-    /// What is stored, and shown to others: the votes that count, and before them those in whose place they came. Those still show that
-    /// their authors have signed this log, and it may take them to convince whoever takes it over.
+    /// The votes to store and to show to others: the replaced ones, then those that count. A replaced vote still proves
+    /// that its author signed this log, and may be needed to convince a member that receives it in a snapshot.
     pub fn shown(&self) -> impl Iterator<Item = &CountedVote> {
         self.replaced.values().chain(self.votes.values())
     }
 
-    /// Whether a quorum has signed just the log that ends in this block.
+    /// Whether a quorum has signed exactly the log that ends with this block.
     pub fn is_checkpointed(&self, view: &View) -> bool {
         let same = self.votes.values().filter(|counted| self.names_this_log(counted.vote.payload()));
         same.count() >= view.quorum().q()
     }
 
-    /// The vote that this member gave, if it counts.
+    /// The counted vote of `member`, if any.
     pub fn vote_of(&self, member: u16) -> Option<&CountedVote> {
         self.votes.get(&member)
     }
@@ -441,7 +442,7 @@ impl Tally {
         certified
     }
 
-    /// The certificate of the leaf at `place`, if a quorum voted for it: with just `q` votes.
+    /// The certificate of the leaf at `place`, with exactly `q` votes, if a quorum voted for it.
     pub fn certificate(&self, view: &View, place: usize) -> Option<QuorumCertificate> {
         let leaf = *self.block.leaves.get(place)?;
         let q = view.quorum().q();

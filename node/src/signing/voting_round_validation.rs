@@ -20,7 +20,7 @@ use super::misbehavior;
 use crate::ledger::voting_round;
 use crate::messages::signer::signed_by;
 
-/// Blames whoever signed an entry with an opening that does not hold, as entries come. For ever.
+/// Blames the signer of each incoming entry that contains an invalid round opening. Never returns.
 pub(super) async fn watch(
     view: Arc<View>,
     blame: misbehavior::MisbehaviorReporter,
@@ -39,7 +39,7 @@ pub(super) async fn watch(
     std::future::pending().await
 }
 
-/// Looks at one entry, as it came.
+/// Checks one encoded entry.
 pub(super) fn look(view: &View, blame: &misbehavior::MisbehaviorReporter, bytes: &[u8]) {
     let Ok(entry) = Entry::parse(bytes) else { return };
     let openings = entry.commands.iter().filter_map(|command| match command {

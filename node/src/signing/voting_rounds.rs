@@ -56,48 +56,48 @@ use crate::messages::{EVIDENCE, NewVotingRoundReply};
 use crate::signing;
 use scheduler::RoundScheduler;
 
-/// How often it is looked whether an exchange is contested, while one lacks something.
+/// Interval between checks for contested exchanges, while any exchange is incomplete.
 const EVERY: Duration = Duration::from_millis(250);
-/// How often while none does: less than [`LEADER`], so that none is seen too late.
+/// The interval otherwise. It is less than [`LEADER`], so that none is noticed too late.
 const REST: Duration = Duration::from_secs(1);
 /// How long a round gets before the leader has the next one opened: somewhat longer than others wait before they state.
 const LEADER: Duration = Duration::from_millis(1500);
-/// How long before another member sees to it.
+/// The same timeout for members other than the leader.
 const OTHERS: Duration = Duration::from_secs(5);
 /// How long the leader waits at most, in later rounds.
 const LONGEST: Duration = Duration::from_secs(30);
-/// How often the time doubles until it is as long.
+/// Number of doublings after which the timeout reaches that limit.
 const DOUBLINGS: u32 = 5;
-/// How long statements may take to come, and their round to be ordered.
+/// Deadline for collecting the statements and committing their round.
 pub(super) const LIMIT: Duration = Duration::from_secs(8);
 const QUEUE: usize = 1024;
 
-/// Who leads, and what is ordered.
+/// This task's interface to Raft: leadership, and the submission of commands.
 pub trait RaftLeaderInterface: Send + Sync + 'static {
-    /// The entries of leaders, as they come; none if there are none to come.
+    /// A stream of the entries that arrive from leaders; `None` if there is no such stream.
     fn entries(&self) -> Option<mpsc::Receiver<Bytes>> {
         None
     }
     fn leads(&self) -> bool;
-    /// Has a command ordered, here or by whoever leads. The error says why it was not, for the log.
+    /// Submits a command to the leader, which may be this server. The error is a message for logging.
     fn order(&self, command: Command) -> BoxFuture<'static, Result<(), String>>;
 }
 
 #[derive(Clone)]
 pub struct Options {
     pub witness: signing::SigningHandle,
-    /// Makes the token where that is possible after all.
+    /// Assembles the token if that turns out to be possible without a new round.
     pub collector: SignatureShareCollector,
     pub members: Arc<dyn PeerRpcClient>,
     pub lead: Arc<dyn RaftLeaderInterface>,
 }
 
-/// Tells of exchanges whose shares are refused.
+/// Reports exchanges whose signature shares are refused.
 #[derive(Clone)]
 pub struct NewRoundTrigger(mpsc::Sender<ExchangeId>);
 
 impl NewRoundTrigger {
-    /// A quorum's shares could not be collected for this exchange, though it is certified here.
+    /// Reports that a quorum of shares could not be collected for this exchange, although it is certified here.
     pub fn stuck(&self, exchange: ExchangeId) {
         // It will be told again.
         let _ = self.0.try_send(exchange);
@@ -107,14 +107,14 @@ impl NewRoundTrigger {
 pub struct VotingRoundTask {
     options: Options,
     stuck: mpsc::Receiver<ExchangeId>,
-    /// Since when shares are refused, and when that was last told.
+    /// When refused shares were first and last reported, by exchange.
     told: HashMap<ExchangeId, (Instant, Instant)>,
     turns: RoundScheduler,
 }
 
 pub struct RevoteQueue(mpsc::Receiver<ExchangeId>);
 
-/// Where exchanges are told of, and where the task hears of them.
+/// Creates the channel over which stuck exchanges are reported to the task.
 pub fn reports() -> (NewRoundTrigger, RevoteQueue) {
     let (sender, receiver) = mpsc::channel(QUEUE);
     (NewRoundTrigger(sender), RevoteQueue(receiver))
@@ -185,8 +185,8 @@ impl VotingRoundTask {
     }
 }
 
-/// How long a round gets before a member that waits for `wait` in the first two has the next one opened. The others always do as much later than
-/// the leader.
+/// The timeout of `round` for a member whose timeout in the first two rounds is `wait`. The other members always act
+/// the same amount of time after the leader.
 fn time(wait: Duration, round: VotingRound) -> Duration {
     let doublings = round.get().saturating_sub(2).min(DOUBLINGS);
     let leader = Duration::from_secs(1 << doublings).min(LONGEST);
@@ -269,16 +269,16 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
     ))
 }
 
-/// What came for one round.
+/// The statements and evidence collected for one round.
 #[derive(Clone, Debug, Default)]
 pub struct PriorVoteReports {
-    /// Statements that hold, by their authors' indices.
+    /// Valid statements, by their authors' indices.
     statements: BTreeMap<u16, Signed<RoundChangeStatement>>,
     evidence: Vec<ClientCommand>,
 }
 
 impl PriorVoteReports {
-    /// Adds an answer, if its statement holds for this exchange and round, with the first [`EVIDENCE`] of its evidence.
+    /// Adds a reply if its statement is valid for this exchange and round, with its first [`EVIDENCE`] evidence items.
     pub fn add(
         &mut self,
         view: &View,
@@ -299,13 +299,14 @@ impl PriorVoteReports {
     }
 }
 
-/// Where a statement stands among others: by the round of its certificate, and then by a number; the least comes first.
+/// A statement's sort key: the round of its certificate, then a number. The lowest comes first.
 type Ranking<'a> = dyn Fn(&Signed<RoundChangeStatement>) -> (std::cmp::Reverse<u32>, u64) + 'a;
 
-/// The round that these statements open in an entry of this time, and its leaf; none if no quorum of them makes one.
+/// Builds the command that opens the next round in an entry at time `now`, and its leaf. Returns `None` if no quorum of
+/// the statements determines a leaf.
 ///
-/// Which of them are taken matters: a receipt that only a few saw, or a clock that is behind or ahead, must not stand in for one
-/// that decides.
+/// The choice of statements matters: a receipt that only a few saw, or a slow or fast clock, must not displace a
+/// statement that would decide.
 pub fn assemble(
     level: FeatureLevel,
     view: &View,
@@ -375,8 +376,8 @@ pub fn assemble(
     None
 }
 
-/// The set with each NRO that there is, and the evidence over that which holds at the time of the leaf that it makes: anybody may have
-/// sent some that does not. Where a certificate decides, with the evidence that it names.
+/// One candidate opening of `set` for each NRO, with the evidence for it that is valid at the resulting leaf's time,
+/// since anybody may have sent invalid evidence. If a certificate decides, uses the evidence that it names.
 fn openings(
     level: FeatureLevel,
     view: &View,

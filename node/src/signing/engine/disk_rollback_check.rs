@@ -9,7 +9,7 @@ use crate::signing::persistent_state::SigningState;
 use crate::signing::rollback_detection::{self, SequencedSignedMessage};
 use crate::signing::{metrics, safety_rules};
 
-/// How a member stands before anybody has told anything.
+/// The signing state before any member has answered the rollback check.
 pub(super) fn begin(state: SigningState, quorum: Quorum) -> SigningState {
     match state {
         // Nothing told is nothing newer.
@@ -27,17 +27,17 @@ impl<F: Storage> SigningEngine<F> {
         self.state == SigningState::Open
     }
 
-    /// Whether it is not known yet if it may sign.
+    /// Whether the rollback check is still in progress.
     pub(crate) const fn is_waiting(&self) -> bool {
         matches!(self.state, SigningState::Waits { .. })
     }
 
-    /// That it signs.
+    /// Fails unless this member may sign.
     pub(crate) fn check_open(&self) -> Result<(), SigningDisabled> {
         self.state.problem().map_or(Ok(()), |problem| Err(SigningDisabled(problem)))
     }
 
-    /// The share was opened, if it was locked: now the others are asked as after a start.
+    /// Handles the unlocking of the key share: if it was locked, the rollback check runs as it does after a start.
     pub(crate) fn unlocked(&mut self) {
         if self.state == SigningState::Locked {
             self.told.clear();
@@ -49,7 +49,7 @@ impl<F: Storage> SigningEngine<F> {
         }
     }
 
-    /// The share is to be forgotten.
+    /// Disables signing because the key share is being locked.
     pub(crate) fn lock(&mut self) -> Result<(), SigningDisabled> {
         if !matches!(self.state, SigningState::Open | SigningState::Waits { .. } | SigningState::Locked) {
             return self.check_open();
@@ -60,7 +60,7 @@ impl<F: Storage> SigningEngine<F> {
         Ok(())
     }
 
-    /// A member has told what it holds; `true` if this one may sign from now on, and might not before.
+    /// Handles a member's reply to the rollback check. Returns `true` if this reply enables signing.
     pub(crate) fn hear(&mut self, member: u16, newest: Option<&[u8]>) -> Result<bool, F::Error> {
         let number = newest.map_or(0, |bytes| self.number_of(member, bytes));
         let own = self.past.facts.number()?;
@@ -85,7 +85,7 @@ impl<F: Storage> SigningEngine<F> {
         Ok(self.may_sign())
     }
 
-    /// The number of what a member shows; 0 if this one did not sign it.
+    /// The counter value in the message that a member returned; 0 if this member did not sign it.
     fn number_of(&self, member: u16, bytes: &[u8]) -> u64 {
         let (view, own) = (&self.past.member.view, self.past.member.key());
         let checked = SequencedSignedMessage::parse(bytes).map_err(rollback_detection::Error::from);
@@ -99,8 +99,8 @@ impl<F: Storage> SigningEngine<F> {
         }
     }
 
-    /// Keeps an object that a member has signed, and that was checked. If it is this member's own, and newer than anything that
-    /// it knows of, it was rolled back.
+    /// Records a verified message that a member has signed. If it is this member's own, and numbered beyond its
+    /// counter, this member was rolled back.
     pub(crate) fn note(&mut self, signer: KeyId, number: u64, bytes: &[u8]) -> Result<(), F::Error> {
         if signer != self.past.member.key() {
             self.messages.push(OutgoingMessage::Note { signer, number, bytes: bytes.to_vec() });

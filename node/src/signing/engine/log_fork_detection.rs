@@ -37,12 +37,12 @@ use tracing::error;
 use super::{SigningEngine, Storage};
 use crate::messages::signer::signed_by;
 
-/// How long more than `f` members must differ, the first time. What is only late has come by then.
+/// How long more than `f` members must differ before the first truncation. Delayed messages have arrived by then.
 pub(crate) const PARTED_TIME: Duration = Duration::from_secs(1);
-/// How often this server truncates its log without success before it leaves the recovery to a log reset
-/// ([`crate::recovery::log_reset`]), where they can.
+/// Number of unsuccessful truncations after which this server leaves recovery to a log reset
+/// ([`crate::recovery::log_reset`]), if the cluster supports one.
 const BEFORE_ERA: u64 = 2;
-/// How often that doubles.
+/// Maximum number of times that `PARTED_TIME` doubles.
 const DOUBLINGS: u64 = 10;
 
 #[derive(Clone, Copy, Debug)]
@@ -52,38 +52,39 @@ struct MemberVote {
     differs: bool,
 }
 
-/// What the other members have signed, as against this server's ledger.
+/// Tracks how the other members' votes compare with this server's ledger.
 #[derive(Debug, Default)]
 pub(crate) struct ForkDetector {
-    /// Votes of these members up to these numbers were heard before this server left a branch.
+    /// Each member's highest vote number seen before this server's last truncation.
     heard: BTreeMap<u16, u64>,
     said: BTreeMap<u16, MemberVote>,
     since: Option<Instant>,
-    /// Who says that this member can't get the entry behind its last one any more, and which was the last one then.
+    /// Members that report that this server can no longer get the entry after its last, each with that last entry.
     parted: BTreeMap<u16, u64>,
-    /// How many are being asked that.
+    /// Number of such queries in flight.
     asked: usize,
 }
 
 impl ForkDetector {
-    /// Of whom votes up to these numbers count against the ledger no more.
+    /// Creates a detector that ignores each member's votes up to its number in `heard`.
     pub(crate) const fn new(heard: BTreeMap<u16, u64>) -> Self {
         Self { heard, said: BTreeMap::new(), since: None, parted: BTreeMap::new(), asked: 0 }
     }
 
-    /// A member's vote on an entry, whose signature holds; whether it names another log than this server's ledger has there.
+    /// Records a member's verified vote on an entry. `differs` is whether it names a different log than this server's
+    /// ledger has there.
     pub(crate) fn hear(&mut self, member: u16, number: u64, sequence: u64, differs: bool) {
         if self.said.get(&member).is_none_or(|said| said.number < number) {
             self.said.insert(member, MemberVote { number, sequence, differs });
         }
     }
 
-    /// Whether a vote with this number counts against the ledger.
+    /// Whether a vote with this number was unknown at the last truncation, and so counts as evidence of a fork.
     pub(crate) fn is_fresh(&self, member: u16, number: u64) -> bool {
         self.heard.get(&member).is_none_or(|heard| *heard < number)
     }
 
-    /// Those who differ about an entry behind `vouched`, up to which a quorum has signed this server's log.
+    /// The members that differ on an entry after `vouched`, this server's last checkpoint.
     pub(crate) fn differing(&self, vouched: u64) -> BTreeSet<u16> {
         let differs = |said: &MemberVote| said.differs && said.sequence > vouched;
         let differing =
@@ -91,7 +92,8 @@ impl ForkDetector {
         differing.map(|(member, _)| *member).collect()
     }
 
-    /// Whether this server must leave its branch, now that so many members differ, and it has left one in vain so often in a row.
+    /// Whether this server must truncate its log, given the number of `differing` members and of consecutive
+    /// unsuccessful truncations (`vain`).
     pub(crate) fn must_leave(&mut self, differing: usize, quorum: Quorum, vain: u64, now: Instant) -> bool {
         if differing <= quorum.f() {
             self.since = None;
@@ -101,13 +103,13 @@ impl ForkDetector {
     }
 }
 
-/// Where a member with these votes of others goes.
+/// The actions that a fork check calls for.
 #[derive(Debug, Default)]
 pub(crate) struct ForkRecoveryPlan {
     pub(crate) last: u64,
-    /// Who is to be asked whether it has the entry behind the last one, which this member can't have.
+    /// The members to ask whether they have an entry after `last` that this member cannot get.
     pub(crate) ask: Vec<u16>,
-    /// The entry to which this member goes back.
+    /// The entry to truncate to, if any.
     pub(crate) back: Option<u64>,
 }
 
@@ -171,7 +173,8 @@ impl<F: Storage> SigningEngine<F> {
             || !self.others.differing(self.checkpoint()).is_empty())
     }
 
-    /// A member that was asked has answered, or not in time: whether it has what this one can't have behind the entry `last`.
+    /// Handles a member's reply, or its timeout. `is_parted` is whether it has an entry after `last` that this member
+    /// cannot get.
     pub(crate) fn on_divergence_reply(&mut self, member: u16, last: u64, is_parted: bool) {
         self.others.asked = self.others.asked.saturating_sub(1);
         if is_parted {
@@ -179,8 +182,9 @@ impl<F: Storage> SigningEngine<F> {
         }
     }
 
-    /// The entries, a few at a time and all by turns, of which others may have voted for another log, while there is a sign of that:
-    /// votes are `missing`, or others have what this member can't have. Where its own entry decides nothing, it lacks no votes.
+    /// The next few entries, round-robin, for which others may have voted for a different log. Empty unless there is a
+    /// sign of that: votes are `missing`, or others have entries that this member cannot get. A local entry that
+    /// decides nothing lacks no votes, so they would not be requested otherwise.
     pub(super) fn next_unvouched(&mut self, missing: bool, most: u64) -> Range<u64> {
         let (first, last) = (self.checkpoint() + 1, self.past.facts.last());
         let strange = self.past.facts.beyond() > last;
@@ -197,19 +201,20 @@ impl<F: Storage> SigningEngine<F> {
         next..self.unvouched
     }
 
-    /// The last entry of whose log a quorum has signed the root, or that came by a snapshot: this member never goes back behind it.
+    /// The last entry whose log root a quorum has signed, or that arrived in a snapshot. This member never truncates
+    /// past it.
     pub(crate) fn checkpoint(&self) -> u64 {
         self.past.facts.checkpoint().max(self.past.facts.taken())
     }
 
-    /// What the others had signed when this member left a branch.
+    /// Creates a fork detector that ignores the votes already known at the last truncation.
     pub(super) fn others_heard(&self) -> Result<ForkDetector, F::Error> {
         let (view, heard) = (&self.past.member.view, self.past.facts.heard()?);
         let heard = heard.into_iter().filter_map(|(key, number)| Some((view.member_by_key(key)?.0, number)));
         Ok(ForkDetector::new(heard.collect()))
     }
 
-    /// A vote on an entry that is here, whose signature holds; whether it names another log.
+    /// Passes a verified vote on a local entry to the fork detector. `differs` is whether it names a different log.
     pub(super) fn compare_logs(&mut self, vote: &Cose<Vote>, differs: bool) {
         if let Some((member, _)) = self.past.member.view.member_by_key(*vote.signer()) {
             let vote = vote.payload();

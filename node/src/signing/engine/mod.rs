@@ -49,59 +49,60 @@ pub(crate) use side_effects::{DurableWrite, OutgoingMessage, ThrottledLogEvent};
 pub(crate) use storage::{SigningDisabled, Storage};
 pub(crate) use votes::{AddVoteResult, BATCH as VOTED_TOGETHER};
 
-/// A contested exchange behind where it was ordered: the sequence of its entry, and how many before it are contested there. So the newest is
-/// the greatest.
+/// Sorts contested exchanges by log position: the entry's sequence, then the number of contested exchanges before it in
+/// that entry. The newest is the greatest.
 pub type DisputedMailSortKey = (u64, usize, ExchangeId);
 
-/// What the clocks say.
+/// The current time on both clocks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClockReading {
-    /// The one that only goes forward.
+    /// The monotonic clock.
     pub(crate) instant: Instant,
-    /// The one that others have, too.
+    /// The wall clock, which is comparable between members.
     pub(crate) clock: Timestamp,
 }
 
-/// One member's protocol.
+/// One member's state machine for the voting protocol.
 pub(crate) struct SigningEngine<F> {
     past: OwnSignedMessages<F>,
     now: ClockReading,
     /// Once it is closed for a reason other than a locked share, it is never opened again.
     state: SigningState,
-    /// The highest number that each other member holds of this one, of those that have told since the start.
+    /// For each member that has answered the rollback check, the highest number that it has seen this member sign.
     told: BTreeMap<u16, u64>,
-    /// Of which edition of the ledger the tallies are.
+    /// The ledger edition that the tallies belong to.
     edition: u64,
     /// The tallies in memory, by sequence.
     tallies: HashMap<u64, Tally>,
-    /// Since when entries that lack something are known here.
+    /// When each incomplete entry became known here.
     since: HashMap<u64, Instant>,
-    /// How many tallies may lack a certificate. Beyond that the oldest are dropped for which nobody waits.
+    /// Maximum number of tallies that lack a certificate. Beyond that, the oldest without waiters are evicted.
     incomplete: usize,
-    /// The last entry that was in memory once: up to there nothing is new that comes into memory.
+    /// The last entry that has been in memory. Loading an entry up to this one does not make it new.
     known: u64,
-    /// Votes on entries that this member has not decided yet, by sequence, each with who sent it.
+    /// Votes on entries that this member has not applied yet, by sequence, each with its sender.
     early: BTreeMap<u64, Vec<(u16, ReceivedVote)>>,
     /// The ledger's last entry when this engine was made.
     found: u64,
     /// The last entry that this member had voted on then.
     voted: u64,
-    /// Since when this member has promised a round of these exchanges, without a token and without that round in the log.
+    /// Exchanges without a token for which this member has promised a round that is not in the log, and since when.
     promised: BTreeMap<DisputedMailSortKey, Instant>,
-    /// The later rounds that came lately, the last of each exchange, and since when they are known here: also where their tallies are forgotten.
+    /// Each exchange's latest recently opened round after the first, and when it became known here. Outlives the
+    /// eviction of its tally.
     later: HashMap<ExchangeId, (VotingRound, Instant)>,
-    /// What the others have signed, as against this ledger.
+    /// How the other members' votes compare with this ledger.
     others: log_fork_detection::ForkDetector,
-    /// The last entry of whose log a quorum has signed the root, whether or not that is on disk.
+    /// The last entry whose log root a quorum has signed, whether or not that is on disk yet.
     vouched: u64,
-    /// The next entry about which others are asked because no quorum has signed the log after it.
+    /// The next entry after the last checkpoint whose votes are to be requested.
     unvouched: u64,
     writes: VecDeque<DurableWrite>,
     messages: Vec<OutgoingMessage>,
 }
 
 impl<F: Storage> SigningEngine<F> {
-    /// The engine of a member that stands so after a start.
+    /// Creates the engine of a member that starts in `state`.
     pub(crate) fn new(
         past: OwnSignedMessages<F>,
         state: SigningState,
@@ -138,7 +139,8 @@ impl<F: Storage> SigningEngine<F> {
         engine
     }
 
-    /// The next event happens now. Tallies of a ledger that was replaced are gone: where an entry had one leaf, it may have another now.
+    /// Sets the time of the next event. Also discards the tallies if the ledger was replaced, because an entry may now
+    /// have different leaves.
     pub(crate) fn at(&mut self, now: ClockReading) {
         self.now = now;
         self.refresh();
@@ -154,7 +156,7 @@ impl<F: Storage> SigningEngine<F> {
         }
     }
 
-    /// What must be on disk next.
+    /// Takes the next write to sync.
     pub(crate) fn take_write(&mut self) -> Option<DurableWrite> {
         self.writes.pop_front()
     }
@@ -163,12 +165,12 @@ impl<F: Storage> SigningEngine<F> {
         !self.writes.is_empty()
     }
 
-    /// What is to be sent and told.
+    /// Takes the messages that are ready to be sent.
     pub(crate) fn take_messages(&mut self) -> Vec<OutgoingMessage> {
         std::mem::take(&mut self.messages)
     }
 
-    /// This is on disk, synced. What follows from it is written and sent next.
+    /// Reports that `write` is synced, and queues the writes and messages that depend on it.
     pub(crate) fn synced(&mut self, write: DurableWrite) -> Result<(), F::Error> {
         match write {
             DurableWrite::Ballots { edition, blocks, .. } => self.have_voted(edition, blocks),
@@ -186,7 +188,7 @@ impl<F: Storage> SigningEngine<F> {
         }
     }
 
-    /// Keeps in mind that something was not signed, and why.
+    /// Records a refusal to sign, with its reason.
     fn refuse(
         &mut self,
         asked: SigningRequestKind,

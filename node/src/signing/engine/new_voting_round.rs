@@ -24,15 +24,15 @@ use crate::signing::refusals::SigningRequestKind;
 use crate::signing::safety_rules::{self, ReasonsToRetryVoting, RefusalToSign, VotingRoundStatus};
 use crate::signing::vote_tally::{InvalidVoteReason, Tally};
 
-/// How long a round gets to be decided before a statement for the next one is given.
+/// Minimum time that a round gets before this member gives a statement for the next one.
 pub(crate) const ROUND_TIME: Duration = Duration::from_secs(1);
-/// Of how many exchanges it is looked up at a time whether a promised round is still to come.
+/// Maximum number of exchanges checked at a time for a promised round that is still outstanding.
 const LOOKED_AT: usize = 64;
-/// For how long it is kept in mind since when a later round is known: longer than any gets.
+/// How long the start time of a later round is remembered: longer than any round's timeout.
 const LATELY: Duration = Duration::from_secs(60);
 
 impl<F: Storage> SigningEngine<F> {
-    /// The leaves of this entry whose exchange has a further round by now.
+    /// Marks this entry's leaves as superseded if their exchange has a later round by now.
     pub(super) fn mark_superseded(&mut self, sequence: u64) -> Result<(), F::Error> {
         let Some(tally) = self.tallies.get(&sequence) else { return Ok(()) };
         for leaf in tally.pending().copied().collect::<Vec<Leaf>>() {
@@ -44,7 +44,7 @@ impl<F: Storage> SigningEngine<F> {
         Ok(())
     }
 
-    /// Nothing is to come of leaves whose exchanges turn out to be an earlier epoch's.
+    /// Stops waiting for leaves whose exchanges turn out to belong to an earlier epoch.
     pub(crate) fn drop_those_of_earlier_epochs(&mut self) -> Result<(), F::Error> {
         let pending =
             self.tallies.iter().flat_map(|(sequence, tally)| tally.pending().map(|it| (*sequence, *it)));
@@ -56,7 +56,7 @@ impl<F: Storage> SigningEngine<F> {
         Ok(())
     }
 
-    /// Where this entry gives an exchange a later round, nothing more is to come of the rounds before.
+    /// Marks the earlier rounds as superseded for each exchange that gets a later round in this entry.
     pub(super) fn supersede_earlier(&mut self, block: &AppliedEntryRecord) -> Result<(), F::Error> {
         for leaf in block.leaves.iter().filter(|leaf| leaf.round > VotingRound::FIRST) {
             for earlier in self.past.facts.rounds(&leaf.exchange)? {
@@ -76,7 +76,7 @@ impl<F: Storage> SigningEngine<F> {
         }
     }
 
-    /// The later rounds in this entry have their time from now on.
+    /// Starts the timers of the later rounds in this entry.
     pub(super) fn begin_later(&mut self, block: &AppliedEntryRecord) {
         let now = self.now.instant;
         self.later.retain(|_, (_, since)| now.saturating_duration_since(*since) < LATELY);
@@ -84,7 +84,7 @@ impl<F: Storage> SigningEngine<F> {
         self.later.extend(leaves.map(|leaf| (leaf.exchange, (leaf.round, now))));
     }
 
-    /// The entries that have leaves of later rounds which are certified here and which this member has not acknowledged.
+    /// The entries with later-round leaves that are certified here, but that this member has not acknowledged.
     pub(crate) fn unacknowledged(&self) -> Vec<u64> {
         let own = self.past.member.index;
         let lacking = self.tallies.values().filter(|tally| {
@@ -97,7 +97,7 @@ impl<F: Storage> SigningEngine<F> {
         lacking.map(|tally| tally.block().sequence).collect()
     }
 
-    /// Acknowledges the certificates of later rounds that are stored for these entries, as far as that may be done.
+    /// Acknowledges the stored later-round certificates of these entries, where the safety rules allow it.
     pub(crate) fn acknowledge(&mut self, sequences: impl IntoIterator<Item = u64>) -> Result<(), F::Error> {
         if !self.may_sign() {
             return Ok(());
@@ -141,7 +141,7 @@ impl<F: Storage> SigningEngine<F> {
         Ok(())
     }
 
-    /// That these leaves are acknowledged is on disk: counts the own acknowledgements, and sends them to the others.
+    /// Counts and broadcasts this member's acknowledgements of these leaves, once they are on disk.
     pub(super) fn send_acknowledgements(&mut self, leaves: Vec<Leaf>) -> Result<(), F::Error> {
         let own = leaves.iter().filter_map(|leaf| self.past.own_acknowledgement(leaf).transpose());
         let own: Vec<Cose<QuorumCertificateAck>> = own.collect::<Result<_, _>>()?;
@@ -154,8 +154,8 @@ impl<F: Storage> SigningEngine<F> {
         Ok(())
     }
 
-    /// Counts an acknowledgement that this member sent. Gives those of a quorum where it was the last that lacked, and an error if no honest member sends
-    /// it.
+    /// Counts an acknowledgement received from `from`. Returns the quorum's acknowledgements if this one completes the
+    /// quorum. The inner error means that no honest member would have sent it.
     #[allow(clippy::type_complexity, reason = "the outer error is of what can't be read")]
     pub(crate) fn confirm(
         &mut self,
@@ -203,7 +203,7 @@ impl<F: Storage> SigningEngine<F> {
         }
     }
 
-    /// Has the acknowledgements of quorums stored.
+    /// Queues a write of the acknowledgements that have reached a quorum.
     pub(crate) fn keep_quorums(
         &mut self,
         quorums: Vec<(RecordedMailOutcome, Vec<Cose<QuorumCertificateAck>>)>,
@@ -213,7 +213,7 @@ impl<F: Storage> SigningEngine<F> {
         }
     }
 
-    /// They are on disk.
+    /// Handles the completion of the write that `keep_quorums` queued.
     pub(super) fn have_confirmed(
         &mut self,
         quorums: Vec<(RecordedMailOutcome, Vec<Cose<QuorumCertificateAck>>)>,
@@ -228,8 +228,8 @@ impl<F: Storage> SigningEngine<F> {
         }
     }
 
-    /// Decides to state for this round of an exchange, by the rules, if that is not done yet. Once it is on disk,
-    /// [`SigningEngine::statement`] has it.
+    /// Decides to give a statement for this round of an exchange, subject to the safety rules, unless there is one
+    /// already. Once it is on disk, [`SigningEngine::statement`] returns it.
     pub(crate) fn state_round(&mut self, exchange: &ExchangeId, round: VotingRound) -> Result<(), F::Error> {
         self.check_open()?;
         if self.past.facts.stated(exchange, round)?.is_some() {
@@ -253,7 +253,7 @@ impl<F: Storage> SigningEngine<F> {
         Ok(())
     }
 
-    /// This member's statement for a round of an exchange, if it has stated.
+    /// This member's statement for a round of an exchange, if it has given one.
     pub(crate) fn statement(
         &self,
         exchange: &ExchangeId,
@@ -263,15 +263,16 @@ impl<F: Storage> SigningEngine<F> {
         self.past.own_statement(exchange, round)
     }
 
-    /// The promise in a statement is on disk.
+    /// Starts waiting for the promised round, once the promise is on disk.
     pub(super) fn have_stated(&mut self, exchange: &ExchangeId) -> Result<(), F::Error> {
         let ordered = self.ordered(exchange)?;
         self.promised.insert(ordered, self.now.instant);
         Ok(())
     }
 
-    /// What opened the exchange's later rounds, as far as no quorum has vouched for their entries. These may be in a branch, and nowhere else: who
-    /// has promised the round after such a one states nothing for it any more, and can only have it opened again.
+    /// The commands that opened the exchange's later rounds after the last checkpoint. They may exist only in a fork,
+    /// and a member that has promised the following round gives no new statement for such a round, so it can only
+    /// resubmit the command.
     fn unvouched_openings(&self, id: &ExchangeId) -> Result<Vec<NewRoundJustification>, F::Error> {
         let (vouched, facts) = (self.checkpoint(), &self.past.facts);
         let mut openings = Vec::new();
@@ -285,7 +286,7 @@ impl<F: Storage> SigningEngine<F> {
         Ok(openings)
     }
 
-    /// Promises from before a start whose rounds are still to come.
+    /// Reloads, after a start, the promises whose rounds are not yet in the log.
     pub(super) fn resume_promised(&mut self) -> Result<(), F::Error> {
         for exchange in self.past.facts.all_promised()? {
             if self.awaits_round(&exchange)? {
@@ -295,8 +296,8 @@ impl<F: Storage> SigningEngine<F> {
         Ok(())
     }
 
-    /// Whether this member has promised a round of this exchange that is not in the log, and has no token of it: nobody may get its share
-    /// before that round is opened, so that must not be left to those who ask.
+    /// Whether this member has promised a round of this exchange that is not in the log, and has no token for it. It
+    /// gives no share until that round is opened, so opening it must not be left to the requesters.
     fn awaits_round(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
         // Of a ledger that came about anew: it comes again.
         let Some(last) = self.past.facts.standing(exchange)? else { return Ok(true) };
@@ -312,7 +313,7 @@ impl<F: Storage> SigningEngine<F> {
         Ok((last.map_or(0, |last| last.sequence), 0, *exchange))
     }
 
-    /// Has it await a promised round.
+    /// Marks an exchange as awaiting a promised round.
     #[cfg(test)]
     pub(crate) fn promise(&mut self, ordered: DisputedMailSortKey) {
         self.promised.insert(ordered, self.now.instant);
@@ -323,13 +324,14 @@ impl<F: Storage> SigningEngine<F> {
         self.promised.contains_key(&ordered)
     }
 
-    /// Whether an exchange lacks something, for however short a time, or may await a promised round.
+    /// Whether any exchange lacks votes or acknowledgements, however briefly, or may be awaiting a promised round.
     pub(crate) fn is_any_contested(&self) -> bool {
         self.tallies.values().any(|tally| !tally.is_complete()) || !self.promised.is_empty()
     }
 
-    /// The newest exchanges in memory that have lacked something for so long, or awaited a promised round, and that `is_due` is true for, at
-    /// most so many: of those before `before`, if that is given, and whose last round has had its `time`.
+    /// Up to `most` of the newest exchanges in memory that have been incomplete, or awaiting a promised round, for at
+    /// least `waited`. Includes only those that sort before `before` (if given), satisfy `is_due`, and whose last round
+    /// has exceeded its timeout, `time`.
     pub(crate) fn contested(
         &mut self,
         waited: Duration,
@@ -364,7 +366,7 @@ impl<F: Storage> SigningEngine<F> {
         contested
     }
 
-    /// The exchanges of which this member has awaited a promised round for so long.
+    /// The exchanges for which this member has awaited a promised round for at least `waited`.
     fn promised(
         &mut self,
         waited: Duration,
@@ -392,8 +394,8 @@ impl<F: Storage> SigningEngine<F> {
         awaited
     }
 
-    /// Whether an exchange's last round has been known here for as long as `time` gives it. The first has had it: it gets no more than what
-    /// [`Self::contested`] waits for.
+    /// Whether an exchange's last round has been known here for its timeout, `time`. A first round always counts as
+    /// timed out: it gets only the wait in [`Self::contested`].
     pub(crate) fn round_timed_out(
         &self,
         exchange: &ExchangeId,
@@ -408,7 +410,7 @@ impl<F: Storage> SigningEngine<F> {
         !last.is_ok_and(|last| last.is_some_and(|last| last.sequence > self.known))
     }
 
-    /// How the exchange stands here, and what there is to state of it.
+    /// The exchange's local voting status, and the contents of a statement about it.
     fn look_at(&mut self, id: &ExchangeId) -> Result<(VotingRoundStatus, StoredPriorVoteReport), F::Error> {
         let (clock, rounds) = (self.now.clock, self.past.facts.rounds(id)?);
         let UndecidedMailState { certificate, receipt, evidence } = self.undecided(id, &rounds)?;
@@ -443,10 +445,10 @@ impl<F: Storage> SigningEngine<F> {
         Ok(UndecidedMailState { certificate, receipt: self.first_receipt(id, rounds, &evidence)?, evidence })
     }
 
-    /// When this member first saw a receipt: what it kept of that; else when it first saw an entry that has one. One that is
-    /// in the ledger was seen by now, however it came there.
+    /// When this member first saw a receipt: the stored time, or else the arrival time of an entry that contains one. A
+    /// receipt in the ledger counts as seen by now, however it got there.
     ///
-    /// None if no receipt that is here holds at that time: whoever opens the round has to hand in one that does.
+    /// Returns `None` if no local receipt is valid at that time, because opening the round requires submitting one.
     fn first_receipt(
         &self,
         id: &ExchangeId,

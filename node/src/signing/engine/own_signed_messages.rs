@@ -34,7 +34,7 @@ impl MemberIdentity {
 /// The acknowledgements of the leaf at a place.
 type Quorum = (usize, Vec<Cose<QuorumCertificateAck>>);
 
-/// What a member has on disk, as signed objects.
+/// Rebuilds a member's signed messages from its stored records.
 #[derive(Clone)]
 pub(crate) struct OwnSignedMessages<F> {
     pub(crate) member: MemberIdentity,
@@ -86,7 +86,7 @@ impl<F: Storage> OwnSignedMessages<F> {
         Ok(Some(Cose::sign(payload, self.member.key(), &self.member.identity)))
     }
 
-    /// An entry's tally as it is stored. The own acknowledgements are in it only if this member `may_sign`.
+    /// Loads an entry's tally from disk. This member's own acknowledgements are included only if it `may_sign`.
     pub(crate) fn tally(&self, block: AppliedEntryRecord, may_sign: bool) -> Result<Tally, F::Error> {
         let view = &self.member.view;
         let (votes, quorums) = (self.facts.votes(&block)?, self.acknowledgements(&block, may_sign)?);
@@ -118,7 +118,7 @@ impl<F: Storage> OwnSignedMessages<F> {
         Ok(quorums)
     }
 
-    /// The stored certificate of an exchange as it stood then.
+    /// The stored quorum certificate for this recorded outcome.
     pub(crate) fn certificate(
         &self,
         stood: &RecordedMailOutcome,
@@ -130,7 +130,7 @@ impl<F: Storage> OwnSignedMessages<F> {
         Ok(tally.place_of(stood).and_then(|place| tally.certificate(&self.member.view, place)))
     }
 
-    /// The certificate of the highest round that is stored for the exchange, whole, however it came here.
+    /// The exchange's complete highest-round quorum certificate, from whichever source it was stored.
     pub(crate) fn highest_certificate(
         &self,
         id: &ExchangeId,
@@ -167,8 +167,8 @@ impl<F: Storage> OwnSignedMessages<F> {
         Ok(Some(certificate.ok_or_else(elsewhere)?))
     }
 
-    /// The evidence that this member has for an exchange: that of each of its rounds, what it had in branches that it left, what came
-    /// with certificates that were handed over, and a receipt that it kept.
+    /// All of this member's evidence for an exchange: from each of its rounds, from truncated forks, from certificate
+    /// bundles, and a stored receipt.
     pub(crate) fn evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, F::Error> {
         let rounds = self.facts.rounds(exchange)?;
         let rounds = rounds.into_iter().filter(|exchange| exchange.dropped.is_none());

@@ -1,4 +1,4 @@
-//! What an engine wants done: records to sync, and messages to send.
+//! The engine's outputs: records to sync, and messages to send.
 
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
@@ -13,15 +13,16 @@ use crate::signing::refusals::SigningRequestKind;
 use crate::signing::safety_rules::RefusalToSign;
 use crate::signing::vote_tally::{ReceivedVote, Tally, VoteBitmap};
 
-/// What is to be on disk, synced and as a whole, before [`SigningEngine::synced`](super::SigningEngine::synced) is
-/// told. What is signed and sent because of it comes out of that.
+/// A write that must be synced atomically before it is passed to
+/// [`SigningEngine::synced`](super::SigningEngine::synced). That call produces the signatures and messages that depend
+/// on it.
 #[derive(Clone, Debug)]
 pub(crate) enum DurableWrite {
     /// Which leaves of these entries this member votes for, and when it first saw the receipts among the others.
     Ballots {
-        /// Of which edition of the ledger the entries are.
+        /// The ledger edition that the entries belong to.
         edition: u64,
-        /// All entries that were looked at.
+        /// All entries that were examined.
         blocks: Vec<AppliedEntryRecord>,
         /// Those on which it votes.
         choices: Vec<(AppliedEntryRecord, VoteBitmap)>,
@@ -31,67 +32,67 @@ pub(crate) enum DurableWrite {
     /// The votes on these entries, which certify these of their leaves.
     Certificates {
         tallies: Vec<(Tally, VoteBitmap)>,
-        /// The last entry of whose log a quorum has signed the root, if that is news.
+        /// The new checkpoint, if it has advanced: the last entry whose log root a quorum has signed.
         vouched: Option<u64>,
     },
-    /// That this member acknowledges the certificates of these leaves.
+    /// This member's acknowledgements of the certificates of these leaves.
     Acknowledged {
         /// Those that it had not acknowledged before.
         fresh: Vec<Leaf>,
-        /// All that it tells others of.
+        /// All leaves whose acknowledgements are to be broadcast.
         leaves: Vec<Leaf>,
     },
-    /// The acknowledgements of a quorum, each for an exchange as it stands.
+    /// A quorum's acknowledgements for each of these recorded outcomes.
     Quorums(Vec<(RecordedMailOutcome, Vec<Cose<QuorumCertificateAck>>)>),
-    /// A statement, the promise in it, and what opened earlier rounds.
+    /// A statement, its promise, and the commands that opened earlier rounds.
     Statement {
         exchange: ExchangeId,
         round: VotingRound,
         stated: StoredPriorVoteReport,
-        /// What may be gone with the ledger.
+        /// Saved because they could be lost with the ledger.
         openings: Vec<NewRoundJustification>,
     },
-    /// That this member was rolled back.
+    /// A marker that this member was rolled back.
     RolledBack {
-        /// The number of what it remembers to have signed last.
+        /// The last signature number in its own records.
         own: u64,
-        /// The number under which it has signed something.
+        /// The higher number found on one of its signatures.
         found: u64,
     },
 }
 
-/// What is to be sent or told at once: nothing of it waits for the disk.
+/// A message or notification that can be delivered immediately, without waiting for the disk.
 #[derive(Clone, Debug)]
 pub(crate) enum OutgoingMessage {
     /// To all other members: votes.
     Cast(Vec<ReceivedVote>),
     /// To all other members: acknowledgements.
     Acknowledge(Vec<Cose<QuorumCertificateAck>>),
-    /// To all other members: what votes and acknowledgements do they have on this entry?
+    /// To all other members: a request for their votes and acknowledgements on this entry.
     Ask(u64),
-    /// To the store: a member has signed this, under this number.
+    /// To the store: a member's signed message with its number, for rollback detection.
     Note { signer: KeyId, number: u64, bytes: Vec<u8> },
-    /// To the log: what this member has signed was lost, and perhaps the log with it.
+    /// To the Raft log: this member has lost the record of its signatures, and perhaps the log too.
     SetBack,
-    /// To who waits for this exchange: look again.
+    /// To the tasks that wait for this exchange: check again.
     Wake(ExchangeId),
-    /// To all who wait: look again.
+    /// To all waiting tasks: check again.
     WakeAll,
-    /// To who looks after missing votes: an entry was taken up that may lack some.
+    /// To the task that requests missing votes: an entry was loaded that may lack some.
     TakenUp,
-    /// To who orders: all leaves up to this entry's are certified.
+    /// To the sequencer: all leaves of this entry are certified.
     Certified(u64),
-    /// To who blames: two votes of one member that contradict each other, perhaps.
+    /// To the misbehaviour reporter: two votes of one member that may contradict each other.
     Contradiction(Box<[Cose<Vote>; 2]>),
-    /// To who blames: this member sent something whose signature does not hold.
+    /// To the misbehaviour reporter: member `from` sent a message with an invalid signature.
     Forged { from: u16, what: String, bytes: Vec<u8> },
-    /// To operators: something was not signed.
+    /// To operators: a refusal to sign.
     Refused { asked: SigningRequestKind, exchange: ExchangeId, round: VotingRound, refusal: RefusalToSign },
     /// To the log file.
     Report(ThrottledLogEvent),
 }
 
-/// What others can bring about again and again, and the log tells of once in a while.
+/// An event that other members can trigger repeatedly, so that its logging is rate-limited.
 #[derive(Clone, Debug)]
 pub(crate) enum ThrottledLogEvent {
     EntryRefused { sequence: u64, refusal: RefusalToSign },

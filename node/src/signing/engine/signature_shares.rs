@@ -16,7 +16,7 @@ use crate::signing::safety_rules::{self, AcknowledgementCount};
 use crate::signing::vote_tally::{ReceivedVote, Tally};
 
 impl<F: Storage> SigningEngine<F> {
-    /// For which verdict this member may give its share of the token for an exchange that stands so.
+    /// The verdict for which this member may give its signature share, given the exchange's recorded outcome.
     pub(crate) fn release(&mut self, last: &RecordedMailOutcome) -> Result<Verdict, F::Error> {
         self.check_open()?;
         // First the certificate, then the promise: whoever promised after that had the certificate, and stated it.
@@ -26,8 +26,8 @@ impl<F: Storage> SigningEngine<F> {
         self.release_on((last.exchange, last.round), leaf.as_ref(), found)
     }
 
-    /// The same for an exchange however its certificate came here: on the one in the own log, or on one that was handed over for
-    /// a later round, or where there is none.
+    /// Like `release`, for a certificate from any source: the local log's, or a bundle's if that is for a later round
+    /// or the local log has none.
     pub(crate) fn release_any(&mut self, exchange: &ExchangeId) -> Result<Verdict, F::Error> {
         self.check_open()?;
         // As always, the certificate before the promise.
@@ -47,7 +47,8 @@ impl<F: Storage> SigningEngine<F> {
         self.release_on((*exchange, round), handed.as_ref(), same)
     }
 
-    /// By the rule, given the leaf whose certificate is stored, which was read before this, and how many have acknowledged it.
+    /// Applies the safety rule. `certified` is the leaf of the stored certificate, which must be read before this call,
+    /// and `found` is the number of its acknowledgements.
     fn release_on(
         &mut self,
         asked: (ExchangeId, VotingRound),
@@ -63,17 +64,17 @@ impl<F: Storage> SigningEngine<F> {
         })
     }
 
-    /// Whether all that a share for this exchange's last round takes is stored here.
+    /// Whether everything required to give a share for this exchange's last round is stored here.
     pub(crate) fn is_releasable(&mut self, last: &RecordedMailOutcome) -> Result<bool, F::Error> {
         Ok(self.look_up(last, |tally, place| tally.releasable(place).map(drop))?.is_some())
     }
 
-    /// How many leaves in memory still lack what a share for them takes.
+    /// How many leaves in memory still lack the certificate or acknowledgements that a share requires.
     pub(crate) fn uncertified(&self) -> usize {
         self.tallies.values().map(|tally| tally.pending().count()).sum()
     }
 
-    /// For how long the leaf has lacked something that has lacked it longest; none if none does.
+    /// The age of the oldest such leaf, if there is one.
     pub(crate) fn longest_uncertified(&self) -> Option<Duration> {
         let lacks =
             |sequence: &u64| self.tallies.get(sequence).is_some_and(|tally| tally.pending().next().is_some());
@@ -97,14 +98,14 @@ impl<F: Storage> SigningEngine<F> {
         self.tallies.get(&block.sequence).filter(|tally| tally.block() == block).cloned()
     }
 
-    /// The stored certificate of an exchange as it stood then, if its entry is in memory.
+    /// The stored quorum certificate for this recorded outcome, if its entry is in memory.
     pub(crate) fn held_certificate(&self, stood: &RecordedMailOutcome) -> Option<Option<QuorumCertificate>> {
         let tally = self.tallies.get(&stood.sequence)?;
         let place = tally.place_of(stood).filter(|place| tally.stored(*place).is_some())?;
         Some(tally.certificate(&self.past.member.view, place))
     }
 
-    /// The votes for the leaf by which an exchange stands.
+    /// The votes for the leaf of this recorded outcome.
     pub(crate) fn voted(&mut self, stood: &RecordedMailOutcome) -> Result<Vec<VerdictVote>, F::Error> {
         Ok(self.look_up(stood, |tally, place| Some(tally.voted(place)))?.unwrap_or_default())
     }

@@ -20,30 +20,30 @@ use crate::signing::persistent_state::{
 use crate::signing::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
 use crate::signing::vote_tally::CountedVote;
 
-/// This server signs nothing now, and why.
+/// Signing is currently disabled on this server, for this reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("signing is disabled on this server: {0}")]
 pub(crate) struct SigningDisabled(pub(crate) String);
 
-/// What an engine asks of what is around it. Asking changes nothing.
+/// The engine's read-only access to the witness store, the ledger and the Raft log.
 pub(crate) trait Storage {
     type Error: From<RefusalToSign> + From<SigningDisabled> + Debug;
 
-    /// The number of what this member has signed last.
+    /// This member's signature counter: the number of its last signed message.
     fn number(&self) -> Result<u64, Self::Error>;
     /// The longest evidence log that it has signed.
     fn log(&self) -> Result<Option<MerkleTreeHead>, Self::Error>;
     /// The last entry that it has chosen a ballot for.
     fn last_chosen(&self) -> Result<u64, Self::Error>;
-    /// Whether it has chosen a ballot under this sequence, whatever stood there: none if not, else whether it was for any leaf.
+    /// `None` if it has chosen no ballot for this sequence, for any block; otherwise whether the ballot has a leaf.
     fn chose(&self, sequence: u64) -> Result<Option<bool>, Self::Error>;
-    /// The ballot that it chose for just this block.
+    /// The ballot that it chose for exactly this block.
     fn chosen(&self, block: &AppliedEntryRecord) -> Result<Option<PersistedVoteBatch>, Self::Error>;
     /// What it has signed about an exchange in this round.
     fn signed(&self, exchange: &ExchangeId, round: VotingRound) -> Result<PriorSignatures, Self::Error>;
-    /// The exchanges of which it has promised a round.
+    /// The exchanges for which it has promised a round.
     fn all_promised(&self) -> Result<Vec<ExchangeId>, Self::Error>;
-    /// What it has stated for an exchange and round.
+    /// Its stored statement for an exchange and round.
     fn stated(
         &self,
         exchange: &ExchangeId,
@@ -58,7 +58,7 @@ pub(crate) trait Storage {
 
     /// The stored votes on an entry.
     fn votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Self::Error>;
-    /// The votes on this entry that came with the ledger, if that was by a snapshot up to it.
+    /// The votes on this entry that arrived with a snapshot, if the snapshot ended at this entry.
     fn checkpoint_votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Self::Error>;
     /// The stored acknowledgements of a quorum for an exchange and round.
     fn acknowledgements(
@@ -66,58 +66,58 @@ pub(crate) trait Storage {
         exchange: &ExchangeId,
         round: VotingRound,
     ) -> Result<Vec<Cose<QuorumCertificateAck>>, Self::Error>;
-    /// Where the certificate of an exchange's highest round lies.
+    /// The location of an exchange's highest-round quorum certificate.
     fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, Self::Error>;
-    /// The certificate of the highest round that another member handed over.
+    /// The highest-round quorum certificate received in a bundle from another member.
     fn received_bundle(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificate>, Self::Error>;
-    /// The block of a branch that was left, or of a certificate, by its
+    /// A block saved from a truncated fork or with a certificate, by its
     /// [`name`](crate::signing::persistent_state::name).
     fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, Self::Error>;
     /// The first receipt that was seen for an exchange.
     fn receipt(&self, exchange: &ExchangeId) -> Result<Option<SeenRecipientReceipt>, Self::Error>;
-    /// Evidence for an exchange beside the ledger's: of branches that were left, and what came with certificates.
+    /// Evidence for an exchange from outside the ledger: from truncated forks and certificate bundles.
     fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Self::Error>;
 
-    /// The last entry of whose log a quorum has signed the root, as far as that is on disk.
+    /// The last checkpoint on disk: the last entry whose log root a quorum has signed.
     fn checkpoint(&self) -> u64;
-    /// How often in a row this member has left a branch in vain.
+    /// The number of consecutive truncations that were not followed by a new checkpoint.
     fn unsuccessful_truncations(&self) -> Result<u64, Self::Error>;
-    /// Up to which number what each member has signed was known when this one left a branch.
+    /// Each member's highest known signature number at the time of this member's last truncation.
     fn heard(&self) -> Result<BTreeMap<KeyId, u64>, Self::Error>;
 
-    /// The edition of the ledger: another one may have other entries.
+    /// The ledger's edition, which changes when a snapshot or a truncation may have replaced entries.
     fn edition(&self) -> u64;
     fn last(&self) -> u64;
-    /// The last entry that came by a snapshot.
+    /// The last entry that arrived in a snapshot.
     fn taken(&self) -> u64;
-    /// By which rules the ledger judges its next entry.
+    /// The feature level that applies to the ledger's next entry.
     fn level(&self, view: &View) -> FeatureLevel;
-    /// What an entry added.
+    /// The record of an applied entry.
     fn block(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, Self::Error>;
     fn standing(&self, exchange: &ExchangeId) -> Result<Option<RecordedMailOutcome>, Self::Error>;
-    /// An exchange as each of its rounds had it.
+    /// An exchange's record for each of its rounds.
     fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<DecidedMailRecord>, Self::Error>;
     /// Whether the members of this epoch decide this exchange, which is in the ledger.
     fn is_of_this_epoch(&self, exchange: &ExchangeId) -> Result<bool, Self::Error> {
         let _ = exchange;
         Ok(true)
     }
-    /// Whether this exchange, which is in the ledger, is known to be an earlier epoch's for ever.
+    /// Whether this exchange, which is in the ledger, is known to belong permanently to an earlier epoch.
     fn is_of_earlier_epoch(&self, _exchange: &ExchangeId) -> Result<bool, Self::Error> {
         Ok(false)
     }
     fn inherited(&self, _exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Self::Error> {
         Ok(None)
     }
-    /// Whether the token for the verdict that stands is here.
+    /// Whether the token for the exchange's current verdict is stored here.
     fn has_token(&self, exchange: &ExchangeId) -> Result<bool, Self::Error>;
 
-    /// When the entry at this place of the log was first seen here.
+    /// When the entry at this Raft index first arrived here.
     fn first_seen(&self, index: u64) -> Option<Timestamp>;
-    /// What was proposed at this place of the log, if it is there still.
+    /// The entry at this Raft index, if it is still in the log.
     fn entry(&self, index: u64) -> Option<Entry>;
-    /// Up to which entry others may have what this member can't have.
+    /// The sequence up to which others may have entries that this member cannot get.
     fn beyond(&self) -> u64;
-    /// Whether somebody waits for this exchange.
+    /// Whether a task is waiting for this exchange.
     fn is_awaited(&self, exchange: &ExchangeId) -> bool;
 }

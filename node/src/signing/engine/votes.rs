@@ -1,4 +1,4 @@
-//! Votes: which this member gives, which count, and which leaves they certify.
+//! Casts this member's votes, counts those of others, and finds the leaves that they certify.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,25 +21,25 @@ use crate::signing::vote_tally::{CountedVote, InvalidVoteReason, ReceivedVote, T
 
 /// How many entries' tallies are kept in memory once they are complete; older ones are read from the store.
 const KEPT: usize = 256;
-/// How many entries are voted on with one sync, and asked about at a time.
+/// Maximum number of entries voted on with one sync, and whose votes are requested at a time.
 pub(crate) const BATCH: usize = 64;
-/// How many entries there may be behind the last that a quorum has vouched for, before votes are asked for that nothing else lacks. The log
-/// is kept from there on, and each may have some megabytes.
+/// Number of entries after the last checkpoint at which votes are requested even if no leaf needs them. The log is
+/// retained from the checkpoint on, and each entry may be several megabytes.
 const UNVOUCHED: u64 = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AddVoteResult {
-    /// It counts, and is new.
+    /// The vote is new, and was counted.
     New,
-    /// No honest member sends it: its signature does not hold, or it is of another cluster or view.
+    /// No honest member sends it: its signature is invalid, or it belongs to another cluster or view.
     Forged,
-    /// It is known, or counts for nothing.
+    /// The vote is a duplicate, or was not counted.
     Nothing,
 }
 
 impl<F: Storage> SigningEngine<F> {
-    /// Takes up the entries that were voted on before a start and lack a certificate or acknowledgements. Gives them; the one behind them is the first to
-    /// vote on.
+    /// Reloads the entries that were voted on before a start and lack a certificate or acknowledgements. Returns their
+    /// range, whose end is the first entry to vote on.
     pub(crate) fn resume(&mut self) -> Result<Range<u64>, F::Error> {
         self.voted = self.past.facts.last_chosen()?;
         self.others = self.others_heard()?;
@@ -65,11 +65,11 @@ impl<F: Storage> SigningEngine<F> {
         Ok(first..next)
     }
 
-    /// Passes over entries that this member does not vote on, because it has them from a snapshot and never saw them, or
-    /// signs nothing at all; gives the next sequence. Their votes are asked for when somebody asks for them.
+    /// Skips entries that this member does not vote on, because it received them in a snapshot or does not sign at all.
+    /// Returns the next sequence. Their votes are fetched on demand.
     ///
-    /// The last of those from a snapshot is not passed over: the ballot on it is empty, but vouches for the log up to
-    /// there, which this member has rebuilt for itself, and with that for the next one that takes a snapshot.
+    /// A snapshot's last entry is not skipped. Its ballot is empty, but signs the log that this member has rebuilt,
+    /// which helps the next member that receives a snapshot to verify it.
     pub(crate) fn skip(&mut self, next: u64, last: u64) -> u64 {
         let from = if self.may_sign() {
             self.past.facts.taken().min(last).max(next)
@@ -92,7 +92,7 @@ impl<F: Storage> SigningEngine<F> {
         from
     }
 
-    /// Chooses what to vote for in the entries from `next` to at most `last`; gives the next sequence.
+    /// Chooses the ballots for the entries from `next` to at most `last`. Returns the next sequence.
     pub(crate) fn vote(&mut self, next: u64, last: u64) -> Result<u64, F::Error> {
         let end = last.min(next + BATCH as u64 - 1);
         let (mut blocks, mut choices, mut receipts) = (Vec::new(), Vec::new(), Vec::new());
@@ -118,8 +118,9 @@ impl<F: Storage> SigningEngine<F> {
         Ok(end + 1)
     }
 
-    /// The leaves of a block that this member may vote for, if it may sign the log after it at all; `log` is the longest that it
-    /// has signed. Receipts among the other leaves go to `receipts`: what it does not vote for, it has seen all the same.
+    /// The leaves of a block that this member may vote for, or `None` if it may not sign the resulting log. `log` is
+    /// the longest log that it has signed. Receipts among the other leaves are added to `receipts`, because it has seen
+    /// them even though it does not vote for them.
     fn choose(
         &mut self,
         block: &AppliedEntryRecord,
@@ -173,7 +174,7 @@ impl<F: Storage> SigningEngine<F> {
         Ok(Some(leaves))
     }
 
-    /// The choices on these entries are on disk: has their tallies in memory, and sends the votes.
+    /// Loads these entries' tallies and broadcasts this member's votes, once its choices are on disk.
     pub(super) fn have_voted(
         &mut self,
         edition: u64,
@@ -200,13 +201,13 @@ impl<F: Storage> SigningEngine<F> {
         Ok(())
     }
 
-    /// Votes that came early, on entries up to `last`.
+    /// Takes the votes that arrived before their entries, for entries up to `last`.
     pub(crate) fn take_early(&mut self, last: u64) -> Vec<(u16, ReceivedVote)> {
         let later = self.early.split_off(&last.saturating_add(1));
         std::mem::replace(&mut self.early, later).into_values().flatten().collect()
     }
 
-    /// Counts a vote that this member sent.
+    /// Counts a vote received from member `from`.
     pub(crate) fn count(&mut self, from: u16, received: ReceivedVote) -> Result<AddVoteResult, F::Error> {
         let (sequence, last) = (received.vote.payload().sequence, self.past.facts.last());
         if sequence <= last {
@@ -280,7 +281,7 @@ impl<F: Storage> SigningEngine<F> {
         Ok(AddVoteResult::Nothing)
     }
 
-    /// Looks whether the author of this vote, whose signature holds, has signed another root for the same size of the log.
+    /// Checks whether the author of this verified vote has signed a different root for the same log size.
     fn compare_roots(&mut self, vote: &Cose<Vote>) {
         let Some((member, _)) = self.past.member.view.member_by_key(*vote.signer()) else { return };
         let said = vote.payload();
@@ -294,7 +295,7 @@ impl<F: Storage> SigningEngine<F> {
         }
     }
 
-    /// Has the certificates of these entries' leaves stored that a quorum has voted for by now, and what shows that the log is vouched for.
+    /// Queues a write of these entries' new quorum certificates, and of the votes that prove a new checkpoint.
     pub(crate) fn certify(&mut self, sequences: impl IntoIterator<Item = u64>) {
         let view = Arc::clone(&self.past.member.view);
         let touched = sequences.into_iter().filter_map(|sequence| self.tallies.get(&sequence));
@@ -313,7 +314,7 @@ impl<F: Storage> SigningEngine<F> {
         }
     }
 
-    /// The last of these entries after which a quorum has signed the log, if that is news.
+    /// The last of these entries whose log a quorum has signed, if it advances the checkpoint.
     fn newly_vouched(&self, view: &View, tallies: &[&Tally]) -> Option<u64> {
         let vouched =
             tallies.iter().filter(|tally| tally.is_checkpointed(view)).map(|tally| tally.block().sequence);
@@ -321,7 +322,7 @@ impl<F: Storage> SigningEngine<F> {
         vouched.max().filter(|sequence| *sequence > self.past.facts.taken() && *sequence > self.vouched)
     }
 
-    /// These votes are on disk, and with them the certificates of these leaves.
+    /// Handles the completed write of these votes, and thus of the certificates of these leaves.
     pub(super) fn have_certified(&mut self, tallies: Vec<(Tally, VoteBitmap)>) -> Result<(), F::Error> {
         let mut later = Vec::new();
         for (written, certified) in tallies {
@@ -339,7 +340,7 @@ impl<F: Storage> SigningEngine<F> {
         self.acknowledge(later)
     }
 
-    /// Something came in that these exchanges lacked, all of this entry.
+    /// Wakes the waiters of these exchanges, all in this entry, after a missing certificate or quorum has arrived.
     pub(super) fn have_released(&mut self, sequence: u64, exchanges: impl IntoIterator<Item = ExchangeId>) {
         if self.tallies.get(&sequence).is_some_and(Tally::is_complete) {
             self.messages.push(OutgoingMessage::Certified(sequence));
@@ -347,7 +348,7 @@ impl<F: Storage> SigningEngine<F> {
         self.messages.extend(exchanges.into_iter().map(OutgoingMessage::Wake));
     }
 
-    /// Asks for votes that have been missing for a while; tells whether there are any.
+    /// Requests votes that have been missing for a while. Returns whether any are missing.
     pub(crate) fn repair(&mut self) -> bool {
         let view = Arc::clone(&self.past.member.view);
         // Whose votes are all here can't be helped by asking for more: looked at first, and left out.
@@ -372,7 +373,7 @@ impl<F: Storage> SigningEngine<F> {
         any
     }
 
-    /// Counts the own votes on entries that were taken up before this member might sign; gives their sequences.
+    /// Counts this member's own votes on entries that were loaded before it could sign. Returns their sequences.
     pub(crate) fn add_own_votes(&mut self) -> Result<Vec<u64>, F::Error> {
         let sequences: Vec<u64> = self.tallies.keys().copied().collect();
         for sequence in &sequences {
@@ -387,8 +388,8 @@ impl<F: Storage> SigningEngine<F> {
         Ok(sequences)
     }
 
-    /// Has an entry's tally in memory, with the own vote; gives that. Nothing, if there is another edition of the ledger by now than that of which
-    /// the block is.
+    /// Loads an entry's tally, and returns this member's own vote in it. Does nothing if the ledger's edition is no
+    /// longer `edition`, from which the block was read.
     pub(crate) fn load(
         &mut self,
         edition: u64,
@@ -416,7 +417,7 @@ impl<F: Storage> SigningEngine<F> {
         Ok(own)
     }
 
-    /// Has an entry's tally in memory, so that its votes are counted and missing ones asked for.
+    /// Loads an entry's tally, so that its votes are counted and missing ones requested.
     pub(crate) fn load_tally(&mut self, sequence: u64) -> Result<(), F::Error> {
         if self.tallies.contains_key(&sequence) {
             return Ok(());
@@ -437,7 +438,8 @@ impl<F: Storage> SigningEngine<F> {
         Ok(())
     }
 
-    /// What `look` finds in the tally of a decided exchange's last round, where its leaf stands. Nothing if the ledger does not have it there any more.
+    /// Calls `look` with the tally and leaf index of an exchange's last round. Returns `None` if the ledger no longer
+    /// has the leaf there.
     pub(super) fn look_up<T>(
         &mut self,
         exchange: &RecordedMailOutcome,
@@ -453,8 +455,8 @@ impl<F: Storage> SigningEngine<F> {
         tally.block().leaves.iter().any(|leaf| self.past.facts.is_awaited(&leaf.exchange))
     }
 
-    /// Drops tallies from memory, the oldest first: complete ones down to [`KEPT`], and of the others, for which nobody waits, as
-    /// many as are too many.
+    /// Evicts tallies, oldest first: complete ones down to [`KEPT`], and incomplete ones without waiters down to their
+    /// limit.
     pub(crate) fn forget(&mut self) {
         let most = self.incomplete;
         if self.tallies.len() <= (2 * KEPT).min(most) {

@@ -13,17 +13,17 @@ pub enum MisbehaviorKind {
     Leaves = 1,
     /// It signed two roots for one size of the evidence log.
     Roots = 2,
-    /// As leader it stamped two entries for one term and sequence.
+    /// As leader, it signed two entries for one term and sequence.
     Entries = 3,
-    /// It signed two ballots for one entry that do not contradict each other.
+    /// It signed two ballots for one entry, though they do not contradict each other.
     Ballots = 4,
     /// It sent a share that does not verify under its own key.
     Share = 5,
-    /// It sent a vote or an acknowledgement whose signature does not hold.
+    /// It sent a vote or an acknowledgement with an invalid signature.
     Vote = 6,
-    /// Asked for its own statement, it sent one whose signature or certificate does not hold, or one about something else.
+    /// Asked for its own statement, it sent one with an invalid signature or certificate, or on a different subject.
     Statement = 7,
-    /// As leader it ordered the opening of a round whose statements do not hold.
+    /// As leader, it proposed opening a round with invalid statements.
     Opening = 8,
 }
 
@@ -39,8 +39,8 @@ impl MisbehaviorKind {
         Self::Opening,
     ];
 
-    /// Whether its evidence is a proof of misconduct, which convinces everybody who trusts the cluster's genesis. Where it
-    /// is not, only this node knows that the evidence came from the member.
+    /// Whether the evidence is a proof of misconduct, which convinces anybody who trusts the cluster's genesis.
+    /// Otherwise only this node knows that the evidence came from the member.
     pub const fn is_transferable(self) -> bool {
         matches!(self, Self::Leaves | Self::Roots | Self::Entries)
     }
@@ -58,7 +58,7 @@ impl MisbehaviorKind {
         }
     }
 
-    /// As it stands on disk.
+    /// The code that is stored on disk.
     pub(in crate::signing) const fn code(self) -> u8 {
         self as u8
     }
@@ -68,7 +68,7 @@ impl MisbehaviorKind {
     }
 }
 
-/// What a member is blamed for, of one kind: the first such deed with its evidence, and how many there were.
+/// A member's offences of one kind: the first with its evidence, and a count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MisbehaviorRecord {
     pub member: KeyId,
@@ -77,14 +77,14 @@ pub struct MisbehaviorRecord {
     pub last: Timestamp,
     pub count: u64,
     pub subject: String,
-    /// What shows the first: a proof of misconduct, or the bytes that the member sent.
+    /// Evidence of the first offence: a proof of misconduct, or the bytes that the member sent.
     pub evidence: Vec<u8>,
 }
 
 const SUBJECT: usize = 512;
 
 impl MisbehaviorRecord {
-    /// As it is stored, under the member and the kind.
+    /// Encodes the stored value. The member and the kind form its key.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.array(5).uint(self.first.millis()).uint(self.last.millis()).uint(self.count);
@@ -103,11 +103,11 @@ impl MisbehaviorRecord {
     }
 }
 
-/// That a member was cleared.
+/// A record that an operator cleared a member's blame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClearedByOperator {
     pub time: Timestamp,
-    /// By which operator's key.
+    /// The operator's key.
     pub by: KeyId,
     pub records: u64,
 }

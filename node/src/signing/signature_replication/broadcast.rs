@@ -11,10 +11,10 @@ use crate::ledger::{EpochHandoverStage, EpochTimeRange};
 use crate::members::PeerRpcClient;
 use crate::messages::{ReplicatedVerdictSignature, TOKENS};
 
-/// How long tokens gather.
+/// How long tokens are batched.
 const GATHER: Duration = Duration::from_millis(400);
 
-/// Hands on what is made, until nobody makes any more.
+/// Broadcasts new tokens until the channel is closed.
 pub(super) async fn run(
     mut made: mpsc::Receiver<ReplicatedVerdictSignature>,
     others: Vec<u16>,

@@ -48,7 +48,7 @@ use pending::VerificationQueue;
 use repair::MissingSignatureScanner;
 use verification::VerificationResult;
 
-/// How many tokens may wait to be handed to the others. Whoever misses one asks for it.
+/// Maximum number of tokens queued for broadcast. A member that misses one requests it.
 const QUEUE: usize = 16 * 1024;
 const SUMMARIZE_EVERY: Duration = Duration::from_secs(5);
 
@@ -61,17 +61,17 @@ struct Inner {
     made: mpsc::Sender<ReplicatedVerdictSignature>,
 }
 
-/// Finds tokens, and takes them in.
+/// Looks up tokens, and accepts new ones for replication or verification.
 #[derive(Clone)]
 pub struct ReplicationHandle(Arc<Inner>);
 
 impl ReplicationHandle {
-    /// Whether a token for this verdict is here, checked or not.
+    /// Whether a token for this verdict is here, verified or not.
     pub fn has(&self, exchange: &ExchangeId, verdict: Verdict) -> Result<bool, store::Error> {
         Ok(self.0.pending.has(exchange, verdict) || self.0.ledger.token(exchange, verdict)?.is_some())
     }
 
-    /// The token for this verdict, if it is here: checked now, if it was not yet.
+    /// The token for this verdict, if it is here. A pending token is verified immediately.
     pub async fn token(
         &self,
         exchange: &ExchangeId,
@@ -98,7 +98,7 @@ impl ReplicationHandle {
         }
     }
 
-    /// A token was made here, and is kept: the others get it as well.
+    /// Queues a token that this server has assembled for broadcast to the other members.
     pub fn made(&self, exchange: &ExchangeId, verdict: Verdict, token: &Token) {
         let copy = ReplicatedVerdictSignature { exchange: *exchange, verdict, token: token.to_bytes() };
         if self.0.made.try_send(copy).is_err() {
@@ -107,7 +107,7 @@ impl ReplicationHandle {
         }
     }
 
-    /// Keeps a token that somebody else has made, and that was verified; the other members get it as well.
+    /// Stores a verified token that was assembled elsewhere, and broadcasts it to the other members.
     pub async fn keep(
         &self,
         exchange: &ExchangeId,
@@ -121,7 +121,7 @@ impl ReplicationHandle {
         Ok(())
     }
 
-    /// Takes in what the member at this index has handed over: it is checked later.
+    /// Queues tokens from member `from` for later verification.
     pub fn ingest(&self, from: u16, copies: Vec<ReplicatedVerdictSignature>) -> Result<(), store::Error> {
         for copy in copies {
             if self.0.ledger.token(&copy.exchange, copy.verdict)?.is_none()
@@ -138,7 +138,7 @@ impl ReplicationHandle {
         Ok(())
     }
 
-    /// Checks all that waits, without a rest, and keeps what is right: for whoever is about to read every token.
+    /// Verifies all pending tokens without pausing, and stores the valid ones. For callers about to read every token.
     pub async fn check_all(&self) -> Result<(), store::Error> {
         let all = self.0.pending.all();
         for copies in all.chunks(verification::TOGETHER) {
@@ -152,7 +152,7 @@ impl ReplicationHandle {
         Ok(())
     }
 
-    /// The tokens that are here for the verdicts on these exchanges.
+    /// The stored tokens for the current verdicts of these exchanges.
     pub fn held(&self, exchanges: &[ExchangeId]) -> Result<Vec<ReplicatedVerdictSignature>, store::Error> {
         let ledger = &self.0.ledger;
         let mut copies = Vec::new();
@@ -172,7 +172,7 @@ impl ReplicationHandle {
 }
 
 impl Inner {
-    /// Keeps those that are right, and blames who sent the others.
+    /// Stores the valid tokens, and blames the senders of the others.
     async fn settle(&self, checked: VerificationResult) -> Result<(), store::Error> {
         let VerificationResult { right, wrong, all } = checked;
         for (from, ReplicatedVerdictSignature { exchange, verdict, token }) in wrong {
@@ -188,7 +188,7 @@ impl Inner {
     }
 }
 
-/// The tasks that spread, check and look for what is missing.
+/// Runs the broadcast, verification and repair of tokens.
 pub struct ReplicationTask {
     inner: Arc<Inner>,
     made: mpsc::Receiver<ReplicatedVerdictSignature>,
@@ -197,7 +197,7 @@ pub struct ReplicationTask {
 }
 
 impl ReplicationTask {
-    /// For the member at `index`.
+    /// Creates the task and its handle for the member at `index`.
     pub fn new(
         view: Arc<View>,
         index: u16,

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::ReplicatedVerdictSignature;
 
-/// How many copies of one member may wait. They take some megabytes.
+/// Maximum number of pending tokens per member, which amounts to a few megabytes.
 const EACH: usize = 32 * 1024;
 
 type Key = (ExchangeId, Verdict, u16);
@@ -28,7 +28,7 @@ struct Waiting {
 }
 
 impl VerificationQueue {
-    /// Has a copy wait; whether there was room.
+    /// Queues a token. Returns `false` if the member's quota is used up.
     pub(super) fn insert(&self, from: u16, copy: ReplicatedVerdictSignature) -> bool {
         let waiting = &mut *self.0.lock();
         let count = waiting.counts.entry(from).or_default();
@@ -48,13 +48,13 @@ impl VerificationQueue {
         self.0.lock().copies.len()
     }
 
-    /// Whether a copy for this verdict waits.
+    /// Whether a token for this verdict is pending.
     pub(super) fn has(&self, exchange: &ExchangeId, verdict: Verdict) -> bool {
         let waiting = self.0.lock();
         waiting.copies.range((*exchange, verdict, 0)..=(*exchange, verdict, u16::MAX)).next().is_some()
     }
 
-    /// All that wait for this exchange.
+    /// All pending tokens for this exchange.
     pub(super) fn of(&self, exchange: &ExchangeId) -> Vec<UnverifiedSignature> {
         let waiting = self.0.lock();
         let all =
@@ -66,7 +66,7 @@ impl VerificationQueue {
         self.0.lock().copies.iter().map(|((_, _, from), copy)| (*from, *copy)).collect()
     }
 
-    /// The next ones, by turns. They wait on until they are removed.
+    /// The next batch, round-robin. Tokens stay pending until they are removed.
     pub(super) fn next(&self, most: usize) -> Vec<UnverifiedSignature> {
         let waiting = &mut *self.0.lock();
         let start = waiting.last.map_or(Bound::Unbounded, Bound::Excluded);
@@ -83,7 +83,7 @@ impl VerificationQueue {
         next.into_iter().map(|((_, _, from), copy)| (from, copy)).collect()
     }
 
-    /// These have been checked.
+    /// Removes tokens that have been checked.
     pub(super) fn remove(&self, checked: &[UnverifiedSignature]) {
         let waiting = &mut *self.0.lock();
         for (from, copy) in checked {

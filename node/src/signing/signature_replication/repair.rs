@@ -29,13 +29,13 @@ use crate::signing;
 use crate::signing::collect_signature_shares::SignatureShareCollector;
 use crate::store::{self, without_caching};
 
-/// How often it is looked.
+/// Interval between scans.
 const EVERY: Duration = Duration::from_secs(1);
-/// How many looks it stays behind.
+/// How many scans the scanner stays behind the end of the ledger.
 const BEHIND: usize = 4;
 /// How many entries are read at a time.
 const ENTRIES: u64 = 256;
-/// How many lacking exchanges are kept in mind. Beyond that it is not looked for more.
+/// Maximum number of incomplete exchanges tracked. At this limit the scan pauses.
 const KEPT: usize = 64 * 1024;
 /// For how many of them something is done at a time.
 const AT_ONCE: usize = 8 * TOKENS;
@@ -44,11 +44,11 @@ const STEP: usize = 32;
 /// How long that may take for one, and for all.
 const TRY: Duration = Duration::from_secs(3);
 const TRY_ALL: Duration = Duration::from_secs(10);
-/// How long a member leaves the making of a token to the one before it.
+/// How long a member waits for the one before it to assemble a token.
 const TURN: Duration = Duration::from_secs(2);
 /// The longest pause.
 const LONGEST: Duration = Duration::from_secs(60);
-/// After how many looks it is written down how far all is here.
+/// Number of scans between writes of the watermark.
 const WRITTEN: u32 = 10;
 
 #[derive(Debug, thiserror::Error)]
@@ -118,7 +118,7 @@ impl MissingSignatureScanner {
         }
     }
 
-    /// Looks for as long as it is polled.
+    /// Scans periodically until the future is dropped.
     pub(super) async fn run(mut self) {
         for look in 1_u32.. {
             sleep_until(ticker::next(EVERY)).await;

@@ -19,15 +19,15 @@ use super::pending::UnverifiedSignature;
 use super::{Inner, ReplicatedVerdictSignature};
 use crate::host::stagger;
 
-/// How many are checked together.
+/// Maximum number of tokens verified in one batch.
 pub(super) const TOGETHER: usize = 128;
-/// How long copies gather first.
+/// How long to wait for a batch to accumulate.
 const GATHER: Duration = Duration::from_millis(250);
-/// When it is tried again to keep them.
+/// Delay before retrying a failed write.
 const RETRY: Duration = Duration::from_secs(10);
-/// For so long no token has come when it is quiet.
+/// How long no token must arrive for the server to count as idle.
 const QUIET: Duration = Duration::from_secs(1);
-/// With so many copies waiting, or more, it rests so many times as long as its work took.
+/// Pairs of a minimum backlog and the pause at that backlog, as a multiple of the time that the last batch took.
 const RESTS: [(usize, u32); 4] = [(16 * 1024, 2), (8 * 1024, 10), (2 * 1024, 30), (0, 100)];
 
 #[derive(Default)]
@@ -37,7 +37,7 @@ pub(super) struct VerificationResult {
     pub(super) all: Vec<UnverifiedSignature>,
 }
 
-/// Checks what waits, for as long as it is polled.
+/// Verifies pending tokens until the future is dropped.
 pub(super) async fn run(inner: &Arc<Inner>, index: u16) {
     let quiet = QUIET + stagger::delay(index);
     loop {
@@ -62,13 +62,13 @@ pub(super) async fn run(inner: &Arc<Inner>, index: u16) {
     }
 }
 
-/// How long to rest at most after work that took so long, with so many copies waiting.
+/// The longest pause after a batch, given the time that it `took` and the number of tokens still `waiting`.
 fn rest(took: Duration, waiting: usize) -> Duration {
     let times = RESTS.iter().find(|(least, _)| waiting >= *least);
     times.map_or(Duration::ZERO, |(_, times)| took * *times)
 }
 
-/// Tells the cluster's tokens from the rest.
+/// Separates valid tokens from invalid ones.
 pub(super) fn check(view: &View, copies: Vec<UnverifiedSignature>) -> VerificationResult {
     let (key, mut checked) = (view.public_key(), VerificationResult::default());
     let mut parsed = Vec::new();

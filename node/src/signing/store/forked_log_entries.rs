@@ -21,29 +21,29 @@ use crate::store::{Durability, ScanOrder, WriteOps};
 
 const OPENING: &str = "a voting round from a truncated fork";
 
-/// The last entry of whose log a quorum has signed the root.
+/// The last entry whose log root a quorum has signed.
 #[derive(Default)]
 pub(super) struct LastCheckpoint {
-    /// As far as this server has seen it.
+    /// The latest that this server has seen.
     seen: AtomicU64,
-    /// As far as that is on disk, with the votes.
+    /// The latest that is on disk, with its votes.
     kept: AtomicU64,
 }
 
-/// What is left of one entry: its block, when it was first seen, and its exchanges.
+/// The data that is saved from one entry of a truncated fork.
 pub struct ForkedLogEntry {
     pub block: AppliedEntryRecord,
     /// When this server first saw it.
     pub seen: Timestamp,
     pub exchanges: Vec<DecidedMailRecord>,
-    /// What opened its leaves' later rounds.
+    /// The commands that opened its leaves' later rounds.
     pub openings: Vec<NewRoundJustification>,
-    /// What operators had ordered there.
+    /// The operators' commands in the entry.
     pub commands: Vec<Command>,
 }
 
 impl ForkedLogEntry {
-    /// About how many bytes it takes in memory.
+    /// Approximate size in memory, in bytes.
     pub fn size(&self) -> usize {
         let signed = |exchange: &DecidedMailRecord| {
             exchange.nro.len() + exchange.evidence.as_ref().map_or(0, Vec::len)
@@ -66,19 +66,20 @@ impl Store {
         Ok(())
     }
 
-    /// The last entry of whose log a quorum has signed the root, as far as that is on disk, with the votes; 0 before the first. What
-    /// goes from Raft's log goes by this, and others are shown the votes.
+    /// The last entry whose log root a quorum has signed, and whose votes are on disk; 0 before the first. It bounds
+    /// the purging of the Raft log, and its votes are shown to other members.
     pub fn checkpoint(&self) -> u64 {
         self.vouched.kept.load(Ordering::SeqCst)
     }
 
-    /// A quorum has signed the root of the log after this entry; whether that is news. Then it counts once the entry's votes were written
-    /// ([`Store::put_certificates`]), which is up to the caller.
+    /// Notes that a quorum has signed the log root after this entry, and returns whether that advances the checkpoint.
+    /// It takes effect once the caller has written the entry's votes ([`Store::put_certificates`]).
     pub fn set_checkpoint(&self, sequence: u64) -> bool {
         self.vouched.seen.fetch_max(sequence, Ordering::SeqCst) < sequence
     }
 
-    /// An era begins at this entry: the log is vouched for up to there and no further, synced. Who shows the votes is whoever had them.
+    /// Durably sets the checkpoint to exactly this entry, at the start of an era. Only members that already had its
+    /// votes can present them.
     pub async fn reset_checkpoint(&self, sequence: u64) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         ops.put(META, VOUCHED, sequence.to_be_bytes().to_vec());
@@ -88,7 +89,7 @@ impl Store {
         Ok(())
     }
 
-    /// Gives what [`Self::checkpoint_stored`] is to be told when this is on disk.
+    /// Adds a new checkpoint to `ops`. Returns the value to pass to [`Self::checkpoint_stored`] once they are synced.
     pub(super) fn put_checkpoint(&self, ops: &mut WriteOps) -> u64 {
         let seen = self.vouched.seen.load(Ordering::SeqCst);
         if seen > self.checkpoint() {
@@ -101,8 +102,8 @@ impl Store {
         self.vouched.kept.fetch_max(sequence, Ordering::SeqCst);
     }
 
-    /// Keeps, synced and as a whole, what this server had in these entries of a branch that it leaves, the last one first: blocks, evidence, and
-    /// when it first saw the receipts. The same again changes nothing.
+    /// Atomically syncs the blocks, evidence and receipt arrival times of these entries, given newest first, of a fork
+    /// that is being truncated. Idempotent.
     pub async fn leave(&self, branch: &[ForkedLogEntry]) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for ForkedLogEntry { block, seen, exchanges, openings, commands } in branch {
@@ -130,7 +131,7 @@ impl Store {
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
 
-    /// Counts, synced, that this server has left a branch. What others have signed by now counts against its next ledger no more.
+    /// Durably counts a truncation. What the other members have signed so far no longer counts as evidence of a fork.
     pub async fn count_left(&self) -> Result<(), Error> {
         let (mut ops, mut writer) = (WriteOps::new(), Writer::new());
         {
@@ -147,7 +148,7 @@ impl Store {
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
 
-    /// How often this server has left a branch.
+    /// How often this server has truncated a fork.
     pub fn times_left(&self) -> Result<u64, Error> {
         match self.database.get(META, TIMES)? {
             None => Ok(0),
@@ -157,7 +158,7 @@ impl Store {
         }
     }
 
-    /// How often in a row this server has left a branch in vain: since then no quorum has signed the log after a further entry.
+    /// The number of consecutive truncations since which the checkpoint has not advanced.
     pub fn unsuccessful_truncations(&self) -> Result<u64, Error> {
         let Some(bytes) = self.database.get(META, VAIN)? else { return Ok(0) };
         let mut reader = Reader::new(&bytes);
@@ -167,7 +168,7 @@ impl Store {
         Ok(if self.checkpoint() > vouched { 0 } else { times })
     }
 
-    /// Up to which number what each member has signed was known when this server left a branch.
+    /// Each member's highest known signature number at the time of this server's last truncation.
     pub fn heard(&self) -> Result<BTreeMap<KeyId, u64>, Error> {
         let Some(bytes) = self.database.get(META, HEARD)? else { return Ok(BTreeMap::new()) };
         let mut reader = Reader::new(&bytes);
@@ -182,7 +183,7 @@ impl Store {
         Ok(heard)
     }
 
-    /// The block of a branch that this server left, or of a certificate, by its [`name`](super::name).
+    /// A block saved from a truncated fork or with a certificate, by its [`name`](super::name).
     pub fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, Error> {
         let key = [&sequence.to_be_bytes()[..], entry.as_bytes()].concat();
         let block =
@@ -190,19 +191,19 @@ impl Store {
         block.map_err(|error| Error::Damaged(error.to_string()))
     }
 
-    /// The evidence for an exchange in branches that this server left.
+    /// The evidence for an exchange from truncated forks.
     pub fn left(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
         let left = self.database.prefix(LEFT, exchange.as_bytes(), ScanOrder::Ascending)?;
         left.map(|entry| read_demand(&entry?.1)).collect()
     }
 
-    /// What operators had ordered in branches that this server left.
+    /// The operators' commands from truncated forks.
     pub fn left_commands(&self) -> Result<Vec<Command>, Error> {
         let all = self.database.prefix(META, COMMAND, ScanOrder::Ascending)?;
         all.map(|entry| Command::parse(&entry?.1).map_err(|_| damaged("an operator's command"))).collect()
     }
 
-    /// Which later rounds were opened in branches that this server left. Only that: what opened them may be more than memory holds.
+    /// The later rounds that were opened in truncated forks. Returns only the keys: the commands may not fit in memory.
     pub fn left_openings(&self) -> Result<Vec<(ExchangeId, VotingRound)>, Error> {
         let mut all = Vec::new();
         for entry in self.database.range(LEFT_OPENINGS, &[], None, ScanOrder::Ascending)? {
@@ -214,7 +215,7 @@ impl Store {
         Ok(all)
     }
 
-    /// What opened this round in such a branch, if it was not dropped.
+    /// The command that opened this round in a truncated fork, unless it has been deleted.
     pub fn left_opening(
         &self,
         exchange: &ExchangeId,
@@ -224,7 +225,7 @@ impl Store {
         bytes.map(|bytes| read_opening(&bytes)).transpose()
     }
 
-    /// All exchanges in branches that this server left. Only their names: [`Self::left`] has the evidence for each.
+    /// The IDs of all exchanges in truncated forks. [`Self::left`] returns the evidence for each.
     pub fn all_left(&self) -> Result<Vec<ExchangeId>, Error> {
         let mut all: Vec<ExchangeId> = Vec::new();
         for entry in self.database.range(LEFT, &[], None, ScanOrder::Ascending)? {
@@ -262,7 +263,8 @@ fn place(opening: &NewRoundJustification) -> Option<(ExchangeId, VotingRound)> {
     Some((nro.payload().terms.exchange(), first.payload().round))
 }
 
-/// Two branches may have had different evidence for one round, and certificates that were given there name either.
+/// The key includes the record's digest: two forks may have had different evidence for one round, and certificates may
+/// name either.
 pub(super) fn left_key(exchange: &ExchangeId, round: VotingRound, record: &[u8]) -> Vec<u8> {
     [&round_key(exchange, round)[..], Digest::of(record).as_bytes()].concat()
 }

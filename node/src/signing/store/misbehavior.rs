@@ -6,23 +6,23 @@ use super::{BLAMED, Error, Store, damaged};
 use crate::signing::misbehavior::{ClearedByOperator, MisbehaviorKind, MisbehaviorRecord};
 use crate::store::{Durability, ScanOrder, WriteOps};
 
-/// In the place of a kind: when the member was last cleared.
+/// Used in a key instead of a kind, for the record of when the member was last cleared.
 const CLEARED: u8 = 0xff;
 
-/// A value of the column, or that there is none any more.
+/// A change to the blame records.
 pub(in crate::signing) enum MisbehaviorRecordUpdate<'a> {
-    /// What a member is blamed for.
+    /// Inserts or replaces a record.
     Put(&'a MisbehaviorRecord),
-    /// A member is not blamed for this any more.
+    /// Deletes a member's record of this kind.
     Remove(KeyId, MisbehaviorKind),
-    /// A member was cleared.
+    /// Records that a member was cleared.
     Cleared(KeyId, &'a ClearedByOperator),
 }
 
 type Blamed = (Vec<MisbehaviorRecord>, Vec<(KeyId, ClearedByOperator)>);
 
 impl Store {
-    /// Everything that anybody is blamed for, and who was cleared.
+    /// All blame records, and the members that were cleared.
     pub(in crate::signing) fn blamed(&self) -> Result<Blamed, Error> {
         let (mut records, mut cleared) = (Vec::new(), Vec::new());
         for entry in self.database.range(BLAMED, &[], None, ScanOrder::Ascending)? {
@@ -45,7 +45,7 @@ impl Store {
         Ok((records, cleared))
     }
 
-    /// Makes these changes, synced and as a whole.
+    /// Syncs these changes atomically.
     pub(in crate::signing) async fn blame(
         &self,
         changes: &[MisbehaviorRecordUpdate<'_>],

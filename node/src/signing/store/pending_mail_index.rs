@@ -56,8 +56,8 @@ enum Watermark {
 }
 
 impl Store {
-    /// The mails that this store knows and the ledger lacks, in ascending order. The result holds only if the ledger's
-    /// edition has not changed meanwhile.
+    /// The mails that this store knows and the ledger lacks, in ascending order. The result is valid only if the
+    /// ledger's edition has not changed meanwhile.
     pub async fn unlogged_mails(&self, ledger: &Ledger) -> Result<Vec<ExchangeId>, Error> {
         let is_indexed = self.watermark(ledger)? == Watermark::InLedger;
         let (indexes, size) = if is_indexed {

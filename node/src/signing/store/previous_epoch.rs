@@ -16,7 +16,8 @@ use crate::ledger::read_time;
 use crate::signing::persistent_state::PreviousEpochMailState;
 use crate::store::{Durability, IdPage, WriteOps};
 
-/// Before an exchange's id. A column of its own would keep released versions from opening the store.
+/// Key prefix, followed by an exchange ID. A separate column family would stop released versions from opening the
+/// store.
 const INHERITED: &[u8] = b"inherited ";
 const COMPLETE: &[u8] = b"closings complete";
 
@@ -27,7 +28,7 @@ pub(super) struct MailsAwaitingResubmission {
     arrived: Notify,
 }
 
-/// One of the ways in which this store knows exchanges.
+/// A set of records in this store whose exchange IDs can be listed.
 #[derive(Clone, Copy, Debug)]
 pub enum MailIndex {
     Voted,
@@ -35,7 +36,7 @@ pub enum MailIndex {
     Handed,
     Receipts,
     Inherited,
-    /// Those of all the others that the ledger may lack.
+    /// The exchanges in any of the other sets that the ledger may lack.
     Unlogged,
 }
 
@@ -68,8 +69,8 @@ impl Store {
         Ok(Some(PreviousEpochMailState { since, is_blocked, voted, certificate }))
     }
 
-    /// Writes, synced and as a whole, what an exchange brings from earlier epochs. Its evidence is submitted like
-    /// that of a branch which was left.
+    /// Atomically syncs the state that an exchange inherits from earlier epochs. Its evidence is resubmitted like that
+    /// of a truncated fork.
     pub async fn inherit(
         &self,
         exchange: &ExchangeId,
@@ -108,8 +109,8 @@ impl Store {
         std::mem::take(&mut self.arrivals.exchanges.lock())
     }
 
-    /// Once everything is inherited: until when exchanges are nobody's to decide, and how many verdicts the history
-    /// had then.
+    /// Set once the state transfer is complete: the creation time up to which no epoch may decide an exchange, and the
+    /// number of verdicts that the history had then.
     pub fn completion(&self) -> Result<Option<(Timestamp, u64)>, Error> {
         let Some(bytes) = self.database.get(META, COMPLETE)? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);

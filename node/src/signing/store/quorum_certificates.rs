@@ -13,14 +13,14 @@ use crate::signing::quorum_certificate::QuorumCertificateBundle;
 use crate::store::{Durability, ScanOrder, WriteOps};
 
 impl Store {
-    /// The certificate of the highest round that was handed over for an exchange.
+    /// The highest-round quorum certificate received in a bundle for an exchange.
     pub fn received_bundle(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificate>, Error> {
         let mut handed = self.database.prefix(HANDED, exchange.as_bytes(), ScanOrder::Descending)?;
         let Some((_, value)) = handed.next().transpose()? else { return Ok(None) };
         QuorumCertificate::parse(&value).map(Some).map_err(|error| Error::Damaged(error.to_string()))
     }
 
-    /// All exchanges for which a certificate was handed over. Only forks bring those about.
+    /// All exchanges for which a certificate bundle was stored. That happens only with forks.
     pub fn bundled_exchanges(&self) -> Result<Vec<ExchangeId>, Error> {
         let mut all = Vec::new();
         for entry in self.database.range(HANDED, &[], None, ScanOrder::Ascending)? {
@@ -36,7 +36,7 @@ impl Store {
         handed.map(|entry| read_demand(&entry?.1)).collect()
     }
 
-    /// Writes, synced and as a whole, what was handed over. There is one certificate for an exchange and round, so nothing else is replaced.
+    /// Atomically syncs certificate bundles. An exchange has one certificate per round, so no other is overwritten.
     pub async fn take_over(&self, all: &[QuorumCertificateBundle]) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for handed in all {

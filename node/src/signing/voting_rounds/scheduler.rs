@@ -27,20 +27,20 @@ use fairpost_proto::ids::ExchangeId;
 
 use crate::signing::DisputedMailSortKey;
 
-/// How many places there are.
+/// The number of slots.
 const TOGETHER: usize = 16;
-/// For how long an attempt keeps its place: more than members take that answer at once.
+/// How long an attempt keeps its slot: longer than responsive members need.
 const HELD: Duration = Duration::from_secs(1);
-/// How long to wait before the first further try; then twice as long each time.
+/// Delay before the first retry. It doubles with each retry.
 const AGAIN: Duration = Duration::from_secs(1);
-/// How long at most.
+/// Upper limit of that delay.
 const LONGEST: Duration = Duration::from_secs(30);
 
-/// What was tried, and how far turns have gone round.
+/// The retry state of each exchange, and the round-robin position.
 #[derive(Default)]
 pub(super) struct RoundScheduler {
     tries: HashMap<ExchangeId, Tries>,
-    /// The last that had its turn as they go round; none if they begin anew.
+    /// The last exchange that had its round-robin turn; `None` to start again from the newest.
     last: Option<DisputedMailSortKey>,
 }
 
@@ -53,11 +53,11 @@ struct Tries {
 }
 
 impl RoundScheduler {
-    /// The exchanges that are to be seen to from now on.
+    /// Selects the exchanges to handle now.
     ///
-    /// `contested` gives the newest contested exchanges whose last rounds have had their time: those before its first argument, if there is one, at most as
-    /// many as the second says, and only those for which the third is true. `refused` are those whose shares are refused. `is_over` says of them whether the
-    /// last round has had its time.
+    /// `contested` returns the newest contested exchanges whose last round has timed out. Its arguments are an optional
+    /// exclusive upper bound, a maximum count, and a filter. `refused` lists the exchanges whose shares are refused,
+    /// and `is_over` tells whether the last round of one of those has timed out.
     pub(super) fn take(
         &mut self,
         now: Instant,
@@ -102,7 +102,7 @@ impl RoundScheduler {
         due
     }
 
-    /// The attempt for this exchange is over. If a round was opened, what comes of that is another matter.
+    /// Ends the attempt for this exchange. If it `opened` a round, the backoff is reset, whatever that round's outcome.
     pub(super) fn done(&mut self, now: Instant, exchange: &ExchangeId, opened: bool) {
         if let Some(tries) = self.tries.get_mut(exchange) {
             if opened {
