@@ -44,18 +44,18 @@ use crate::host::{clock, pause_aware_timers};
 use crate::key_ceremony::leader_timeout::{self, LONGEST, RETRY};
 use crate::members::MemberClients;
 
-/// How many trials may be under way for each member.
+/// Maximum number of concurrent probes per requesting member.
 const EACH: usize = 4;
 
 pub type LeaderProbes = leader_timeout::LeaderCheckLimiter<u16, Key, EACH>;
 
-/// What a trial is about, and whether the command is this node's own. A trial that another asked for does not stand in for that of an own
-/// command, which asks the others: else a leader could forestall it.
+/// A probe's exchange and verdict, and whether the command is this node's own. A probe that another member requested
+/// does not replace the one for an own command, which involves the others: otherwise a leader could pre-empt it.
 type Key = (ExchangeId, Verdict, bool);
 
 impl LeaderProbes {
-    /// Begins a trial for a command of this node's own, and asks the others for one, once the command has been the oldest
-    /// for half the patience. It was submitted that long ago, while this node `followed` that leader.
+    /// Starts a probe for one of this node's own commands, and asks the others to do so, once the command has been the
+    /// oldest for half the progress timeout. It was submitted that long ago, when `followed` was this node's leader.
     pub(super) fn begin(
         &self,
         contact: &RequestCoordinator,
@@ -83,7 +83,7 @@ impl LeaderProbes {
         });
     }
 
-    /// Begins a trial for `member`, if the command holds.
+    /// Starts a probe at the request of `member`, if the command is valid.
     pub(crate) fn asked(
         &self,
         contact: &RequestCoordinator,
@@ -139,7 +139,7 @@ impl LeaderProbes {
     }
 }
 
-/// Hands the command in until it is refused for a reason, or this epoch takes it no more.
+/// Resubmits the command until it is justifiably rejected, or this epoch no longer accepts it.
 async fn submit_with_retry(contact: &RequestCoordinator, demand: &ClientCommand) {
     let command = Command::Party(demand.clone());
     while !contact.ledger.tenure().rejects(&demand.nro) {
@@ -154,9 +154,8 @@ async fn submit_with_retry(contact: &RequestCoordinator, demand: &ClientCommand)
     }
 }
 
-/// Whether what a leader says became of a command is an end of it, as far as this node can tell: that it came too late or too early by
-/// this node's clock and the skew, or does not hold at some time within the skew. That it is decided
-/// the ledger must say.
+/// Whether this node can confirm the leader's rejection of a command: it is too late or too early by the local clock,
+/// allowing for the skew, or invalid at some time within the skew. Only the ledger can confirm that it was decided.
 pub(super) fn settles(
     level: FeatureLevel,
     view: &View,
@@ -179,7 +178,7 @@ pub(super) fn settles(
     }
 }
 
-/// The exchange that the command is about, if all that was signed for it holds.
+/// Verifies the command's signatures, and returns its exchange.
 fn check(
     level: FeatureLevel,
     view: &View,
@@ -190,7 +189,8 @@ fn check(
     Ok(evidence::check_at(level, view, demand.verdict, nro, evidence, at)?.exchange)
 }
 
-/// Passes suspicions on to the other members as this node hears of them, and again, ever more seldom: some may have missed them.
+/// Forwards suspicions to the other members as they arrive, and repeats them with exponential backoff in case some were
+/// missed.
 pub async fn pass_on(consensus: consensus::RaftHandle, peers: Arc<MemberClients>) {
     let tell = |suspicions| peers.suspect(SuspectRequest { suspicions, command: Vec::new() });
     leader_timeout::pass_on(consensus, tell).await;

@@ -37,7 +37,7 @@ pub(super) fn stage(stage: &'static str, took: Duration) {
     histogram!("fairpost_release_seconds", "stage" => stage).record(took.as_secs_f64());
 }
 
-/// Counts a request as one that lacks shares, as long as this lives.
+/// Counts a request as waiting for signature shares until it is dropped.
 pub(super) struct GaugeGuard(metrics::Gauge);
 
 impl GaugeGuard {

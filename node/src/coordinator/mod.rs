@@ -45,17 +45,17 @@ use crate::signing::voting_rounds::{self, RaftLeaderInterface};
 use crate::store::{Ledger, VerifiedVerdictSignature};
 use crate::{disk_space, signing};
 
-/// How long to wait before a command is handed in again, when there is no leader to hand it to.
+/// Delay before resubmitting a command when there is no leader.
 const RETRY: Duration = Duration::from_millis(50);
-/// How often the clock is looked at, at least, where something waits for its time: it may have been set.
+/// Maximum interval between clock readings while waiting for a deadline, because the clock may have been adjusted.
 const LOOK: Duration = Duration::from_secs(60);
 
-/// Whose requests are counted together, once they are found to hold.
+/// The key under which verified requests are counted against a quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ClientQuotaKey {
-    /// Those of the holder of this key, which an authority has certified.
+    /// Requests from the holder of this key, which a CA has certified.
     Certified(KeyId),
-    /// Those of all whom the holder of this key names as recipients, and no authority knows.
+    /// Requests from all recipients that the holder of this key has named, and that no CA has certified.
     NamedBy(KeyId),
 }
 
@@ -70,7 +70,7 @@ impl ClientQuotaKey {
     }
 }
 
-/// A party's request whose signatures hold.
+/// A party's request whose signatures have been verified.
 pub struct VerifiedRequest {
     pub exchange: ExchangeId,
     pub nro: Signed<Nro>,
@@ -79,7 +79,7 @@ pub struct VerifiedRequest {
     pub now: Timestamp,
 }
 
-/// Checks who asks about an exchange of this view, and the NRO. `evidence` is what came with the request, if anything.
+/// Verifies the NRO and the requester of an exchange in this view. `evidence` is what came with the request, if any.
 pub fn admit(
     view: &View,
     level: FeatureLevel,
@@ -107,12 +107,12 @@ pub struct RequestCoordinator {
     pub peers: Arc<MemberClients>,
     pub witness: signing::SigningHandle,
     pub collector: SignatureShareCollector,
-    /// Hears of exchanges for which too few give their shares.
+    /// Receives the exchanges for which too few members give their signature shares.
     pub rounds: voting_rounds::NewRoundTrigger,
-    /// Has the leader suspected that brings nothing about.
+    /// Probes the leader, and suspects it if it makes no progress.
     pub trials: LeaderProbes,
     pub timers: progress_timers::ProgressTimers,
-    /// Whether parties' requests are taken.
+    /// Whether the parties' requests are accepted.
     pub drain: DrainState,
     pub space: disk_space::DiskSpaceHandle,
     /// Counts the commands that wait to be ordered.
@@ -120,7 +120,7 @@ pub struct RequestCoordinator {
 }
 
 impl RequestCoordinator {
-    /// Checks who asks, and the NRO. `evidence` is what came with the request, if anything.
+    /// Verifies the NRO and the requester. `evidence` is what came with the request, if any.
     pub fn admit(
         &self,
         method: Method,
@@ -134,7 +134,7 @@ impl RequestCoordinator {
         Ok(admitted)
     }
 
-    /// What to have ordered for a verdict, once the evidence for it holds.
+    /// Verifies the evidence for a verdict, and builds the command to submit.
     pub fn demand(
         &self,
         admitted: &VerifiedRequest,
@@ -154,7 +154,7 @@ impl RequestCoordinator {
         Ok(ClientCommand { verdict, nro: admitted.nro.bytes().to_vec(), evidence })
     }
 
-    /// Brings about a verdict, for which [`Self::demand`] found the evidence to hold, or finds the one that stands.
+    /// Drives a command that [`Self::demand`] has verified to its verdict and token, or returns the existing verdict.
     pub async fn decide(
         &self,
         admitted: &VerifiedRequest,
@@ -211,13 +211,14 @@ impl RequestCoordinator {
         Ok(())
     }
 
-    /// Whether deadline and grace have passed, by this node's clock.
+    /// Whether the grace period has ended, by this node's clock.
     pub fn is_due(&self, admitted: &VerifiedRequest) -> bool {
         let expires = admitted.nro.payload().terms.expires;
         admitted.now >= expires.plus(self.view.parameters().grace)
     }
 
-    /// Rejects a receipt here that every node would reject later, and keeps when a late one was first seen.
+    /// Rejects early a receipt that every node would reject as too late, and records the arrival time of one that is
+    /// close to its deadline.
     pub async fn check_time(&self, admitted: &VerifiedRequest, demand: &ClientCommand) -> Result<(), Status> {
         if demand.verdict != Verdict::Released {
             return Ok(());
@@ -243,8 +244,8 @@ impl RequestCoordinator {
         parameters.skew.millis() * 2 + parameters.grace.millis()
     }
 
-    /// Has a command ordered, by whoever leads, until the ledger has decided on it, or has a verdict on `exchange`.
-    /// Takes as long as it takes.
+    /// Submits a command to the leader until the ledger has decided on it, or has a verdict on `exchange`. Has no
+    /// timeout.
     async fn order(&self, exchange: Option<&ExchangeId>, demand: &ClientCommand) -> Result<(), Status> {
         let (command, _waits) = (Command::Party(demand.clone()), self.waiting.enter());
         loop {
@@ -287,7 +288,7 @@ impl RequestCoordinator {
         }
     }
 
-    /// Whether what a leader says became of a command is an end of it, as far as this node can tell.
+    /// Whether this node can confirm the leader's rejection of a command.
     pub(super) fn settles(&self, result: &CommandResult, demand: &ClientCommand) -> bool {
         // It may have been revoked since this node took the command.
         let nro = Signed::<Nro>::parse(&demand.nro).ok();
@@ -314,7 +315,7 @@ impl RequestCoordinator {
         results.into_iter().next().ok_or_else(|| "the leader gave no answer for the command".to_owned())
     }
 
-    /// Waits until the verdict is certified, and gives it with its token.
+    /// Waits until the verdict is certified, and returns it with its token.
     pub async fn finish(
         &self,
         exchange: &ExchangeId,

@@ -10,11 +10,11 @@ use futures::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// The timers of this node's pending commands. Clones are the same.
+/// The timers of this node's pending commands. Clones share their state.
 #[derive(Clone, Default)]
 pub struct ProgressTimers(Arc<Mutex<BTreeMap<u64, Arc<Notify>>>>);
 
-/// One command's timer. Clones are the same.
+/// One command's timer. Clones share their state.
 #[derive(Clone)]
 pub(super) struct Timer(Arc<Registered>);
 
@@ -35,12 +35,12 @@ impl ProgressTimers {
 }
 
 impl Timer {
-    /// The command has its verdict.
+    /// Reports that the command has its verdict, which restarts all newer timers.
     pub(super) fn complete(&self) {
         self.0.timers.0.lock().range(self.0.number + 1..).for_each(|(_, newer)| newer.notify_one());
     }
 
-    /// Runs `wait`, and again from its beginning whenever an older command completes. It is told whether one has.
+    /// Runs `wait`, and restarts it whenever an older command completes. Its argument is whether it was restarted.
     pub(super) async fn run<F: Future<Output = ()>>(&self, wait: impl Fn(bool) -> F) {
         let mut was_restarted = false;
         loop {

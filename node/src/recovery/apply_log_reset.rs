@@ -59,7 +59,7 @@ impl From<fairpost_proto::cose::Error> for Error {
     }
 }
 
-/// What a node has on disk, and who its fellows are.
+/// The node's stores and the cluster's membership, as needed to apply a log reset.
 pub struct LogResetContext<'a> {
     pub view: &'a View,
     pub ledger: &'a Ledger,
@@ -68,16 +68,16 @@ pub struct LogResetContext<'a> {
     pub voters: BTreeMap<u64, Member>,
 }
 
-/// Begins the era that is planned, if one is. Gives how the log's era has begun; none in the first.
+/// Applies the planned log reset, if any. Returns the current era's starting point, or `None` in the first era.
 ///
 /// # Errors
 ///
-/// If the disk fails, or what it says is damaged.
+/// If the disk fails, or the stored data is damaged.
 pub async fn resume(parts: &LogResetContext<'_>) -> Result<Option<ResetStartingPoint>, Error> {
     resume_by(log_fork::STEP, parts).await
 }
 
-/// The same, undoing about `most` bytes at a time.
+/// Like `resume`, undoing about `most` bytes at a time.
 pub(crate) async fn resume_by(
     most: usize,
     parts: &LogResetContext<'_>,
@@ -131,23 +131,24 @@ async fn begin(
     Ok(())
 }
 
-/// Whether the log is vouched for beyond where its era began.
+/// Whether the checkpoint has advanced beyond the start of the current era.
 pub(super) fn progressed_since_reset(parts: &LogResetContext<'_>) -> Result<bool, Error> {
     let Some(start) = parts.log.era_start()? else { return Ok(true) };
     Ok(parts.witness.checkpoint() > first(&read(parts.view, &start)?).sequence)
 }
 
-/// The entry behind which an era begins.
+/// The entry after which an era begins.
 pub fn first(beginning: &ResetStartingPoint) -> LedgerEntryId {
     let none = LedgerEntryId { sequence: 0, history: LedgerState::empty().history };
     beginning.landmarks.first().copied().unwrap_or(none)
 }
 
-/// Where everybody's ledger stands that has that entry: a snapshot up to there needs no other witnesses.
+/// The ledger position of every member that has the era's starting entry. A snapshot up to there needs no further
+/// confirmation.
 ///
 /// # Errors
 ///
-/// If a member's name is longer than any is.
+/// If a member's name is too long to encode.
 pub fn agreed(beginning: &ResetStartingPoint) -> Result<UnverifiedSnapshotPosition, CodecError> {
     let LedgerEntryId { sequence, history } = first(beginning);
     let position = RaftStateAfterReset::new(beginning.era, true, BTreeMap::new())?.position;
@@ -164,7 +165,7 @@ fn common(ledger: &Ledger, beginning: &ResetStartingPoint) -> Result<u64, Error>
     Ok(0)
 }
 
-/// All that led to this entry, if it is here.
+/// The history digest at this entry, if the ledger has the entry.
 pub(super) fn history(ledger: &Ledger, sequence: u64) -> Result<Option<Digest>, Error> {
     Ok(ledger.block(sequence)?.map(|block| block.history))
 }

@@ -35,9 +35,9 @@ use crate::ledger::{MailOutcomeLookup as _, RecordedMailOutcome};
 use crate::signing;
 use crate::store::{LastSecureDeletion, Ledger};
 
-/// How often it is looked whether something is due.
+/// Interval between checks for expired evidence.
 const EVERY: Duration = Duration::from_secs(1);
-/// How often it is looked for exchanges without a verdict.
+/// Interval between scans for exchanges without a verdict.
 const UNDECIDED: Duration = Duration::from_secs(86_400);
 /// How often per retention period what was dropped is erased, at most.
 const ERASURES: u64 = 30;
@@ -55,7 +55,7 @@ pub struct RetentionTask {
 }
 
 impl RetentionTask {
-    /// Drops from this ledger and this witness store what is older than `retention`.
+    /// Creates a task that deletes evidence older than `retention` from this ledger and witness store.
     pub const fn new(ledger: Ledger, witness: signing::store::Store, retention: Span) -> Self {
         Self { ledger, witness: Some(witness), retention }
     }
@@ -99,8 +99,8 @@ impl RetentionTask {
         Duration::from_millis(self.retention.millis() / ERASURES).max(SHORTEST_PAUSE)
     }
 
-    /// Erases what was dropped, unless the last erasure is too recent; gives whether it did. This node's clock decides,
-    /// since an idle ledger's time does not advance, and erasing early does no harm.
+    /// Erases deleted data from the files, unless the last erasure is too recent. Returns whether it did. This node's
+    /// clock decides, since an idle ledger's time does not advance, and erasing early does no harm.
     pub(crate) async fn erase_due(&self, now: Timestamp) -> Result<bool, Error> {
         let last = self.ledger.erasure()?;
         let in_witness = self.witness.as_ref().map_or(Ok(u64::MAX), signing::store::Store::kept_from)?;
@@ -117,7 +117,7 @@ impl RetentionTask {
         Ok(true)
     }
 
-    /// Drops all that is due now, about `most` exchanges at a time, so that requests can use the ledger in between.
+    /// Deletes all expired evidence, about `most` exchanges at a time, so that requests can use the ledger in between.
     pub(crate) async fn drop_due(&self, most: usize) -> Result<(), Error> {
         let (mut dropped, mut pace) = (0_usize, self.ledger.pace());
         let ended = loop {
@@ -154,7 +154,8 @@ impl RetentionTask {
         Ok(())
     }
 
-    /// Drops what the witness store has of exchanges without a verdict whose deadlines are as long ago; reads so many records at a time.
+    /// Deletes the witness store's evidence for exchanges without a verdict, once the retention period has passed since
+    /// their deadline. Reads `most` records at a time.
     pub(crate) async fn drop_undecided(&self, most: usize) -> Result<(), Error> {
         let (now, Some(store)) = (self.ledger.retention_time(), &self.witness) else { return Ok(()) };
         for column in signing::store::Store::SIGNED {

@@ -76,16 +76,17 @@ use crate::store::Ledger;
 
 pub use crate::signing::LogDivergenceSignals;
 
-/// About how many bytes of a branch are left at a time.
+/// Approximate number of bytes of a fork that are truncated in one step.
 pub(super) const STEP: usize = 8 << 20;
-/// How many exchanges of a branch are handed in at a time.
+/// Maximum number of a fork's exchanges that are resubmitted concurrently.
 const TOGETHER: usize = 16;
-/// How long one is handed in before another gets its place.
+/// How long one resubmission may take before it yields its slot.
 const PLACE: Duration = Duration::from_secs(30);
-/// How long after an opening was not ordered it is tried again, and how long the ledger may take to have what a leader says it has ordered.
+/// Delay before retrying a failed round opening, and how long the ledger may take to apply a command that the leader
+/// reports as committed.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Why a node can't go back.
+/// Why a node cannot truncate a fork.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
@@ -102,17 +103,17 @@ pub enum Error {
     Purged { to: u64, missing: &'static str },
 }
 
-/// The last entries of a branch, and where a node stands once it has left them.
+/// One step of a truncation: a fork's last entries, and the node's position once they are removed.
 pub(crate) struct DivergentLogTruncation {
-    /// The ledger's last entry then.
+    /// The ledger's last entry after this step.
     pub(crate) to: u64,
-    /// What there was behind it, the last entry first.
+    /// The removed entries, newest first.
     pub(crate) left: Vec<ForkedLogEntry>,
     /// The position in Raft's log, as the ledger stores it.
     pub(crate) position: Bytes,
 }
 
-/// What a node leaves next on its way back to the ledger's entry `to`: about `most` bytes, or one entry.
+/// Prepares the next step of a truncation to the ledger's entry `to`: about `most` bytes, or a single entry.
 pub(crate) fn step(
     to: u64,
     most: usize,
@@ -130,7 +131,8 @@ pub(crate) fn step(
     Ok(DivergentLogTruncation { to: last, left, position })
 }
 
-/// What there is of the last entries behind `to`, the last one first: about `most` bytes, or one entry. And which is the last one without them.
+/// Reads the last entries after `to`, newest first: about `most` bytes, or a single entry. Also returns the sequence of
+/// the last entry that remains.
 pub(crate) fn newest(
     to: u64,
     most: usize,
@@ -150,7 +152,7 @@ pub(crate) fn newest(
     Ok((last, left))
 }
 
-/// The place of the ledger's entry `to` in Raft's log, if it is not the first, and the position at which the log ends then.
+/// The Raft index of the ledger's entry `to` (`None` if `to` is 0), and the position at which the log then ends.
 fn end(to: u64, ledger: &Ledger, log: &LogStore) -> Result<(Option<u64>, Bytes), Error> {
     let purged = |missing| Error::Purged { to, missing };
     let kept = match to {
@@ -161,7 +163,8 @@ fn end(to: u64, ledger: &Ledger, log: &LogStore) -> Result<(Option<u64>, Bytes),
     Ok((kept, position))
 }
 
-/// What there is of one entry of the branch behind the entry `to`; and whether that is all: what opened its later rounds stands in Raft's log alone.
+/// Reads one entry of the fork after entry `to`, and returns whether its data is complete. The commands that opened its
+/// later rounds are only in the Raft log.
 pub(crate) fn held(
     to: u64,
     sequence: u64,
@@ -188,17 +191,18 @@ pub(crate) fn held(
     Ok((ForkedLogEntry { block, seen, exchanges, openings, commands }, is_whole))
 }
 
-/// Has it on disk that this node goes back to the ledger's entry `to` when it starts again, and that entry as well.
+/// Syncs the ledger, and durably schedules a truncation to its entry `to` for the next start.
 pub async fn plan(to: u64, ledger: &Ledger, log: &LogStore) -> Result<(), Error> {
     ledger.probe().await?;
     Ok(log.plan(to).await?)
 }
 
-/// To which of the ledger's entries this node goes back now that it starts, if it does.
+/// The ledger entry to which this node must truncate at this start, if any.
 ///
-/// The plan is dropped if the ledger was removed since, or a snapshot took its place: what is there is the others'. So it is if the log was
-/// purged for a snapshot that was not installed any more: then another will come. And so it is if a quorum has vouched for a later entry since:
-/// what it takes to go back may be purged by now, and whether this node is still in a branch shows anew.
+/// The plan is dropped if the ledger has since been removed or replaced by a snapshot, because it then has the other
+/// members' data. It is also dropped if the log was purged for a snapshot that was never installed, because another
+/// will follow. Finally, it is dropped if a later entry has become a checkpoint: the data needed to truncate may have
+/// been purged, and a remaining fork will be detected again.
 pub async fn planned(ledger: &Ledger, log: &LogStore, witness: &Store) -> Result<Option<u64>, Error> {
     let Some(to) = log.planned()? else { return Ok(None) };
     let stands = match ledger.position()? {
@@ -211,8 +215,8 @@ pub async fn planned(ledger: &Ledger, log: &LogStore, witness: &Store) -> Result
     Ok(stands.then_some(to))
 }
 
-/// Goes back to the ledger's entry `to`, as planned; gives how many entries were cut off from Raft's log. If what it takes is not
-/// here any more, nothing was changed; if a disk fails, the next start goes on from there.
+/// Truncates to the ledger's entry `to`, as planned, and returns the number of entries removed from the Raft log. If
+/// the required data has been purged, nothing is changed. After a disk failure, the next start resumes the work.
 pub async fn truncate_fork(
     to: u64,
     view: &View,
@@ -223,7 +227,7 @@ pub async fn truncate_fork(
     truncate_fork_in_steps(STEP, to, view, ledger, log, witness).await
 }
 
-/// The same, by steps of about `most` bytes.
+/// Like `truncate_fork`, in steps of about `most` bytes.
 pub(crate) async fn truncate_fork_in_steps(
     most: usize,
     to: u64,
@@ -256,19 +260,20 @@ pub(crate) async fn truncate_fork_in_steps(
     Ok(log.cut(kept).await?)
 }
 
-/// Takes what was left through the cluster.
+/// Resubmits the commands of a truncated fork to the cluster.
 pub trait CommandResubmitter: Clone + Send + Sync + 'static {
-    /// Has it ordered, as whoever leads says; it takes as long as it takes. The error says why it will never be.
+    /// Retries a command until the leader reports it as committed, with no timeout. The error says why it never will
+    /// be.
     fn bring_in(&self, demand: ClientCommand) -> BoxFuture<'static, Result<(), String>>;
-    /// Waits until an exchange with this deadline can expire, whoever leads.
+    /// Waits until an exchange with this deadline can expire, whichever member is the leader.
     fn due(&self, deadline: Timestamp) -> BoxFuture<'static, ()>;
-    /// Tries once to have a command ordered, as whoever leads says. The error says why it was not, for the log.
+    /// Submits a command once, and returns the result that the leader reports. The error is a message for logging.
     fn order(&self, command: Command) -> BoxFuture<'static, Result<(), String>>;
 }
 
-/// Resubmits the evidence of the branches that this node left, and the evidence it inherits, until each exchange has a
-/// verdict; if the evidence is refused, it submits the expiry. It also resubmits the operators' orders of those
-/// branches, and what opened later rounds in them until the ledger has these rounds.
+/// Resubmits the evidence from truncated forks, and inherited evidence, until each exchange has a verdict. If the
+/// evidence is rejected, it submits the expiry instead. It also resubmits those forks' operator commands, and the
+/// commands that opened later rounds in them until the ledger has these rounds.
 pub async fn resubmit(
     view: Arc<View>,
     ledger: Ledger,
@@ -331,7 +336,7 @@ async fn demands(ledger: &Ledger, witness: &Store, orders: &impl CommandResubmit
     }
 }
 
-/// Gives the turn with the exchange's next one, if it needs another.
+/// Runs one turn. Returns it together with the exchange's next turn, if it needs another.
 async fn take(
     turn: Turn,
     ledger: Ledger,
@@ -354,7 +359,7 @@ async fn take(
     Ok((turn, next))
 }
 
-/// Hands in the first evidence that there is for an exchange.
+/// Resubmits the first stored evidence for an exchange.
 async fn bring_in(
     exchange: ExchangeId,
     demand: ClientCommand,
@@ -413,7 +418,7 @@ enum Handed {
     Missing,
 }
 
-/// Hands a demand in once. Where the leader lies, or does not answer, that ends all the same: others wait for this place.
+/// Submits a command once. Returns even if the leader is Byzantine or silent, because others wait for this slot.
 async fn order(
     exchange: &ExchangeId,
     demand: ClientCommand,

@@ -58,24 +58,24 @@ use crate::members::{LogResetStatus, PeerRpcClient};
 use crate::signing;
 use crate::store::Ledger;
 
-/// How often a member looks whether it stands still.
+/// Interval between checks for a stall.
 const EVERY: Duration = Duration::from_secs(1);
-/// After what time without a leader, or standing still, it asks whether the others have begun another era.
+/// How long a member is leaderless or stalled before it asks whether the others have begun another era.
 const ASKS: Duration = Duration::from_secs(2);
-/// How long others may call before it does so, too.
+/// How long others may vote for a reset before this member joins them.
 const FOLLOWS: Duration = Duration::from_secs(2);
 /// How long a healthy member takes at most for an answer or a synced write.
 const PROMPT: Duration = Duration::from_secs(1);
-/// How long a member counts as healthy after it has checked that. A look may wait for a silent member meanwhile.
+/// How long a member counts as healthy after its self-check. A check may meanwhile wait for a silent member.
 const HEALTHY: Duration = Duration::from_secs(4);
-/// After what time it signs its call anew, with a later clock.
+/// Age at which a member signs its reset vote again, with a later timestamp.
 const AGAIN: Duration = Duration::from_secs(15);
 
-/// Commands of parties that wait to be ordered. Clones count the same.
+/// Counts the parties' commands that are waiting to be committed. Clones share the count.
 #[derive(Clone, Debug, Default)]
 pub struct PendingCommandCount(Arc<AtomicUsize>);
 
-/// One that waits, until this is dropped.
+/// Counts one pending command until it is dropped.
 pub struct PendingCommandGuard(PendingCommandCount);
 
 impl Drop for PendingCommandGuard {
@@ -107,16 +107,16 @@ pub struct Options {
     pub waiting: PendingCommandCount,
     /// Whether the disk has room for new exchanges.
     pub has_room: Box<dyn Fn() -> bool + Send + Sync>,
-    /// How the era that runs has begun; none: it is the first.
+    /// The current era's starting point; `None` in the first era.
     pub beginning: Option<ResetStartingPoint>,
-    /// Hears that this node is to start again for another era.
+    /// Set when this node must restart to begin another era.
     pub begins: watch::Sender<bool>,
 }
 
 struct Inner {
     options: Options,
     calls: Mutex<LogResetVotes>,
-    /// This member's call, and when it was signed.
+    /// This member's reset vote, and when it was signed.
     own: Mutex<Option<(Signed<ResetVote>, Instant)>>,
     /// When this member last found itself healthy.
     healthy_at: Mutex<Option<Instant>>,
@@ -124,7 +124,7 @@ struct Inner {
     was_asked: AtomicBool,
 }
 
-/// Who answers the other members. Clones are the same.
+/// Runs the log reset protocol, and answers the other members. Clones share their state.
 #[derive(Clone)]
 pub struct LogResetHandle(Arc<Inner>);
 
@@ -140,13 +140,13 @@ impl LogResetHandle {
         Self(Arc::new(Inner { options, calls, own, healthy_at, was_asked }))
     }
 
-    /// The era that runs here.
+    /// This node's current era.
     pub fn running(&self) -> u32 {
         self.0.calls.lock().running()
     }
 
-    /// Takes what a member tells, and gives what this one has to tell. A member that is not known to be healthy tells
-    /// only of a later era: an answer counts towards the quorum that should make progress.
+    /// Handles a member's log reset state, and returns this member's. Unless known to be healthy, this member answers
+    /// only to report a later era, because an answer counts towards the quorum that should be making progress.
     ///
     /// # Errors
     ///
@@ -217,7 +217,7 @@ impl LogResetHandle {
         }
     }
 
-    /// Looks whether this node stands still, until it is told to stop.
+    /// Checks periodically whether the log is stalled, until `stop` is signalled.
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
         if self.0.options.view.quorum().f() == 0 {
             // Nobody is expected to lie.
@@ -313,7 +313,7 @@ impl LogResetHandle {
         Ok(())
     }
 
-    /// The last entry that is vouched for, and some before it, each further back.
+    /// The last checkpoint, and some earlier entries at exponentially growing distances.
     fn landmarks(&self) -> Result<Vec<LedgerEntryId>, Problem> {
         let Options { ledger, witness, .. } = &self.0.options;
         let last = witness.checkpoint().min(ledger.last());

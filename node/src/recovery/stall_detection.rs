@@ -23,16 +23,16 @@ use fairpost_proto::log_reset::{
     self, EraId, LAST, LedgerEntryId, LogResetAnnouncement, ResetStartingPoint, ResetVote,
 };
 
-/// How long a stall with a sign of a fork may last before this node calls for another era, if none was begun in vain.
-/// It is longer than going back to an earlier entry and electing a leader takes.
+/// How long a stall with a sign of a fork may last before this node votes for a reset, if no earlier reset has failed.
+/// It is longer than a truncation and an election take.
 const PATIENCE: Duration = Duration::from_secs(8);
 /// The same without any sign. It covers forks that leave none, and is longer than elections with backoff take.
 const WITHOUT_SIGN: Duration = Duration::from_secs(120);
-/// How long a call counts. Its author repeats it every few seconds.
+/// How long a reset vote stays valid. Its author repeats it every few seconds.
 const REPEATED: Duration = Duration::from_secs(10);
-/// How often that doubles.
+/// Maximum number of times that `PATIENCE` doubles.
 const DOUBLINGS: u64 = 6;
-/// For how long nothing may have waited for it to count as the same standstill: a client that gave up asks again.
+/// The longest gap without pending work that still counts as the same stall: a client that gave up will retry.
 const GAP: Duration = Duration::from_secs(5);
 /// How old a call, or its clock, may be.
 const FRESH: Span = Span::from_seconds(60);
@@ -41,7 +41,7 @@ const MORE: Duration = Duration::from_secs(1);
 /// How long after enough have called the starter may take before the next one's turn comes.
 const TURN: Duration = Duration::from_secs(4);
 
-/// Since when something waits while no quorum signs a longer log.
+/// Measures how long work has been pending without a new checkpoint.
 #[derive(Debug, Default)]
 pub(super) struct StallTimer {
     vouched: u64,
@@ -50,7 +50,8 @@ pub(super) struct StallTimer {
 }
 
 impl StallTimer {
-    /// For how long it has been so by now, if the log is vouched for up to this entry and something waits, or nothing does.
+    /// Updates the timer with the last checkpoint (`vouched`) and whether work is pending. Returns the stall's
+    /// duration.
     pub(super) fn look(&mut self, vouched: u64, waits: bool, now: Instant) -> Option<Duration> {
         if self.vouched != vouched {
             (self.vouched, self.since) = (vouched, None);
@@ -65,16 +66,16 @@ impl StallTimer {
     }
 }
 
-/// What one look at the cluster has found.
+/// The result of one periodic check of the cluster.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ClusterObservation {
     /// The last checkpoint.
     pub(super) vouched: u64,
-    /// Whether something has waited for a while, and no quorum has signed a longer log.
+    /// Whether work has been pending for a while without a new checkpoint.
     pub(super) is_stalled: bool,
-    /// How much of the time since the look before this node was healthy, and a quorum of healthy members answered.
+    /// For how long since the previous check this node was healthy, and a quorum of healthy members answered.
     pub(super) healthy_for: Duration,
-    /// Whether this node has seen what only a Byzantine leader causes, or another member calls for an era.
+    /// Whether this node has seen something that only a Byzantine leader causes, or another member votes for a reset.
     pub(super) has_sign: bool,
     /// The progress timeout. Until it is over, the stall may only be a leader that is not replaced yet.
     pub(super) progress_timeout: Duration,
@@ -82,7 +83,7 @@ pub(super) struct ClusterObservation {
     pub(super) eras_in_vain: u64,
 }
 
-/// Tells a stall that needs another era from overload, pauses and outages.
+/// Distinguishes a stall that needs a log reset from overload, pauses and outages.
 #[derive(Debug, Default)]
 pub(super) struct StallDetector {
     vouched: u64,
@@ -91,7 +92,7 @@ pub(super) struct StallDetector {
 }
 
 impl StallDetector {
-    /// Whether this node is to call for another era.
+    /// Whether this node should vote for a log reset.
     pub(super) fn needs_era(&mut self, look: ClusterObservation) -> bool {
         if std::mem::replace(&mut self.vouched, look.vouched) != look.vouched || !look.is_stalled {
             self.counted = Duration::ZERO;
@@ -109,14 +110,14 @@ struct Heard {
     at: Instant,
 }
 
-/// What the other members call for.
+/// The other members' votes for a log reset.
 pub(super) struct LogResetVotes {
     view: Arc<View>,
     own: u16,
-    /// The era that runs.
+    /// The current era.
     running: u32,
     heard: BTreeMap<u16, Heard>,
-    /// For which era this member calls, and since when a quorum does.
+    /// The era that this member votes for, and since when a quorum has done so.
     wanted: (u32, Option<Instant>),
     /// Which eras others have begun.
     begun: BTreeMap<u16, u32>,
@@ -132,7 +133,7 @@ impl LogResetVotes {
         self.running
     }
 
-    /// Takes a member's call, if it is one, and fresh by this clock.
+    /// Records a member's reset vote, if it is valid and recent according to `clock`.
     pub(super) fn hear(&mut self, from: u16, call: Signed<ResetVote>, clock: Timestamp, now: Instant) {
         let ResetVote { era: EraId { number, .. }, clock: theirs, .. } = call.payload();
         let counts = *number > self.running
@@ -144,12 +145,12 @@ impl LogResetVotes {
         }
     }
 
-    /// This member calls no more.
+    /// Removes the vote of member `from`.
     pub(super) fn withdraw(&mut self, from: u16) {
         self.heard.remove(&from);
     }
 
-    /// Whether another member calls.
+    /// Whether any other member votes for a reset.
     pub(super) fn is_any(&self, now: Instant) -> bool {
         self.fresh(now).next().is_some()
     }
@@ -159,12 +160,12 @@ impl LogResetVotes {
         self.heard.iter().filter(move |(_, heard)| is_fresh(heard)).map(|(from, heard)| (*from, &heard.call))
     }
 
-    /// Whether so many others call that one of them is honest.
+    /// Whether more than `f` other members vote for a reset, so that at least one of them is honest.
     pub(super) fn is_called(&self, now: Instant) -> bool {
         self.fresh(now).count() > self.view.quorum().f()
     }
 
-    /// For which era this member calls now, if it does.
+    /// The era that this member should vote for now, if it votes.
     pub(super) fn want(&mut self, now: Instant) -> u32 {
         // Of the highest that are called for one may be a liar's, and no more than `f`.
         let mut others: Vec<u32> = self.fresh(now).map(|(_, call)| call.payload().era.number).collect();
@@ -186,7 +187,8 @@ impl LogResetVotes {
         self.wanted.0
     }
 
-    /// The start of the era that this member calls for, if it is its turn and enough call; `has` tells whether its ledger has a landmark.
+    /// Builds the announcement of the era that this member votes for, if it is that era's starter and has enough votes.
+    /// `has` tells whether its ledger contains a landmark.
     pub(super) fn start(
         &self,
         own: &Signed<ResetVote>,
@@ -227,8 +229,8 @@ impl LogResetVotes {
         Some(LogResetAnnouncement { era: id, chosen: chosen as u64, calls })
     }
 
-    /// Whether this node is to begin an era that a member shows, where its own log is vouched for up to an entry: it has just been called for, and
-    /// this node is not further; or so many have begun it that one of them is honest.
+    /// Whether this node should begin an era that a member announces, given its own checkpoint, `vouched`. It does if
+    /// the votes are recent and its checkpoint is not past the era's start, or if more than `f` members have begun it.
     pub(super) fn begins(
         &mut self,
         from: u16,

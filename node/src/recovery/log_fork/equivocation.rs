@@ -35,23 +35,23 @@ use crate::messages::signer::signed_by;
 use crate::signing::misbehavior;
 use crate::store::Ledger;
 
-/// How long after a member gave no answer it is asked again; that doubles each time, up to the longest.
+/// Initial delay before retrying a member that did not answer. It doubles each time, up to `LONGEST`.
 const AGAIN: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(60);
 
-/// The heads of the entries that this node has, and of those that were cut off from its log.
+/// Looks up the headers of this node's entries, including those truncated from its log.
 #[derive(Clone)]
 pub struct LogHeaderLookup {
     pub view: Arc<View>,
-    /// Where in the log an entry stands.
+    /// Maps a sequence to its index in the Raft log.
     pub ledger: Ledger,
     pub log: LogStore,
     pub blame: misbehavior::MisbehaviorReporter,
 }
 
 impl LogHeaderLookup {
-    /// Convicts whoever signed one of these heads and, for the same term and sequence, another that is or was here. Gives those
-    /// from here.
+    /// Convicts any member that signed one of these headers and a different one, for the same term and sequence, that
+    /// is or was in the local log. Returns those conflicting local headers.
     pub fn compare(&self, heads: &[Signed<EntryHeader>]) -> Result<Vec<Signed<EntryHeader>>, Error> {
         let (mut others, mut read) = (Vec::new(), HashMap::new());
         for head in heads {
@@ -77,7 +77,7 @@ impl LogHeaderLookup {
         Ok(self.log.head(block.index)?)
     }
 
-    /// Compares what was cut off here with what each of the others has.
+    /// Compares the headers that this node truncated with each other member's log.
     pub async fn show(self, own: u16, others: Arc<dyn PeerRpcClient>) {
         let cut = self.log.cut_off();
         if cut.is_empty() {

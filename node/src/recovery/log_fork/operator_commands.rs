@@ -13,10 +13,10 @@ use crate::ledger::MailOutcomeLookup as _;
 use crate::signing::store::Store;
 use crate::store::Ledger;
 
-/// What a command brings about.
+/// The intended effect of a command.
 enum Aim {
     Level(FeatureLevel),
-    /// That this certificate counts no more.
+    /// The revocation of this certificate.
     Revoked(Digest),
 }
 
@@ -40,7 +40,7 @@ pub(super) fn of(view: &View, entry: Entry) -> Vec<Command> {
     entry.commands.into_iter().filter(|command| target_root(view, command).is_some()).collect()
 }
 
-/// Has them ordered until the ledger has what they say.
+/// Resubmits the operators' commands until the ledger shows their effects.
 pub(super) async fn resubmit(
     view: &View,
     ledger: &Ledger,
