@@ -366,8 +366,7 @@ pub fn receipt_seen(seen: Timestamp, created: Timestamp, skew: Span) -> Timestam
     Timestamp::from_millis(earliest).map_or(seen, |earliest| seen.max(earliest))
 }
 
-/// Whether this server may give a statement for the round `asked`, for which it has given none yet. With it, it promises
-/// that round.
+/// Whether this server may give its first statement for the round `asked`, and thereby promise that round.
 pub fn may_state(
     signed: &PriorSignatures,
     contested: &VotingRoundStatus,
