@@ -1,4 +1,4 @@
-//! Handles AppendEntries: a leader's entries and heartbeats pass the guard and then go to Raft.
+//! Handles `AppendEntries`: a leader's entries and heartbeats pass the message filter and then go to Raft.
 
 use std::time::Instant;
 
@@ -15,11 +15,11 @@ use super::message::{self, AppendRequest, AppendResponse, MessageHeader};
 use super::message_filter;
 use super::types::Vote;
 
-/// How many entries wait to be looked at.
+/// Capacity of the channel that `watch_entries` returns.
 const SHOWN: usize = 16;
 
 impl RaftHandle {
-    /// Answers entries, or a heartbeat, that the member `from` has proved to have sent.
+    /// Handles entries or a heartbeat from the authenticated member `from`.
     ///
     /// # Errors
     ///
@@ -58,14 +58,14 @@ impl RaftHandle {
         self.answer(&answer, Bytes::new())
     }
 
-    /// A leader has spoken: it is heard, though what it says may be refused.
+    /// Records that a leader is alive, even if its message is then rejected.
     fn hear_leader(&self, leader: Vote) {
         self.inner().backoff.lock().hear(leader, Instant::now());
         self.inner().unheard.send_if_modified(|unheard| unheard.take().is_some());
     }
 
-    /// What of a leader's message is for Raft now, and what has to wait until more is applied: its entries, or nothing. Then Raft hears of the
-    /// leader, and of what is committed, without them.
+    /// Applies backpressure: returns the request to pass to Raft now, and the request, if any, that must wait until
+    /// more is applied. In that case Raft first gets a heartbeat with the commit position and no entries.
     async fn fitted(
         &self,
         request: AppendRequest,
@@ -124,7 +124,8 @@ impl RaftHandle {
         self.inner().contradicted.send_if_modified(|before| std::mem::replace(before, now) != now);
     }
 
-    /// Whether a leader that a majority elected sends what contradicts what is committed here, and nothing else since.
+    /// Watches whether an elected leader has sent a message that contradicts the locally committed log, and no
+    /// consistent one since.
     pub fn watch_contradicted(&self) -> watch::Receiver<bool> {
         self.inner().contradicted.subscribe()
     }
@@ -150,15 +151,16 @@ impl RaftHandle {
         }
     }
 
-    /// The entries that leaders send from now on, as they come, committed or not: some are left out where they come faster than
-    /// they are taken. Only the first call gets any.
+    /// Subscribes to the entries that leaders send, committed or not. Entries are dropped if the receiver lags. Only
+    /// the first subscriber receives any.
     pub fn watch_entries(&self) -> mpsc::Receiver<Bytes> {
         let (sender, entries) = mpsc::channel(SHOWN);
         let _ = self.inner().shown.set(sender);
         entries
     }
 
-    /// From now on `told` hears of two entries of a leader for one term and sequence; only the first call counts.
+    /// Registers a callback for two different entries with the same term and sequence. Only the first call has an
+    /// effect.
     pub fn on_equivocation(&self, told: EquivocationCallback) {
         let _ = self.inner().told.set(told);
     }

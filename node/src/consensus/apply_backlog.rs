@@ -18,16 +18,16 @@ use parking_lot::Mutex;
 
 use super::types::Entry;
 
-/// So many bytes may wait, and one message more.
+/// Limit on unapplied bytes. One more message may exceed it.
 pub(super) const MOST: usize = 16 << 20;
-/// What an entry takes beside its bytes.
+/// Memory overhead of an entry, in addition to its payload.
 const ENTRY: usize = 256;
 
-/// The entries that came since the start and are not applied yet: the last of each message, and how many bytes it had.
+/// The entries received since startup and not yet applied: for each message, its last index and its size in bytes.
 #[derive(Default)]
 pub(super) struct UnappliedEntryBacklog(Mutex<VecDeque<(u64, usize)>>);
 
-/// What these entries take in memory.
+/// Estimates the memory that these entries use.
 pub(super) fn size(entries: &[Entry]) -> usize {
     let size = |entry: &Entry| match &entry.payload {
         EntryPayload::Normal(proposal) => ENTRY + proposal.0.len(),
@@ -37,7 +37,7 @@ pub(super) fn size(entries: &[Entry]) -> usize {
 }
 
 impl UnappliedEntryBacklog {
-    /// Entries of this size were taken, up to this one.
+    /// Records that `bytes` of entries were accepted, up to index `last`.
     pub(super) fn add(&self, last: u64, bytes: usize) {
         let mut waiting = self.0.lock();
         // What comes once more, or in the place of others, does not wait twice.
@@ -45,7 +45,7 @@ impl UnappliedEntryBacklog {
         waiting.push_back((last, bytes));
     }
 
-    /// Whether there is room for more, where all up to this entry is applied.
+    /// Whether the backlog is within its limit, given the last applied index.
     pub(super) fn has_room(&self, applied: Option<u64>) -> bool {
         let mut waiting = self.0.lock();
         waiting.retain(|(last, _)| Some(*last) > applied);

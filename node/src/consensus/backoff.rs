@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use super::types::Vote;
 
-/// The largest factor. A Byzantine leader can bring it about, so it bounds the time until an election.
+/// The largest backoff factor. A Byzantine leader can force it, so it bounds the time until an election.
 pub(super) const MAX_FACTOR: u32 = 8;
-/// After how many of the longest configured timeouts the factor halves.
+/// The period after which the factor halves, in maximum election timeouts.
 const CALM: u32 = 20;
 
 pub(super) struct Backoff {
@@ -26,7 +26,7 @@ impl Backoff {
         Self { configured: (shortest, longest), factor: None, heard: None }
     }
 
-    /// By how much the configured timeouts are multiplied now.
+    /// The current multiplier of the configured timeouts.
     pub(super) fn factor(&self, now: Instant) -> u32 {
         let Some((factor, since)) = self.factor else { return 1 };
         let calm = now.saturating_duration_since(since).div_duration_f64(self.configured.1 * CALM);

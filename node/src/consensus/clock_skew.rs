@@ -35,25 +35,24 @@ use parking_lot::Mutex;
 use super::log_store::Clock;
 use super::message_filter::RaftProtocolViolation;
 
-/// What was heard longer ago tells nothing.
+/// Age after which a clock reading is ignored.
 pub(super) const FRESH: Duration = Duration::from_secs(5);
-/// For how long a clock must seem behind, by messages that may have been under way for as long as a network is away, before
-/// that is believed.
+/// How long a clock must appear to be behind before that is trusted, if the messages' transit time is unknown: they may
+/// have been delayed for the whole of a network outage.
 const LASTING: Duration = Duration::from_secs(2);
 
 /// How far clocks may differ, and how many must agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SkewPolicy {
-    /// How many members there are.
     pub members: usize,
-    /// How many of them must witness an entry.
+    /// How many members must vote for an entry.
     pub quorum: usize,
-    /// How far an entry's time may lie from a witness's clock.
+    /// The maximum difference between an entry's timestamp and a voter's clock.
     pub skew: Span,
 }
 
 impl SkewPolicy {
-    /// Any clock will do.
+    /// Accepts any clock.
     pub const NONE: Self = Self { members: 1, quorum: 0, skew: Span::from_millis(u64::MAX) };
 }
 
@@ -67,7 +66,8 @@ pub enum CannotLeadReason {
     )]
     Clock {
         now: Timestamp,
-        /// The members whose clocks are away, and how far ahead of this node's in milliseconds.
+        /// The members whose clocks exceed the skew, each with its offset from this node's in milliseconds (positive:
+        /// ahead).
         away: Vec<(u64, i64)>,
         skew: Span,
         quorum: usize,
@@ -101,15 +101,15 @@ fn listed(away: &[(u64, i64)]) -> String {
 
 struct Heard {
     theirs: Timestamp,
-    /// At this moment.
+    /// When the reading arrived.
     at: Instant,
-    /// Or as much earlier; none if that is not known.
+    /// Upper bound on the message's transit time, if known.
     within: Option<Duration>,
-    /// Since when all that was heard has been away from this node's clock, if it is.
+    /// Since when all readings have exceeded the skew, if they do.
     away: Option<Instant>,
 }
 
-/// This node's clock and what is known of the others'. Clones know the same.
+/// This node's clock and the latest readings of the other members' clocks. Clones share state.
 #[derive(Clone)]
 pub struct ClockSkewTracker {
     clock: Clock,
@@ -126,12 +126,12 @@ impl ClockSkewTracker {
         (self.clock)()
     }
 
-    /// The latest time of an entry that this node stores.
+    /// The latest timestamp that this node accepts in an entry.
     pub(super) fn latest(&self) -> Timestamp {
         self.now().plus(self.agreement.skew)
     }
 
-    /// A member's clock showed `theirs` when it sent what came just now; asked for at `asked`, if it was an answer.
+    /// Records a member's clock reading that has just arrived. For a response, `asked` is when the request was sent.
     pub(super) fn heard(&self, member: u64, theirs: Timestamp, asked: Option<Instant>) {
         let at = Instant::now();
         let within = asked.map(|asked| at.saturating_duration_since(asked));
@@ -154,7 +154,7 @@ impl ClockSkewTracker {
         heard.get(&member).and_then(|heard| heard.ahead(self.now(), Instant::now()))
     }
 
-    /// Whether a candidate's clock is near this node's.
+    /// Checks that a candidate's clock is within the skew of this node's.
     pub(super) fn check_candidate(&self, theirs: Timestamp) -> Result<(), RaftProtocolViolation> {
         let (ours, skew) = (self.now(), self.agreement.skew);
         if ours.distance(theirs) > skew {
@@ -164,21 +164,22 @@ impl ClockSkewTracker {
         }
     }
 
-    /// Whether this member's clock is too far from this node's, as far as is known: one of the two is wrong.
+    /// Whether this member's clock is known to differ from this node's by more than the skew, so that one of them is
+    /// wrong.
     pub(super) fn doubts(&self, member: u64) -> bool {
         self.ahead(member).is_some_and(|ahead| ahead.unsigned_abs() > self.agreement.skew.millis())
     }
 
-    /// Whether the log ends with what is stamped too far ahead of this node's clock: `last` is the latest time of its entries that are not
-    /// applied yet.
+    /// Checks whether the log has an entry dated more than the skew ahead of the local clock. `last` is the latest
+    /// timestamp among the unapplied entries.
     pub(super) fn check_tail(&self, last: Option<Timestamp>) -> Option<CannotLeadReason> {
         let (now, skew) = (self.now(), self.agreement.skew);
         let last = last.filter(|last| *last > now.plus(skew))?;
         Some(CannotLeadReason::Log { now, last, skew })
     }
 
-    /// Whether this node's clock is fit to stamp entries. `last` is the latest time of the entries in
-    /// its log that are not applied yet.
+    /// Why this node's clock is unfit to timestamp entries, if it is. `last` is the latest timestamp among the
+    /// unapplied entries.
     pub(super) fn unfit(&self, last: Option<Timestamp>) -> Option<CannotLeadReason> {
         if let Some(unfit) = self.check_tail(last) {
             return Some(unfit);
@@ -188,8 +189,9 @@ impl ClockSkewTracker {
         Some(CannotLeadReason::Clock { now: self.now(), away, skew, quorum, members })
     }
 
-    /// The members whose clocks are too far from this node's, and how far ahead of it in milliseconds, if they are so many that this node's is
-    /// the wrong one: more than may be compromised, and too many for a quorum with it.
+    /// The members whose clocks exceed the skew, with their offsets in milliseconds, if there are enough of them to
+    /// show that the local clock is wrong: more than may be Byzantine, and too many to leave a quorum that agrees with
+    /// it.
     pub(super) fn contradicted(&self) -> Option<Vec<(u64, i64)>> {
         let SkewPolicy { members, quorum, skew } = self.agreement;
         let (now, at) = (self.now(), Instant::now());
@@ -200,7 +202,7 @@ impl ClockSkewTracker {
         (members.saturating_sub(away.len()) < quorum).then_some(away)
     }
 
-    /// How many members' clocks, this node's included, are known to be near this node's.
+    /// How many members' clocks, including this node's, are known to be within the skew.
     pub(super) fn agreeing(&self) -> usize {
         let (now, at) = (self.now(), Instant::now());
         let heard = self.heard.lock();

@@ -3,13 +3,13 @@
 //! # Specification
 //!
 //! Numbers are unsigned and big-endian. `x?` is a byte 0, or a byte 1 followed by `x`. `text` is UTF-8 with a 16-bit
-//! length prefix.
+//! length prefix. Each count is followed by that many items.
 //!
 //! | value | layout |
 //! |---|---|
 //! | log id | term 64, node 64, index 64 |
 //! | vote | term 64, node 64, committed 8 (0 or 1) |
-//! | membership | count 16, that many sets {count 16, that many ids 64, ascending}; count 16, that many members {id 64, name text, address text}, ids ascending |
+//! | membership | count 16, sets {count 16, ids 64}; count 16, members {id 64, name text, address text}; ids ascend |
 //! | stored membership | (log id)?, membership |
 //! | entry | log id, kind 8 (0 blank, 1 proposal, 2 membership), to the end: nothing, the proposal, the membership |
 //!
@@ -29,14 +29,14 @@ use super::types::{Entry, LogId, Member, Membership, Proposal, StoredMembership,
 
 /// More members than any view has.
 const MAX_MEMBERS: u64 = 1024;
-/// More sets of voters than a change of members needs (two).
+/// Limit on voter sets in a membership. Joint consensus needs only two.
 const MAX_SETS: u64 = 8;
 
 const BLANK: u8 = 0;
 const PROPOSAL: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 
-/// Why bytes are not the value that they should be.
+/// An encoding or decoding error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error("{problem}, at byte {at}")]
@@ -68,7 +68,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// What is wrong, wherever it is.
+    /// The error without its byte offset.
     #[cfg(test)]
     pub(super) fn problem(self) -> Self {
         match self {
@@ -77,7 +77,7 @@ impl Error {
         }
     }
 
-    /// With its place, unless it has one.
+    /// Adds the byte offset, unless the error already has one.
     pub(super) fn located(self, at: usize) -> Self {
         match self {
             located @ Self::At { .. } => located,
@@ -85,7 +85,7 @@ impl Error {
         }
     }
 
-    /// The same of a value that stands behind `more` bytes.
+    /// Shifts the byte offset, for a value that is preceded by `more` bytes.
     pub(super) fn after(self, more: usize) -> Self {
         match self {
             Self::At { at, problem } => Self::At { at: at.saturating_add(more), problem },
@@ -94,12 +94,12 @@ impl Error {
     }
 }
 
-/// A value with a layout of its own.
+/// A value with a binary encoding.
 pub trait Encode: Sized {
     /// Appends the value. It fails only for values that no honest node makes, such as a name of 64 KiB.
     fn write(&self, to: &mut BytesMut) -> Result<(), Error>;
 
-    /// Takes the value from the front.
+    /// Decodes the value from the start of the remaining input.
     fn read(from: &mut Reader) -> Result<Self, Error>;
 
     fn encode(&self) -> Result<Bytes, Error> {
@@ -108,7 +108,7 @@ pub trait Encode: Sized {
         Ok(bytes.freeze())
     }
 
-    /// The value that has just these bytes.
+    /// Decodes a value, and rejects trailing bytes.
     fn decode(bytes: impl Into<Bytes>) -> Result<Self, Error> {
         let mut from = Reader::new(bytes);
         match Self::read(&mut from).and_then(|value| from.end().map(|()| value)) {
@@ -118,7 +118,7 @@ pub trait Encode: Sized {
     }
 }
 
-/// Bytes that are taken from the front. Parts are slices of the whole: nothing is copied.
+/// A zero-copy cursor over the input.
 #[derive(Debug)]
 pub struct Reader {
     rest: Bytes,
@@ -179,7 +179,8 @@ impl Reader {
         String::from_utf8(bytes.into()).map_err(|_| Error::Text)
     }
 
-    /// A count of items that each take at least `size` bytes, so that what is left must have room for them.
+    /// Validates an item count against `limit` and the remaining input, given that each item needs at least `size`
+    /// bytes.
     pub(super) fn count(&mut self, count: u64, limit: u64, size: u64) -> Result<u64, Error> {
         if count > limit {
             return Err(Error::TooMany { expected: limit, found: count });
@@ -201,7 +202,7 @@ impl Reader {
     }
 }
 
-/// Appends a number of items, which must not exceed `limit`.
+/// Appends an item count, which must not exceed `limit`.
 fn put_count(to: &mut BytesMut, count: usize, limit: u64) -> Result<(), Error> {
     match u16::try_from(count) {
         Ok(short) if u64::from(short) <= limit => {
@@ -219,7 +220,7 @@ pub(super) fn put_text(to: &mut BytesMut, text: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// The id that comes after `last`: ids ascend, so that a set has one encoding.
+/// Reads the ID after `last`. IDs must ascend, so that a set's encoding is canonical.
 fn next_id(from: &mut Reader, last: Option<u64>) -> Result<u64, Error> {
     let found = from.u64()?;
     match last {
@@ -330,7 +331,7 @@ impl Encode for StoredMembership {
     }
 }
 
-/// Takes all bytes that are left: an entry stands alone, or behind a length.
+/// Decoding consumes all remaining input, so an entry must stand alone or have a length prefix.
 impl Encode for Entry {
     fn write(&self, to: &mut BytesMut) -> Result<(), Error> {
         self.log_id.write(to)?;

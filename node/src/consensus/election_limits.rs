@@ -26,30 +26,31 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// The first pause after a claim was believed, in times of the longest election.
+/// The initial backoff after accepting a term from a single member, in maximum election timeouts.
 const FIRST: u32 = 4;
-/// The longest such pause.
+/// The maximum of that backoff.
 const LONGEST: u32 = 32;
-/// The longest such pause while a snapshot is sent: more than an hour by default.
+/// The maximum of that backoff while a snapshot is being sent: more than an hour by default.
 const UNDISTURBED: u32 = 4096;
-/// After so many times the longest election since a claim was believed a member counts as one that made none. Sooner, a liar would
-/// only have to wait for that.
+/// Time after a member's last accepted term at which its backoff resets, in maximum election timeouts. If it were
+/// shorter, a Byzantine member could simply wait for the reset.
 const FORGIVEN: u32 = 4 * UNDISTURBED;
-/// The longest pause of a candidate. Each vote restarts the voter's election timeout, so this has to be longer.
+/// A candidate's maximum backoff, in maximum election timeouts. Each vote restarts the voter's election timeout, so
+/// this has to be longer.
 const TURN: u32 = 2 * super::backoff::MAX_FACTOR;
-/// After so many times the longest election without a call a member counts as one that made none.
+/// Time without a vote after which a candidate's backoff resets, in maximum election timeouts.
 const FORGOTTEN: u32 = 128;
 
-/// A term, and who would lead in it.
+/// A term, and the ID of its candidate or leader.
 pub(super) type Term = (u64, u64);
 
 struct Claimed {
     highest: Term,
-    /// When it was believed alone, and for how long after that it isn't.
+    /// When a term was last accepted from this member alone, and the backoff that began then.
     believed: Option<(Instant, Duration)>,
 }
 
-/// What members have answered about later terms.
+/// Rate-limits the higher terms that members report in responses.
 pub(super) struct TermIncreaseLimiter {
     faulty: usize,
     election: Duration,
@@ -57,12 +58,13 @@ pub(super) struct TermIncreaseLimiter {
 }
 
 impl TermIncreaseLimiter {
-    /// Where so many members may be compromised, and an election takes at most so long to be called.
+    /// `faulty` is `f`, and `election` the maximum election timeout.
     pub(super) const fn new(faulty: usize, election: Duration) -> Self {
         Self { faulty, election, members: BTreeMap::new() }
     }
 
-    /// Whether to believe this member that there was such a term, later than this node's, which an election `disturbs` or not.
+    /// Whether to accept this member's report of a term higher than this node's. `disturbs` means that an election
+    /// would abort a snapshot, which raises the maximum backoff.
     pub(super) fn accept_term(&mut self, member: u64, term: Term, disturbs: bool, now: Instant) -> bool {
         let claimed = self.members.entry(member).or_insert(Claimed { highest: term, believed: None });
         claimed.highest = claimed.highest.max(term);
@@ -82,21 +84,21 @@ impl TermIncreaseLimiter {
     }
 }
 
-/// Who was given votes lately.
+/// Rate-limits the votes granted to each candidate.
 pub(super) struct CandidateRateLimiter {
-    /// The shortest and the longest time after which an election is called.
+    /// The minimum and maximum election timeout.
     election: (Duration, Duration),
-    /// How often, and when last.
+    /// For each candidate, the number of votes granted and the time of the last.
     given: BTreeMap<u64, (u32, Instant)>,
 }
 
 impl CandidateRateLimiter {
-    /// Where an honest candidate calls again after times between these.
+    /// The arguments are the minimum and maximum election timeout, after which an honest candidate retries.
     pub(super) const fn new(shortest: Duration, longest: Duration) -> Self {
         Self { election: (shortest, longest), given: BTreeMap::new() }
     }
 
-    /// Whether this member may be given a vote in a new term; else, how long it has to wait.
+    /// Checks that this member may get a vote in a new term. The error is its remaining backoff.
     pub(super) fn check(&self, member: u64, now: Instant) -> Result<(), Duration> {
         let (shortest, longest) = self.election;
         let Some((times, at)) = self.counted(member, now) else { return Ok(()) };

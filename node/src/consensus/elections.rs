@@ -50,10 +50,10 @@ use super::types::{LogId, Vote};
 use super::{clock_skew, leader_transfer, metrics};
 use crate::host::ticker;
 
-/// How many terms this node catches up with before it calls. Who lies could tell it of any.
+/// The most terms that this node skips to catch up before an election. A Byzantine member could report any term.
 const MOST_BEHIND: u64 = 8;
 
-/// Whom this node follows, or has voted for, and when it last heard of that.
+/// The leader that this node follows or the candidate that it voted for, and when it last heard from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LastHeardFromLeader {
     pub(super) vote: Vote,
@@ -61,7 +61,7 @@ pub(super) struct LastHeardFromLeader {
 }
 
 impl LastHeardFromLeader {
-    /// Whether a leader was heard within its lease, or somebody was voted for just now.
+    /// Whether the leader was heard within its lease, or the vote for a candidate is at most a heartbeat interval old.
     fn is_fresh(&self, lease: Duration, heartbeat: Duration) -> bool {
         let fresh = if self.vote.committed { lease } else { heartbeat };
         self.heard.is_some_and(|heard| heard.elapsed() <= fresh)
@@ -69,11 +69,12 @@ impl LastHeardFromLeader {
 }
 
 impl RaftHandle {
-    /// Answers a candidate's call that the member `from` has proved to have sent.
+    /// Handles a vote request from the authenticated member `from`.
     ///
     /// # Errors
     ///
-    /// If the message is refused, this node is [`recovering`](Self::recovering) or was set back, or Raft has stopped.
+    /// If the message is refused, this node is [`recovering`](Self::recovering) or was rolled back, or Raft has
+    /// stopped.
     pub async fn vote(&self, from: u64, request: Bytes) -> Result<Bytes, PeerMessageError> {
         let (front, request) = MessageHeader::split(request)?;
         let request: ElectionRequest = message::decode(request)?;
@@ -105,11 +106,12 @@ impl RaftHandle {
         self.answer(&answer, shown)
     }
 
-    /// Answers the member `from`, which has proved to ask, whether this node would vote so now. Nothing changes by that.
+    /// Handles a pre-vote request from the authenticated member `from`: whether this node would grant the vote now.
+    /// Raft's state does not change.
     ///
     /// # Errors
     ///
-    /// If the message is none that a candidate sends, or Raft has stopped.
+    /// If the message is not a valid vote request, or Raft has stopped.
     pub async fn pre_vote(&self, from: u64, request: Bytes) -> Result<Bytes, PeerMessageError> {
         let (front, request) = MessageHeader::split(request)?;
         let request: ElectionRequest = message::decode(request)?;
@@ -134,8 +136,8 @@ impl RaftHandle {
         self.answer(&answer, Bytes::new())
     }
 
-    /// Whether this candidate, whose clock shows `theirs`, may have a vote at all, as far as others than Raft decide that. Gives this node's vote,
-    /// and whether the leader that it follows has named the candidate.
+    /// Runs the checks on a candidate that Raft itself does not make. `theirs` is the candidate's clock. Returns this
+    /// node's vote, and whether the current leader has named the candidate as its successor.
     async fn admit(
         &self,
         from: u64,
@@ -162,7 +164,7 @@ impl RaftHandle {
         Ok((held, is_named))
     }
 
-    /// This node is due to call an election, and nobody would vote for it: if its leader is silent, it knows none.
+    /// Called when an election is due that this node cannot win: if its leader is silent, it reports having no leader.
     fn miss_leader(&self) {
         let spoke = self.inner().backoff.lock().last_heard();
         if spoke.is_none_or(|spoke| spoke.elapsed() > self.options().lease()) {
@@ -171,7 +173,7 @@ impl RaftHandle {
         }
     }
 
-    /// By how much the election timeouts are multiplied while this node has this vote.
+    /// The multiplier of the election timeouts while this node has this vote.
     pub(super) fn backoff(&self, vote: Vote) -> u32 {
         if vote.committed && self.inner().doubts.is_opposed(vote.leader_id.node_id, vote.leader_id.term) {
             return 1;
@@ -187,7 +189,7 @@ impl RaftHandle {
         .await
     }
 
-    /// The last entry in the log, or the last that was in it.
+    /// The ID of the last log entry, even if it was purged.
     pub(super) fn last_log_id(&self) -> Option<LogId> {
         self.raft().data_metrics().borrow().last_log
     }
@@ -205,7 +207,7 @@ impl RaftHandle {
     }
 }
 
-/// Calls elections when they are due, until Raft stops.
+/// Starts elections when they are due, until Raft stops.
 pub(super) async fn run<T: Transport>(handle: RaftHandle, network: Network<T>) {
     let mut metrics = handle.raft().server_metrics();
     let stopped = async { while metrics.changed().await.is_ok() {} };
@@ -260,8 +262,8 @@ async fn call_when_due<T: Transport>(handle: RaftHandle, network: Network<T>) {
     }
 }
 
-/// Waits until an election is due, where this node asked at `asked` whether it would be elected, and so often in vain. None if Raft has
-/// stopped.
+/// Waits until an election is due. `asked` is the time of the last pre-vote, and `vain` the number of failed ones.
+/// Returns `None` if Raft has stopped.
 async fn silence<T: Transport>(
     handle: &RaftHandle,
     network: &Network<T>,
@@ -306,7 +308,8 @@ async fn silence<T: Transport>(
     }
 }
 
-/// The highest term of those who would vote so, if they are a majority. They get more time after each `vain` try.
+/// Runs a pre-vote. If a majority agrees, returns the highest term among the responses. The timeout grows with `vain`,
+/// the number of failed attempts.
 async fn would_elect<T: Transport>(
     handle: &RaftHandle,
     network: &Network<T>,
@@ -338,7 +341,8 @@ async fn would_elect<T: Transport>(
     .flatten()
 }
 
-/// Has all others show their clocks, in a question that is no call: it names the term that is.
+/// Collects the other members' clocks with a pre-vote request for the current term, which does not count as a
+/// candidacy.
 async fn ask_clocks<T: Transport>(handle: &RaftHandle, network: &Network<T>, now: Vote) {
     let vote = Vote::new(now.leader_id.term, handle.id());
     // With the last entry it would be refused if the leader has a higher id: that entry is later than this vote.
@@ -353,8 +357,8 @@ async fn ask_clocks<T: Transport>(handle: &RaftHandle, network: &Network<T>, now
     let _ = timeout(handle.options().lease(), answered).await;
 }
 
-/// Waits for a heartbeat's time and for Raft's answer; and if that takes longer, has the others hear of this leader meanwhile, for as long as
-/// an election may take.
+/// Waits for one heartbeat interval, then probes Raft. If Raft is slow to answer, sends heartbeats on its behalf for up
+/// to one election timeout.
 async fn keep_heard<T: Transport>(handle: &RaftHandle, network: &Network<T>, vote: Vote) {
     let heartbeat = handle.options().heartbeat;
     sleep_until(ticker::next(heartbeat)).await;

@@ -19,10 +19,11 @@ use openraft::EntryPayload;
 use super::log_store::{Error, LogStore, contradict};
 use super::types::Entry;
 
-/// Hears of two entries for one term and sequence.
+/// Called with the headers of two different entries for the same term and sequence.
 pub type EquivocationCallback = Arc<dyn Fn([Signed<EntryHeader>; 2]) + Send + Sync>;
 
-/// The first of these entries of which the log has another by the same leader, with that one.
+/// Finds the first of these entries that conflicts with a stored or truncated entry of the same leader, and returns
+/// both headers.
 pub(super) fn find(log: &LogStore, entries: &[Entry]) -> Result<Option<[Signed<EntryHeader>; 2]>, Error> {
     for entry in entries {
         if let Some(both) = log.truncated_headers(entry) {

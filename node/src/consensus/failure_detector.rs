@@ -22,7 +22,7 @@ use super::metrics;
 use super::signed_election_votes::VoterSet;
 use super::types::{LogId, Vote};
 
-/// The most suspicions that are taken at a time: more than any view has members.
+/// The most suspicions that are accepted in one call: more than any view has members.
 pub const MAX_SUSPICIONS: usize = 64;
 
 struct Inner {
@@ -34,12 +34,12 @@ struct Inner {
     news: watch::Sender<()>,
 }
 
-/// What this node holds of the others. Clones are the same.
+/// Tracks which members may lead, get votes or raise the term. Clones share state.
 #[derive(Clone)]
 pub(super) struct FailureDetector(Arc<Inner>);
 
 impl FailureDetector {
-    /// Of node `own`, where elections are called after times between these.
+    /// `own` is this node's ID, and the durations are the minimum and maximum election timeout.
     pub(super) fn new(own: u64, electorate: VoterSet, shortest: Duration, longest: Duration) -> Self {
         let faulty = electorate.faulty();
         Self(Arc::new(Inner {
@@ -52,7 +52,7 @@ impl FailureDetector {
         }))
     }
 
-    /// Whether to take anything from this leader, which was elected.
+    /// Checks that this elected leader's messages may be accepted.
     pub(super) fn check_leader(&self, leader: u64, term: u64) -> Result<(), RaftProtocolViolation> {
         let own = leader == self.0.own;
         let mut known = self.0.known.lock();
@@ -76,7 +76,7 @@ impl FailureDetector {
         self.0.known.lock().is_opposed(leader, term, Instant::now())
     }
 
-    /// This member leads and its messages are taken.
+    /// Records that a message from this leader was accepted.
     pub(super) fn led(&self, leader: u64) {
         self.0.candidates.lock().led(leader);
     }
@@ -87,25 +87,25 @@ impl FailureDetector {
         checked.map_err(|doubt| refused(candidate, term, doubt))
     }
 
-    /// Whether it is this member's turn to get a vote.
+    /// Checks this candidate's rate limit.
     pub(super) fn check_turn(&self, candidate: u64) -> Result<(), RaftProtocolViolation> {
         let checked = self.0.candidates.lock().check(candidate, Instant::now());
         checked
             .map_err(|left| RaftProtocolViolation::TooSoon { node: candidate, left_millis: left.as_millis() })
     }
 
-    /// This member was given a vote in a new term.
+    /// Records a vote granted to this member in a new term.
     pub(super) fn given(&self, candidate: u64) {
         self.0.candidates.lock().given(candidate, Instant::now());
     }
 
-    /// This member calls an election while this node follows a leader.
+    /// Records that this member requested a vote while this node follows a leader.
     pub(super) fn called(&self, candidate: u64, term: u64) {
         self.0.known.lock().called(candidate, term, Instant::now());
     }
 
-    /// What openraft is told of the later vote that this member has answered with, if that is believed: that somebody stands
-    /// for election then, and never that somebody is elected. `sends` says whether an election would break off a snapshot.
+    /// Validates a higher vote in a member's response, and returns the vote to pass to openraft: always a candidate's,
+    /// never an elected leader's. `sends` says whether an election would abort a snapshot.
     pub(super) fn accept_term(
         &self,
         member: u64,
@@ -125,7 +125,7 @@ impl FailureDetector {
         Ok(Vote::new(term, node))
     }
 
-    /// Takes what members have signed. `leads` is who leads here, and in which term.
+    /// Verifies and stores signed suspicions. `leads` is the current leader and its term.
     fn hear(&self, signed: &[Vec<u8>], leads: Option<(u64, u64)>) -> Result<(), leader_suspicion::Error> {
         let electorate = &self.0.electorate;
         let mut news = false;
@@ -168,12 +168,12 @@ fn refused(node: u64, term: u64, doubt: LeadershipBanReason) -> RaftProtocolViol
     }
 }
 
-/// Whether no honest leader breaks this rule, whatever it knows and whatever this node knows.
+/// Whether the violation proves the leader Byzantine: no honest leader commits it, whatever its state or this node's.
 ///
-/// A leader's message by itself tells whether its log has a hole or terms that go back or beyond its own, whether it counts
-/// beyond all numbers, whether it names other members than the view's, and whether it puts entries down to others. What contradicts entries that are
-/// `committed` here counts only where the leader has made these itself, in this very term: it can't have another log. Others
-/// may be in their place because an earlier leader lied to this node about what was committed. A time ahead of this node's
+/// The message alone shows a gap in the log, terms that decrease or exceed the leader's, numbers above the maximum, a
+/// membership other than the view's, and entries falsely attributed to other leaders. A conflict with the `committed`
+/// log counts only if this leader wrote those entries in this very term, so that it cannot have a different log.
+/// Otherwise an earlier leader may have lied to this node about what was committed. A timestamp ahead of this node's
 /// clock may be the clock's fault.
 fn is_lie(vote: &Vote, broken: &RaftProtocolViolation, committed: Option<&LogId>) -> bool {
     match broken {
@@ -190,8 +190,8 @@ fn is_lie(vote: &Vote, broken: &RaftProtocolViolation, committed: Option<&LogId>
 }
 
 impl RaftHandle {
-    /// Has this node suspect a leader that broke a rule with this vote, if only a liar breaks it and this node follows it in that
-    /// term: so it was elected, and shown so. Gives the violation.
+    /// Suspects the leader with this vote, if only a Byzantine leader commits the violation and this node follows it in
+    /// that term, which means that it has proved its election. Returns the violation.
     pub(super) fn broken(
         &self,
         vote: &Vote,
@@ -216,15 +216,17 @@ impl RaftHandle {
         vote.committed.then_some((vote.leader_id.node_id, vote.leader_id.term))
     }
 
-    /// Within what time a command must come about before the leader is suspected.
+    /// How long a command may take before the leader is suspected.
     pub fn progress_timeout(&self) -> Duration {
         self.inner().doubts.0.known.lock().progress_timeout(Instant::now())
     }
 
-    /// Has this node suspect the leader of this term, if it still follows it: its command did not come about in time.
+    /// Suspects the leader of this term because a command timed out, if this node still follows it.
     ///
-    /// Not while it takes in a snapshot that it lacks and a quorum has vouched for: perhaps nothing comes about before it is back, and
-    /// another leader would begin anew. Nobody can silence all so: `f + 1` honest ones of the quorum have what the snapshot has.
+    /// Does nothing while this node is receiving a checkpointed snapshot that it needs: the cluster may be unable to
+    /// make progress until it has caught up, and another leader would restart the transfer. This cannot be abused to
+    /// silence all members, because `f + 1` honest members of the checkpoint's quorum already have the snapshot's
+    /// state.
     pub fn suspect(&self, leader: u64, term: u64) {
         if !self.accepts() {
             self.accuse(leader, term, &"the leader makes no progress");
@@ -245,32 +247,32 @@ impl RaftHandle {
         }
     }
 
-    /// Takes suspicions that members have signed.
+    /// Verifies and stores suspicions that members have signed.
     ///
     /// # Errors
     ///
-    /// The first that does not count; those before it are taken.
+    /// At the first invalid suspicion. Those before it are kept.
     pub fn hear_suspicions(&self, signed: &[Vec<u8>]) -> Result<(), leader_suspicion::Error> {
         self.inner().doubts.hear(signed, self.elected())
     }
 
-    /// The suspicions of this term and later ones that this node knows of, to be passed on.
+    /// The known suspicions for the current term and later ones, to be gossiped.
     pub fn suspicions(&self) -> Vec<Bytes> {
         self.inner().doubts.0.known.lock().since(self.term())
     }
 
-    /// Tells when this node hears of a new suspicion.
+    /// Notifies the receiver of each new suspicion.
     pub fn watch_suspicions(&self) -> watch::Receiver<()> {
         self.inner().doubts.0.news.subscribe()
     }
 
-    /// From now on just these members are not followed as leaders, get no vote, and are not believed when they suspect
-    /// another: they are convicted of misconduct, and no operator has cleared them.
+    /// Replaces the set of members that are convicted of misconduct and not cleared by an operator. They are not
+    /// followed as leaders and get no vote, and their suspicions are ignored.
     pub fn convict(&self, members: BTreeSet<u64>) {
         self.inner().doubts.0.known.lock().convict(members);
     }
 
-    /// Whether so many members suspect this node in its term that the others do not follow it.
+    /// Whether this node is the leader, and enough members suspect it that the others no longer follow it.
     pub(super) fn is_suspected(&self) -> bool {
         let metrics = self.raft().metrics();
         let vote = metrics.borrow().vote;
@@ -280,7 +282,8 @@ impl RaftHandle {
             && self.inner().doubts.check_leader(own, vote.leader_id.term).is_err()
     }
 
-    /// Whether this node leads, and a majority has heard it within its lease: then nobody else is to be elected.
+    /// Whether this node leads and a majority has acknowledged it within its lease, so that nobody else should be
+    /// elected.
     pub(super) fn has_leader_lease(&self) -> bool {
         let (leads, heard) = {
             let metrics = self.raft().metrics();

@@ -17,19 +17,21 @@ use tracing::warn;
 use super::message_filter::RaftProtocolViolation;
 use super::types::{LogId, Vote};
 
-/// A node ends its own term only so often: a member that lies would have all others take turns. Meanwhile such a member is as one that is away.
+/// The minimum interval between two such resignations, or a Byzantine member could make every leader resign in turn.
+/// Meanwhile that member is treated as unreachable.
 const PAUSE: Duration = Duration::from_secs(60);
-/// Of so many members three are a majority. For two others to be counted with one that has lost its log, they must have been a majority with it.
+/// The largest cluster whose majority is three, where openraft's miscount is harmless: for two others to be counted
+/// with a member that has lost its log, they must have been a majority with it.
 const SMALL: usize = 5;
 
-/// Clones are the same.
+/// The log positions that followers have acknowledged. Clones share state.
 #[derive(Clone)]
 pub(super) struct FollowerAcks(Arc<Inner>);
 
 struct Inner {
     /// Whether openraft miscounts.
     matters: bool,
-    /// Up to where each member has the log of this vote's leader.
+    /// For each member, the leader's vote and the last index acknowledged to that leader.
     members: Mutex<BTreeMap<u64, (Vote, u64)>>,
     lost: Mutex<Option<Lost>>,
 }
@@ -43,13 +45,12 @@ struct Lost {
 }
 
 impl FollowerAcks {
-    /// Among so many members.
     pub(super) fn new(members: usize) -> Self {
         let matters = members > SMALL;
         Self(Arc::new(Inner { matters, members: Mutex::default(), lost: Mutex::default() }))
     }
 
-    /// Whether the term of the leader with this vote goes on.
+    /// Fails if this node has given up the term in which it led with this vote.
     pub(super) fn check_term(&self, vote: Vote) -> Result<(), RaftProtocolViolation> {
         match &*self.0.lost.lock() {
             Some(lost) if lost.vote == vote => Err(lost.problem.clone()),
@@ -57,7 +58,7 @@ impl FollowerAcks {
         }
     }
 
-    /// This member has told the leader with this vote that it has the log up to there.
+    /// Records that this member has acknowledged the log up to `last` to the leader with this vote.
     pub(super) fn add(&self, member: u64, vote: Vote, last: Option<LogId>) {
         let Some(last) = last.filter(|_| self.0.matters) else { return };
         let mut members = self.0.members.lock();
@@ -65,7 +66,8 @@ impl FollowerAcks {
         *known = if known.0 == vote { (vote, known.1.max(last.index)) } else { (vote, last.index) };
     }
 
-    /// Whether this member may lack an entry of the log of the leader with this vote.
+    /// Fails if the member had acknowledged the entry that it now `lacks`. That also ends this leader's term, at most
+    /// once per `PAUSE`.
     pub(super) fn check(&self, member: u64, vote: Vote, lacks: LogId) -> Result<(), RaftProtocolViolation> {
         match self.0.members.lock().get(&member) {
             Some((of, last)) if *of == vote && lacks.index <= *last => {}

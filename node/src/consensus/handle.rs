@@ -33,12 +33,12 @@ use super::snapshot;
 use super::state_machine_trait::{SnapshotStager, SnapshotStillNeededCheck};
 use super::types::{Leader, LogId, Member, Proposal, RaftInstant, TypeConfig, Vote};
 
-/// Why Raft did not do what was asked.
+/// Why a Raft operation failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Another node leads, or none does: ask that one, or again in a moment.
+    /// Another node leads, or none does: retry at the leader, or after a delay.
     ///
-    /// If this node led when it took the proposal, the proposal may still be applied.
+    /// If this node was the leader when it accepted the proposal, the proposal may still be applied.
     #[error("this server is not the leader; the leader is {}", describe(leader.as_ref()))]
     NotLeader { leader: Option<Leader> },
     /// No majority confirmed it in time. The proposal may still be applied.
@@ -84,7 +84,7 @@ pub enum PeerMessageError {
     Recovering(String),
     #[error("this server does not vote in elections: its Raft log was rolled back or lost")]
     SetBack,
-    /// The lead was offered to this node, and it can't take it.
+    /// This node cannot accept a leadership transfer.
     #[error("{0}")]
     NoLead(String),
     #[error("a snapshot chunk of {found} bytes is too large; the limit is {expected}")]
@@ -93,7 +93,7 @@ pub enum PeerMessageError {
     Fatal(String),
 }
 
-/// Raft on this node. Clones are the same Raft.
+/// A handle to this node's Raft instance. Clones share state.
 #[derive(Clone)]
 pub struct RaftHandle(Arc<SharedRaftState>);
 
@@ -103,33 +103,33 @@ pub(super) struct SharedRaftState {
     pub(super) log: LogStore,
     pub(super) machine: Arc<dyn SnapshotStager>,
     pub(super) leader: watch::Receiver<Option<Leader>>,
-    /// The last entry that this node had, while its machine has not come as far again.
+    /// After the ledger was lost: the last entry that this node had, until the state machine has caught up with it.
     pub(super) lost: watch::Receiver<Option<LogId>>,
     pub(super) sending: OutgoingSnapshots,
     pub(super) backlog: UnappliedEntryBacklog,
-    /// Held by the one snapshot that is being taken in.
+    /// Held while a snapshot is being received, so that there is only one at a time.
     pub(super) taking: tokio::sync::Mutex<()>,
-    /// Held by each of a leader's messages, and by a snapshot that was verified, while it is compared with what is committed here, until
-    /// Raft has it.
+    /// Held from the check of a leader's message or a verified snapshot against the committed log until Raft has
+    /// received it.
     pub(super) appending: tokio::sync::Mutex<()>,
-    /// Whether the machine has accepted it, as long as it is being verified.
+    /// While a snapshot is being verified: tells whether the state machine has accepted it.
     pub(super) accepted: Mutex<Weak<SnapshotStillNeededCheck>>,
     pub(super) clocks: ClockSkewTracker,
     pub(super) grants: ElectionVoteTracker,
-    /// Who hears of two entries for one term and sequence.
+    /// The callback for two different entries with the same term and sequence.
     pub(super) told: OnceLock<EquivocationCallback>,
-    /// Who is shown the entries of leaders.
+    /// The subscriber to incoming entries.
     pub(super) shown: OnceLock<mpsc::Sender<Bytes>>,
     pub(super) doubts: FailureDetector,
     pub(super) failures: PeerErrors,
     pub(super) backoff: Mutex<Backoff>,
-    /// The leader, and its term, that this node follows and hears no more, if so.
+    /// The leader that this node follows, and its term, if that leader has gone silent.
     pub(super) unheard: watch::Sender<Option<(u64, u64)>>,
-    /// Whether this node gives no sign of life as leader.
+    /// Whether this node withholds its heartbeats as leader.
     pub(super) silent: Arc<AtomicBool>,
-    /// Until when an operator wants others to lead, if so; none inside: until told otherwise.
+    /// Set while this node declines leadership: `Some(Some(t))` until `t`, `Some(None)` until further notice.
     pub(super) resting: watch::Sender<Option<Option<Instant>>>,
-    /// Held while the lead is handed over.
+    /// Held during a leadership transfer.
     pub(super) handing: tokio::sync::Mutex<()>,
     pub(super) transfers: TransferTracker,
     pub(super) offer: TransferTransport,
@@ -148,12 +148,12 @@ impl RaftHandle {
         Self(Arc::new(inner))
     }
 
-    /// This node's number among the members.
+    /// This node's index among the members.
     pub fn id(&self) -> u64 {
         self.0.options.id
     }
 
-    /// Has the entry stored by a majority and applied here, and returns its outcome. Only the leader can.
+    /// Replicates the entry to a majority, applies it locally and returns its outcome. Works only on the leader.
     ///
     /// # Errors
     ///
@@ -187,7 +187,7 @@ impl RaftHandle {
         }
     }
 
-    /// The largest proposal that is taken, in bytes.
+    /// The maximum size of a proposal, in bytes.
     pub fn proposal_bytes(&self) -> usize {
         self.0.options.proposal_bytes
     }
@@ -201,13 +201,13 @@ impl RaftHandle {
         self.0.leader.borrow().as_ref().is_some_and(|leader| leader.id == self.0.options.id)
     }
 
-    /// Why this node is not fit to stamp entries just now, if it is not: its clock, that too many members suspect it, or that it was
-    /// rolled back. To be asked right before it does.
+    /// Why this node must not sign entries now, if so: its clock is wrong, it declines leadership, too many members
+    /// suspect it, or it was rolled back. Call this immediately before signing.
     pub fn unfit(&self) -> Option<CannotLeadReason> {
         self.unfit_with(None)
     }
 
-    /// The same, where its log ends with what is stamped so late.
+    /// Like `unfit`, but also checks `last`, the latest timestamp among the unapplied entries.
     pub(super) fn unfit_with(&self, last: Option<Timestamp>) -> Option<CannotLeadReason> {
         let clock = self.0.clocks.unfit(last);
         let resting = || self.is_resting().then_some(CannotLeadReason::Resting);
@@ -218,8 +218,8 @@ impl RaftHandle {
             .or_else(|| self.0.log.is_rolled_back().then_some(CannotLeadReason::SetBack))
     }
 
-    /// Has this node leave the lead to others for so long; none: until it is told otherwise. If it leads, it
-    /// hands the lead over.
+    /// Declines leadership for this duration, or until further notice if `None`. If this node leads, it transfers
+    /// leadership.
     pub fn rest(&self, rest: Option<Duration>) {
         self.0.resting.send_replace(Some(rest.map(|rest| Instant::now() + rest)));
     }
@@ -233,8 +233,8 @@ impl RaftHandle {
         resting.is_some_and(|until| until.is_none_or(|until| until > Instant::now()))
     }
 
-    /// What is wrong with this node's clock, or with the leader's: an alarm for operators. Whose clock is wrong is said where more than `f` others
-    /// show it.
+    /// Describes a problem with this node's clock or the leader's, as an alarm for operators. It says which clock is
+    /// wrong if more than `f` others confirm that.
     pub fn clock_problem(&self) -> Option<String> {
         let (clocks, skew) = (&self.0.clocks, self.0.options.agreement.skew);
         let leader = self.leader().map(|leader| leader.id);
@@ -265,12 +265,12 @@ impl RaftHandle {
         ))
     }
 
-    /// Whether so many members' clocks differ from this node's that this one is wrong.
+    /// Whether enough members' clocks differ from this node's to show that it is wrong.
     pub fn is_clock_wrong(&self) -> bool {
         self.0.clocks.contradicted().is_some()
     }
 
-    /// Tells who leads whenever that changes from now on; none when Raft has stopped.
+    /// Watches for future leader changes. The value becomes `None` when Raft stops.
     pub fn watch_leader(&self) -> watch::Receiver<Option<Leader>> {
         let mut leader = self.0.leader.clone();
         // A clone would count all changes since the start as new.
@@ -278,8 +278,7 @@ impl RaftHandle {
         leader
     }
 
-    /// Returns when Raft has stopped on this node: when it was told to, or for a fault, after which only a new start helps. The log
-    /// says which.
+    /// Waits until Raft stops, after a shutdown or a fatal error that requires a restart. Logs the reason.
     pub async fn stopped(&self) {
         let mut leader = self.0.leader.clone();
         while leader.changed().await.is_ok() {}
@@ -289,19 +288,19 @@ impl RaftHandle {
         }
     }
 
-    /// Whether this node, which leads, has heard of a member lately. None if it does not lead, or sends a snapshot, whose receiver may say
-    /// nothing else meanwhile.
+    /// Whether this leader has heard from the member recently. `None` if this node does not lead, or is sending a
+    /// snapshot, whose receiver may be silent meanwhile.
     pub fn hears(&self, member: u64) -> Option<bool> {
         let knows = self.is_leader() && self.0.sending.taken().is_none();
         knows.then(|| self.0.clocks.ahead(member).is_some())
     }
 
-    /// Why a member gave no answer to this node's last message, if it gave none and that is known.
+    /// The transport error of the last message to this member, if it failed.
     pub fn failure(&self, member: u64) -> Option<String> {
         self.0.failures.lock().get(&member).cloned()
     }
 
-    /// Waits, for so long, until all that is now in this node's log is applied, or gone; whether it was.
+    /// Waits up to `patience` until every entry now in the log is applied or truncated. Returns whether that happened.
     pub async fn has_applied_all(&self, patience: Duration) -> bool {
         let end = self.0.raft.metrics().borrow().last_log_index;
         let applied = |now: &RaftMetrics<u64, Member>| {
@@ -311,8 +310,8 @@ impl RaftHandle {
         self.0.raft.wait(Some(patience)).metrics(applied, "all Raft log entries to be applied").await.is_ok()
     }
 
-    /// Whether Raft is at work: it is asked, because after a fatal error its metrics may still say that all
-    /// is well. A Raft that has not answered after an election's time counts as stuck.
+    /// Whether Raft responds within an election timeout. It is probed because its metrics may still look healthy after
+    /// a fatal error.
     pub async fn is_healthy(&self) -> bool {
         let asked = timeout(self.0.options.election_max, self.read_state(|_| ())).await;
         matches!(asked, Ok(Ok(())))
@@ -327,8 +326,8 @@ impl RaftHandle {
         self.0.log.first_seen(index)
     }
 
-    /// Forms the cluster of these members, by number, on its first start. Each member may do so, with the
-    /// same members; where a cluster is formed already, it does nothing.
+    /// Bootstraps the cluster with these members, keyed by ID, on first start. Every member may call this, with the
+    /// same members. Does nothing if the cluster is already initialized.
     ///
     /// # Errors
     ///
@@ -359,7 +358,7 @@ impl RaftHandle {
         Ok(front.before(&message::encode(answer)?)?)
     }
 
-    /// This node's vote, and up to where everything is committed, as far as it knows.
+    /// This node's vote and its last known committed position.
     pub(super) async fn standing(&self) -> Result<(Vote, Option<LogId>), PeerMessageError> {
         self.read_state(|state| (*state.vote_ref(), state.committed)).await
     }
@@ -374,8 +373,8 @@ impl RaftHandle {
         answered.await.map_err(|_| PeerMessageError::Fatal("the Raft task has ended".into()))
     }
 
-    /// Why this node neither votes in elections nor leads, if that is so: its ledger is gone, and it may have forgotten
-    /// what it confirmed.
+    /// Why this node neither votes in elections nor leads, if so: its ledger was lost, and it may have forgotten
+    /// entries that it acknowledged.
     pub fn recovering(&self) -> Option<String> {
         let lost = *self.0.lost.borrow();
         lost.map(|lost| {
@@ -388,7 +387,7 @@ impl RaftHandle {
         })
     }
 
-    /// Why this node gives no vote in elections any more, if that is so.
+    /// Why this node no longer votes in elections, if so.
     pub fn barred(&self) -> Option<String> {
         let reason =
             "its Raft log was rolled back or lost, including its election votes, so it no longer votes";
@@ -412,14 +411,14 @@ impl RaftHandle {
     }
 }
 
-/// Waits for Raft's answer, and lets go of the turn as soon as Raft was asked: it takes everything in the order in which it comes.
+/// Awaits a call to Raft, and releases the lock as soon as the call is queued: Raft processes calls in order.
 pub(super) async fn in_turn<T>(turn: Option<MutexGuard<'_, ()>>, asked: impl Future<Output = T>) -> T {
     // It is asked when this is polled for the first time.
     let (answer, ()) = tokio::join!(biased; asked, async { drop(turn) });
     answer
 }
 
-/// Passes on who leads, until Raft stops or nobody listens.
+/// Publishes the current leader, until Raft stops or all receivers are dropped.
 pub(super) async fn follow_leader(
     mut raft: watch::Receiver<RaftServerMetrics<u64, Member>>,
     mut unheard: watch::Receiver<Option<(u64, u64)>>,

@@ -32,31 +32,32 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-/// Within how many times the longest election a command must come about, when no leader was dropped lately.
+/// The base progress timeout (no leader was deposed recently), in maximum election timeouts.
 pub(super) const ELECTIONS_PER_COMMAND: u32 = 3;
-/// By how much that grows at most.
+/// The largest multiplier of the progress timeout.
 pub(super) const MOST_ELECTIONS: u32 = 32;
-/// After how many times the longest election one dropped leader is forgotten, as far as patience goes.
+/// Time after which one deposed leader stops counting towards the progress timeout, in maximum election timeouts.
 const QUIET: u32 = 60;
-/// For how many times the longest election a call is fresh: a member that hears no leader calls more often.
+/// How long a vote request counts as a suspicion, in maximum election timeouts. A member that hears no leader repeats
+/// it more often.
 const FRESH: u32 = 3;
-/// For how many times the longest election a leader that was dropped gets no vote.
+/// How long a deposed leader gets no vote, in maximum election timeouts.
 const BAN: u32 = 20;
-/// How often that doubles.
+/// How many times the ban can double.
 const MOST_BANS: u32 = 4;
-/// After how many times the longest election without a leader bans are suspended.
+/// Time without a leader after which bans are suspended, in maximum election timeouts.
 const LEADERLESS: u32 = super::backoff::MAX_FACTOR + 2;
-/// How many leaders that were dropped are kept in mind.
+/// How many deposed leaders are remembered.
 const DROPPED: usize = 8;
 
-/// Why a member is not to lead.
+/// Why a member must not lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LeadershipBanReason {
     /// It was convicted of misconduct.
     Convicted,
-    /// So many members suspect it in this term.
+    /// `found` members suspect it in this term.
     Suspected { found: usize },
-    /// It was dropped, and gets no vote for so long.
+    /// It was deposed, and gets no vote for the time `left`.
     Dropped { left: Duration },
 }
 
@@ -76,13 +77,13 @@ struct Ban {
 /// What this node knows of suspicions.
 pub(super) struct LeaderComplaintTracker {
     faulty: usize,
-    /// The longest time after which an election is called: a leader's lease.
+    /// The maximum election timeout: a leader's lease.
     election: Duration,
     held: BTreeMap<u64, StoredSuspicion>,
     calls: BTreeMap<u64, (u64, Instant)>,
-    /// By term and leader.
+    /// Deposed leaders, as (term, leader).
     dropped: BTreeSet<(u64, u64)>,
-    /// When a leader was last accepted or dropped.
+    /// When a leader was last accepted or deposed.
     led: Option<Instant>,
     bans: BTreeMap<u64, Ban>,
     convicted: BTreeSet<u64>,
@@ -93,7 +94,7 @@ pub(super) struct LeaderComplaintTracker {
 }
 
 impl LeaderComplaintTracker {
-    /// Where so many members may be compromised, and an election takes at most so long to be called.
+    /// `faulty` is `f`, and `election` the maximum election timeout.
     pub(super) fn new(faulty: usize, election: Duration) -> Self {
         Self {
             faulty,
@@ -110,12 +111,13 @@ impl LeaderComplaintTracker {
         }
     }
 
-    /// Whether these very bytes are held already.
+    /// Whether this exact signed suspicion is already stored.
     pub(super) fn has(&self, bytes: &[u8]) -> bool {
         self.held.values().any(|held| held.bytes == bytes)
     }
 
-    /// `by` suspects the leader of this term, by these signed bytes that were checked. Whether that is news.
+    /// Stores an already verified suspicion by `by` against the leader of this term. Returns whether it was new and
+    /// counts.
     pub(super) fn take(&mut self, by: u64, suspect: u64, term: u64, bytes: Bytes) -> bool {
         let later = self.held.get(&by).is_none_or(|held| held.term < term);
         if by == suspect || self.convicted.contains(&by) || !later {
@@ -125,25 +127,25 @@ impl LeaderComplaintTracker {
         true
     }
 
-    /// `by` calls an election for this term.
+    /// Records a vote or pre-vote request from `by` for this term.
     pub(super) fn called(&mut self, by: u64, term: u64, now: Instant) {
         self.calls.insert(by, (term, now));
     }
 
-    /// These members, and no others, are convicted of misconduct.
+    /// Replaces the set of members that are convicted of misconduct.
     pub(super) fn convict(&mut self, members: BTreeSet<u64>) {
         self.held.retain(|member, _| !members.contains(member));
         self.calls.retain(|member, _| !members.contains(member));
         self.convicted = members;
     }
 
-    /// The suspicions of this term and later ones, to be passed on.
+    /// The suspicions for this term and later ones, to be gossiped.
     pub(super) fn since(&self, term: u64) -> Vec<Bytes> {
         self.held.values().filter(|held| held.term >= term).map(|held| held.bytes.clone()).collect()
     }
 
-    /// Whether this node may follow the leader of this term, which shows that it was elected. Calls count for followers; a
-    /// leader knows by itself whom it reaches.
+    /// Checks that this node may follow the leader of this term, which has proved its election. Followers set
+    /// `with_calls` to count vote requests as suspicions; a leader already knows whom it reaches.
     pub(super) fn check_leader(
         &mut self,
         leader: u64,
@@ -195,17 +197,17 @@ impl LeaderComplaintTracker {
         })
     }
 
-    /// How many leaders were dropped in all.
+    /// The total number of deposed leaders.
     pub(super) const fn drops(&self) -> u64 {
         self.drops
     }
 
-    /// Within what time a command must come about before its leader is suspected.
+    /// How long a command may take before the leader is suspected.
     pub(super) fn progress_timeout(&self, now: Instant) -> Duration {
         self.election * ELECTIONS_PER_COMMAND * (1 << self.level_at(now)).min(MOST_ELECTIONS)
     }
 
-    /// Whether a leader was dropped lately.
+    /// Whether a leader was deposed recently.
     pub(super) fn dropped_lately(&self, now: Instant) -> bool {
         self.level_at(now) > 0
     }

@@ -50,37 +50,38 @@ use super::step_down::UnappliedLogEntries;
 use super::transport;
 use super::types::{Member, Vote};
 
-/// Why no other member has taken the lead.
+/// Why a leadership transfer failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LeaderTransferError {
     #[error("this server is not the leader")]
     NotLeader,
-    /// Whoever was asked could not take it, or did not answer.
+    /// The members that were asked declined or did not answer.
     #[error("{0}")]
     By(String),
 }
 
-/// Carries an offer of the lead to a member.
+/// Sends a leadership transfer request to a member.
 pub(super) type TransferTransport =
     Arc<dyn Fn(u64, Bytes) -> BoxFuture<'static, Result<Bytes, transport::Error>> + Send + Sync>;
 
-/// Transfers that this node was given, or has heard of. Clones know the same.
+/// The leadership transfers that this node has received or seen. Clones share state.
 #[derive(Clone)]
 pub(super) struct TransferTracker(Arc<Inner>);
 
 struct Inner {
-    /// The one that names this node, and the term that it may be elected in.
+    /// The transfer that names this node, and the term in which it may be elected.
     own: Mutex<Option<(u64, Bytes)>>,
     passed: Mutex<Passed>,
 }
 
 impl TransferTracker {
-    /// Where so many members may be compromised.
+    /// `faulty` is `f`.
     pub(super) fn new(faulty: usize) -> Self {
         Self(Arc::new(Inner { own: Mutex::default(), passed: Mutex::new(Passed::new(faulty)) }))
     }
 
-    /// What this node shows with a call in this term, behind these grants, which may be none.
+    /// Builds the attachment of a vote request in this term: the grants, which may be empty, followed by the transfer
+    /// that names this node, if any.
     pub(super) fn shown(&self, term: u64, grants: Bytes) -> Bytes {
         match &*self.0.own.lock() {
             Some((of, transfer)) if *of == term => {
@@ -92,7 +93,7 @@ impl TransferTracker {
     }
 }
 
-/// The grants that are shown with a call, and the transfer behind them; each empty if there is none.
+/// Splits a vote request's attachment into the grants and the transfer. Either may be empty.
 pub(super) fn parted(shown: &Bytes) -> (Bytes, Bytes) {
     let mut reader = Reader::new(shown.clone());
     match signed_election_votes::read_list(&mut reader) {
@@ -101,14 +102,14 @@ pub(super) fn parted(shown: &Bytes) -> (Bytes, Bytes) {
     }
 }
 
-/// Who has passed the lead on lately.
+/// When each member last transferred leadership.
 struct Passed {
     faulty: usize,
     members: BTreeMap<u64, Instant>,
 }
 
 impl Passed {
-    /// Where so many members may be compromised.
+    /// `faulty` is `f`.
     const fn new(faulty: usize) -> Self {
         Self { faulty, members: BTreeMap::new() }
     }
@@ -118,7 +119,7 @@ impl Passed {
         self.members.insert(leader, now);
     }
 
-    /// Whether this member may be named, where a leader that does nothing is suspected after this `patience`.
+    /// Whether this member may be named as successor. `patience` is the progress timeout.
     fn may_follow(&self, successor: u64, patience: Duration, now: Instant) -> bool {
         // One alone would have to pass it to an honest member.
         let others = u32::try_from(self.faulty.saturating_sub(1)).unwrap_or(u32::MAX);
@@ -128,13 +129,13 @@ impl Passed {
 }
 
 impl RaftHandle {
-    /// Has this node leave the lead to others for so long, and this member lead next, or whoever can soonest. Gives who leads; none if nobody
-    /// has taken the lead: then this node falls silent, and another is elected. If a member that was named does not take it, all stays as
-    /// it was.
+    /// Declines leadership for the duration `rest`, and transfers it to `to`, or else to the most up-to-date member.
+    /// Returns the new leader, or `None` if nobody accepted: this node then goes silent, and another is elected. If
+    /// `to` does not accept, this node remains the leader.
     ///
     /// # Errors
     ///
-    /// If this node does not lead, or the member that was named does not take the lead.
+    /// If this node does not lead, or `to` does not accept leadership.
     pub async fn step_down(
         &self,
         rest: Duration,
@@ -155,13 +156,14 @@ impl RaftHandle {
         }
     }
 
-    /// Has this node, which stops, leave the lead to others. Returns when another leads, or nobody has taken the lead.
+    /// Gives up leadership before a shutdown. Returns when another member leads, or nobody has accepted.
     pub async fn retire(&self) {
         self.rest(None);
         let _ = self.hand_over().await;
     }
 
-    /// Hands the lead to whoever can take it soonest, if this node is to leave it to others. Gives who leads.
+    /// Transfers leadership to the most up-to-date member, if this node currently declines to lead. Returns the new
+    /// leader.
     pub(super) async fn hand_over(&self) -> Result<u64, LeaderTransferError> {
         let _turn = self.inner().handing.lock().await;
         if self.is_resting() { self.pass_on(None).await } else { Err(LeaderTransferError::NotLeader) }
@@ -200,7 +202,7 @@ impl RaftHandle {
         }
     }
 
-    /// The members that may take the lead, those that have most of the log first.
+    /// The eligible successors, most up-to-date first.
     fn successors(&self) -> Vec<u64> {
         let inner = self.inner();
         let all = inner.grants.others(self.id());
@@ -216,7 +218,7 @@ impl RaftHandle {
         there
     }
 
-    /// Has this member call an election once it has all that is here; gives who leads then.
+    /// Waits until this member has the whole log, then asks it to start an election. Returns the new leader.
     async fn offer(&self, to: u64, vote: Vote) -> Result<u64, String> {
         let (inner, lease) = (self.inner(), self.options().lease());
         let level = |now: &RaftMetrics<u64, Member>| {
@@ -255,11 +257,11 @@ impl RaftHandle {
         }
     }
 
-    /// Takes the lead that the member `from`, which has proved to ask and leads, offers to this node: calls an election at once.
+    /// Handles a leadership transfer from the authenticated leader `from`: starts an election immediately.
     ///
     /// # Errors
     ///
-    /// If this node can't take it, or Raft has stopped.
+    /// If this node cannot accept leadership, or Raft has stopped.
     pub async fn take_lead(&self, from: u64, request: Bytes) -> Result<Bytes, PeerMessageError> {
         let (front, request) = MessageHeader::split(request)?;
         let request: ElectionRequest = message::decode(request)?;
@@ -288,7 +290,8 @@ impl RaftHandle {
         self.answer(&answer, Bytes::new())
     }
 
-    /// Whether the leader that this node follows with the vote `held` has named this candidate, by the transfer that is shown.
+    /// Whether `transfer` proves that the current leader, whose vote is `held`, has named this candidate as its
+    /// successor.
     pub(super) fn is_named(&self, held: &Vote, request: &ElectionRequest, transfer: &Bytes) -> bool {
         let (leader, candidate) = (held.leader_id, request.vote.leader_id);
         let inner = self.inner();
@@ -304,7 +307,8 @@ impl RaftHandle {
             )
     }
 
-    /// Has Raft follow the leader of `held` no more, which has named the candidate of this vote: within its lease Raft would vote for nobody.
+    /// Makes Raft stop following the leader of `held`, which has named the candidate of `vote` as its successor.
+    /// Otherwise Raft would grant no vote during the lease.
     pub(super) async fn release_leader(&self, held: &Vote, vote: Vote) -> Result<(), PeerMessageError> {
         self.inner().transfers.0.passed.lock().pass(held.leader_id.node_id, Instant::now());
         // openraft takes up the vote of whoever sends it a snapshot, and installs none that has nothing new.

@@ -25,12 +25,12 @@ pub const fn of(number: u64) -> u64 {
     number >> BITS
 }
 
-/// A term or an index as people count it: within its era.
+/// A term or an index relative to the start of its era, for display.
 pub const fn within(number: u64) -> u64 {
     number & ((1 << BITS) - 1)
 }
 
-/// Where a member's log and ledger stand when an era begins, as the machine stores it.
+/// A member's Raft position and membership at the start of an era, encoded as the state machine stores them.
 #[derive(Clone, Debug)]
 pub struct RaftStateAfterReset {
     pub position: Bytes,
@@ -38,11 +38,11 @@ pub struct RaftStateAfterReset {
 }
 
 impl RaftStateAfterReset {
-    /// For these members, where this one has the entry at which the era begins, or lacks it.
+    /// `is_whole` says whether this member has the entry at which the era begins.
     ///
     /// # Errors
     ///
-    /// If a member's name is longer than any is.
+    /// If a member's name is too long to encode.
     pub fn new(era: u32, is_whole: bool, members: BTreeMap<u64, Member>) -> Result<Self, codec::Error> {
         let id = beginning(era, is_whole);
         let membership = Membership::new(vec![members.keys().copied().collect()], members);
@@ -51,18 +51,18 @@ impl RaftStateAfterReset {
     }
 }
 
-/// The position behind which a member's log begins in an era.
+/// The position after which a member's log begins in an era.
 pub(super) const fn beginning(era: u32, is_whole: bool) -> LogId {
     let first = (era as u64) << BITS;
     LogId { leader_id: CommittedLeaderId { term: first, node_id: 0 }, index: first + is_whole as u64 }
 }
 
-/// Whether an era begins behind this position.
+/// Whether an era begins after this position.
 pub(super) const fn is_beginning(id: &LogId) -> bool {
     of(id.leader_id.term) > 0 && within(id.leader_id.term) == 0
 }
 
-/// What a member has voted for when an era begins: nobody, in a term before the first election.
+/// A member's initial vote in an era: for nobody, in a term before the first election.
 pub(super) const fn first_vote(era: u32) -> Vote {
     Vote { leader_id: beginning(era, true).leader_id, committed: false }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use fairpost_proto::ids::{Span, Timestamp};
 
-/// How much of the log is kept for nodes that are behind, and for nothing else.
+/// How much of the log is retained solely for lagging nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogRetention {
     /// The log is purged when it has more bytes than this.
@@ -27,14 +27,15 @@ impl Default for LogRetention {
 }
 
 impl LogRetention {
-    /// The same, but short enough that no entry outlasts a view's retention: entries hold what people signed.
+    /// Shortens the retention so that no entry outlasts the view's retention period, because entries contain what
+    /// people signed.
     #[must_use]
     pub fn within(self, retention: Span) -> Self {
         Self { time: self.time.min(Duration::from_millis(retention.millis() / 2)), ..self }
     }
 }
 
-/// Into how many parts what is kept is divided: purging one by one entry would cost more than it gives.
+/// The retained log is purged in this many parts, since purging entry by entry would cost more than it saves.
 const GRAINS: u64 = 16;
 
 /// A run of entries.
@@ -81,7 +82,7 @@ impl LogSize {
         self.runs.back().map(|run| run.last)
     }
 
-    /// The entries from `index` on are gone.
+    /// Forgets the entries from `index` on.
     pub(super) fn truncate(&mut self, index: u64) {
         while let Some(run) = self.runs.pop_back() {
             if run.first < index {
@@ -94,7 +95,7 @@ impl LogSize {
         }
     }
 
-    /// The entries up to `index`, inclusive, are gone.
+    /// Forgets the entries up to and including `index`.
     pub(super) fn purge(&mut self, index: u64) {
         while let Some(run) = self.runs.pop_front() {
             if run.last > index {

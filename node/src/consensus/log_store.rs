@@ -58,10 +58,10 @@ use super::types::{Entry, LogId, StorageError, StorageIOError, TypeConfig, Vote}
 use crate::store::{self, ColumnFamilySpec, Database, Durability, ScanOrder, WriteOps, WriterHandle};
 
 const ENTRIES: ColumnFamilySpec = ColumnFamilySpec::unfiltered("entries");
-/// Heads of entries that were cut off, by index and digest.
+/// Headers of truncated entries, by index and digest.
 const CUT: ColumnFamilySpec = ColumnFamilySpec::new("cut");
 const META: ColumnFamilySpec = ColumnFamilySpec::new("meta");
-/// To which of the ledger's entries this node goes back when it starts again.
+/// The sequence of the ledger entry to which the log is truncated at the next start.
 const BACK: &str = "back";
 const VOTE: &str = "vote";
 const COMMITTED: &str = "committed";
@@ -71,13 +71,13 @@ const LOST: &str = "lost";
 const GRANTS: &str = "grants";
 const FORGOTTEN: &str = "forgotten";
 
-/// Behind the key of every entry.
+/// Sorts after the key of every entry.
 const AFTER_ALL: [u8; 9] = [0xff; 9];
 
-/// How many bytes of an entry's value tell when it was appended, and its id.
+/// Length of the prefix of a stored entry that contains its arrival time and log ID.
 const FRONT: usize = 32;
 
-/// The index of no entry.
+/// A sentinel index that no entry has.
 pub(super) const NOWHERE: u64 = u64::MAX;
 
 /// Entries are sent in messages of about this size; a larger entry goes alone.
@@ -98,17 +98,17 @@ pub enum Error {
     NoTime { index: u64, millis: u64 },
 }
 
-/// Tells the time.
+/// A source of wall-clock time.
 pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
-/// Raft's log. Clones are the same log.
+/// Raft's log. Clones share state.
 #[derive(Clone)]
 pub struct LogStore {
     db: Database,
     writer: WriterHandle,
     clock: Clock,
     extent: Arc<Mutex<LogSize>>,
-    /// Up to where entries are committed; it is written with the next ones.
+    /// The last committed entry. It is persisted with the next append.
     committed: Arc<Mutex<Option<LogId>>>,
     severed: Arc<RwLock<truncation::HeadersOfTruncatedEntries>>,
     set_back: Arc<watch::Sender<bool>>,
@@ -123,7 +123,7 @@ impl fmt::Debug for LogStore {
 impl LogStore {
     pub const COLUMNS: &'static [ColumnFamilySpec] = &[ENTRIES, CUT, META];
 
-    /// The log in this database, written by this writer, which must be the database's own; it keeps so much.
+    /// Opens the log in `db`. `writer` must be that database's writer.
     ///
     /// # Errors
     ///
@@ -150,17 +150,18 @@ impl LogStore {
         Ok(log)
     }
 
-    /// Whether nothing was ever written here: this node has neither voted in an election nor followed a leader, as far as its log knows.
+    /// Whether no vote was ever stored: as far as the log knows, this node has neither voted in an election nor
+    /// followed a leader.
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it says is damaged.
+    /// If the disk fails, or the stored data is damaged.
     pub fn is_new(&self) -> Result<bool, Error> {
         Ok(self.meta::<Vote>(VOTE)?.is_none())
     }
 
-    /// Notes in a new log that this node has given no vote yet: so it does not count as lost where there is a ledger already, and what was
-    /// signed for it. A log that is not new stays as it is.
+    /// Stores an empty vote in a new log, so that the log is not mistaken for a lost one if a ledger and signatures for
+    /// it already exist. Does nothing if the log is not new.
     ///
     /// # Errors
     ///
@@ -174,9 +175,8 @@ impl LogStore {
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
 
-    /// This log is new, and the node had another, which is lost: as [`Self::mark_rolled_back`], and it stays so,
-    /// synced, when there is a vote here
-    /// again.
+    /// Records that this new log replaces a lost one. Like [`Self::mark_rolled_back`], but synced to disk, so that the
+    /// mark remains once the log has a vote again.
     ///
     /// # Errors
     ///
@@ -189,8 +189,9 @@ impl LogStore {
         Ok(())
     }
 
-    /// This log is an old copy of itself, or another's: it may have forgotten votes that this node gave in elections, and entries that it
-    /// confirmed. From now on the node gives no vote and does not stand; it may follow. Whoever knows it keeps it.
+    /// Marks this log as an old copy or another node's: it may lack election votes that this node granted, and entries
+    /// that it acknowledged. From now on the node neither votes nor runs in elections, but may follow. The mark is in
+    /// memory only; the caller must persist it.
     pub fn mark_rolled_back(&self) {
         if self.set_back.send_if_modified(|set_back| !std::mem::replace(set_back, true)) {
             warn!("this server's Raft log was rolled back or lost: it neither votes nor runs in elections");
@@ -201,7 +202,7 @@ impl LogStore {
         *self.set_back.borrow()
     }
 
-    /// Tells when that comes to be so.
+    /// Watches whether the log is marked as rolled back.
     pub(super) fn watch_rollback(&self) -> watch::Receiver<bool> {
         self.set_back.subscribe()
     }
@@ -210,7 +211,7 @@ impl LogStore {
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it says is damaged.
+    /// If the disk fails, or the stored data is damaged.
     pub fn first_seen(&self, index: u64) -> Result<Option<Timestamp>, Error> {
         let Some(value) = self.db.get(ENTRIES, index.to_be_bytes())? else { return Ok(None) };
         seen(index, value).map(Some)
@@ -220,7 +221,7 @@ impl LogStore {
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it says is damaged.
+    /// If the disk fails, or the stored data is damaged.
     pub(super) fn first_kept(&self) -> Result<u64, Error> {
         Ok(self.meta::<LogId>(PURGED)?.map_or(0, |purged| purged.index.saturating_add(1)))
     }
@@ -234,15 +235,15 @@ impl LogStore {
         self.extent.lock().bytes()
     }
 
-    /// Drops all entries if a machine that has come as far as `applied` can't go on with them, because those in between
-    /// were purged. Gives the last entry that this node had, as long as the machine has not come as far again: until
-    /// then it must neither vote nor stand for election, because it may have forgotten what it confirmed.
+    /// Reconciles the log with the state machine at startup: drops all entries if those that follow `applied` were
+    /// purged. Returns the last entry that this node had, if the state machine has not caught up with it. Until it has,
+    /// the node must neither vote nor run for election, because it may have forgotten entries that it acknowledged.
     ///
-    /// openraft purges the log for a snapshot before that is installed. Where a crash comes in between, and the machine has all that
-    /// the log had, nothing is forgotten.
+    /// openraft purges the log before it installs a snapshot. After a crash in between, nothing is forgotten if the
+    /// state machine has everything that the log had.
     ///
-    /// openraft sends a snapshot only to a follower whose log does not match: hence the entries go. A vote stays; but
-    /// if it made this node leader, it becomes a mere vote for itself, because openraft would go on leading at once.
+    /// The entries are dropped because openraft sends a snapshot only to a follower whose log does not match. The vote
+    /// is kept, but a leader's vote is demoted to a candidate's, because openraft would resume leading immediately.
     pub(super) async fn settle(&self, applied: Option<LogId>) -> Result<Option<LogId>, Error> {
         let (purged, lost): (Option<LogId>, Option<LogId>) = (self.meta(PURGED)?, self.meta(LOST)?);
         let last = self.last()?;
@@ -276,20 +277,20 @@ impl LogStore {
         Ok(lost)
     }
 
-    /// The machine has come as far as this node's log was, or further.
+    /// Clears the `lost` marker, once the state machine has caught up with the last entry that this node had.
     pub(super) async fn found(&self) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         ops.delete(META, LOST);
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
 
-    /// What shows that this node was elected, if it was.
+    /// The stored grants that prove this node's election, if any.
     pub(super) fn grants(&self) -> Result<Option<ElectionVotes>, Error> {
         self.meta(GRANTS)
     }
 
-    /// Has what shows that this node was elected written, synced, and does not wait for that: openraft gives each vote little time. The vote that
-    /// makes this node leader is written behind it.
+    /// Queues a synced write of this node's grants without waiting for it, because openraft allows each vote little
+    /// time. The vote that makes this node leader is written after it.
     pub(super) async fn put_grants(&self, held: &ElectionVotes) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         ops.put(META, GRANTS, held.encode().map_err(|source| damaged(GRANTS, source))?);
@@ -301,8 +302,8 @@ impl LogStore {
         self.extent.lock().keep()
     }
 
-    /// The entries from `from`, inclusive, to `to`, exclusive, or to the end: as many as there are and have
-    /// `limit` bytes together, but at least one if there is one.
+    /// Reads the entries in `from..to`, or to the end of the log, up to `limit` bytes in total. The first entry is
+    /// returned even if it exceeds the limit.
     fn entries(&self, from: u64, to: Option<u64>, limit: usize) -> Result<Vec<Entry>, Error> {
         let to = to.map(u64::to_be_bytes);
         let to = to.as_ref().map(|key| &key[..]);
@@ -325,7 +326,7 @@ impl LogStore {
         Ok(entries)
     }
 
-    /// The entry at `index`, if there is one. Of a place behind the end of the log that is told without reading.
+    /// The entry at `index`, if any. An index beyond the end of the log costs no disk read.
     pub(super) fn held(&self, index: u64) -> Result<Option<Entry>, Error> {
         if self.extent.lock().last().is_none_or(|last| last < index) {
             return Ok(None);
@@ -334,7 +335,7 @@ impl LogStore {
         value.map(|value| read_entry(index, value.into())).transpose()
     }
 
-    /// The id of the entry at `index`, if there is one. Of a large entry that takes less than [`Self::held`].
+    /// The ID of the entry at `index`, if any. Cheaper than [`Self::held`] for a large entry.
     pub(super) fn id(&self, index: u64) -> Result<Option<LogId>, Error> {
         if self.extent.lock().last().is_none_or(|last| last < index) {
             return Ok(None);
@@ -349,7 +350,7 @@ impl LogStore {
         Ok(Some(id))
     }
 
-    /// Gives the space of entries up to this one back, which are purged. It blocks.
+    /// Reclaims the disk space of the purged entries up to `last`. Blocking.
     pub(super) fn reclaim_space(&self, last: u64) {
         if let Err(error) = self.db.reclaim(ENTRIES, &last.to_be_bytes()) {
             warn!(%error, "failed to reclaim the disk space of purged log entries");
@@ -365,7 +366,7 @@ impl LogStore {
         Arc::clone(&self.clock)
     }
 
-    /// The latest time with which an entry from `from` on is stamped; none if there is none.
+    /// The latest timestamp among the entries from `from` on, if any. Only the first `READ_BYTES` of them are read.
     pub(super) fn latest_stamp(&self, from: u64) -> Result<Option<Timestamp>, Error> {
         let entries = self.entries(from, None, READ_BYTES)?;
         let stamps = entries.iter().filter_map(|entry| match &entry.payload {
@@ -375,11 +376,11 @@ impl LogStore {
         Ok(stamps.max())
     }
 
-    /// The last entry that is here, if any is.
+    /// The ID of the last stored entry, if any.
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it says is damaged.
+    /// If the disk fails, or the stored data is damaged.
     pub fn last(&self) -> Result<Option<LogId>, Error> {
         let Some((key, value)) = self.db.last(ENTRIES)? else { return Ok(None) };
         let index = u64::decode(key).map_err(|source| damaged("an index", source))?;

@@ -10,8 +10,7 @@
 //! | append response | kind 8: 0 stored, 1 stored up to (log id)?, 2 conflict, 3 followed by a higher vote |
 //! | vote, pre-vote | vote; (last log id)? |
 //! | their responses | vote; granted 8; (last log id)? |
-//! | snapshot, first chunk | vote; (last log id)?; stored membership; name of the snapshot, text; length 32, attachment
-//! |
+//! | snapshot, first chunk | vote; (last log id)?; stored membership; snapshot name, text; length 32, attachment |
 //! | snapshot response | vote |
 //!
 //! Appends, votes, pre-votes and their responses are prefixed with the sender's clock (Unix milliseconds, 64 bits) and
@@ -31,11 +30,11 @@ pub use super::types::{Entry, LogId, Membership, TypeConfig, Vote};
 pub use openraft::{CommittedLeaderId, EntryPayload};
 
 const VERSION: u8 = 1;
-/// The sender's clock, and the length of what it shows.
+/// Size of the sender's clock and the attachment's length prefix.
 const FRONT_BYTES: usize = 8 + 4;
 /// More entries than a leader sends at once.
 const MAX_ENTRIES: u64 = 65_536;
-/// Its length, its log id and its kind.
+/// Size of an entry's length prefix, log ID and kind.
 const MIN_ENTRY_BYTES: u64 = 4 + 24 + 1;
 
 const STORED: u8 = 0;
@@ -45,24 +44,22 @@ const HIGHER: u8 = 3;
 
 /// Entries of a leader, or a heartbeat.
 pub type AppendRequest = AppendEntriesRequest<TypeConfig>;
-/// What a follower says to that.
 pub type AppendResponse = AppendEntriesResponse<u64>;
-/// A candidate's call.
+/// A vote or pre-vote request.
 pub type ElectionRequest = VoteRequest<u64>;
-/// What a voter says to that.
 pub type ElectionResponse = VoteResponse<u64>;
 pub(super) type InstallResponse = SnapshotResponse<u64>;
 
-/// What comes before a snapshot's bytes.
+/// The first chunk of a snapshot stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct InstallSnapshotMessage {
     pub(super) vote: Vote,
     pub(super) meta: SnapshotMeta,
-    /// What shows that the vote was granted.
+    /// The grants that prove the leader's election.
     pub(super) shown: Bytes,
 }
 
-/// The message with its version in front.
+/// Encodes a message, prefixed with the version.
 ///
 /// # Errors
 ///
@@ -74,21 +71,21 @@ pub fn encode(message: &impl Encode) -> Result<Bytes, Error> {
     Ok(to.freeze())
 }
 
-/// What stands in front of a message.
+/// The prefix of appends, votes, pre-votes and their responses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageHeader {
     /// The sender's clock.
     pub time: Timestamp,
-    /// What the sender shows.
+    /// The attachment, such as grants or a leadership transfer.
     pub shown: Bytes,
 }
 
 impl MessageHeader {
-    /// The message behind this.
+    /// Prepends this header to `message`.
     ///
     /// # Errors
     ///
-    /// If more is shown than has a length.
+    /// If the attachment's length does not fit in 32 bits.
     pub fn before(&self, message: &Bytes) -> Result<Bytes, Error> {
         let mut to = BytesMut::with_capacity(FRONT_BYTES + self.shown.len() + message.len());
         to.put_u64(self.time.millis());
@@ -97,11 +94,11 @@ impl MessageHeader {
         Ok(to.freeze())
     }
 
-    /// What stands in front, and the message.
+    /// Splits the input into the header and the message.
     ///
     /// # Errors
     ///
-    /// If the bytes have no front.
+    /// If the bytes do not begin with a valid header.
     pub fn split(bytes: Bytes) -> Result<(Self, Bytes), Error> {
         let mut from = Reader::new(bytes);
         let front = Self::read(&mut from).map_err(|error| error.located(from.position()))?;
@@ -124,11 +121,11 @@ fn put_shown(to: &mut BytesMut, shown: &[u8]) -> Result<(), Error> {
     Ok(())
 }
 
-/// The message in these bytes.
+/// Decodes a message that is prefixed with the version.
 ///
 /// # Errors
 ///
-/// If they are no such message.
+/// If the version is unknown or the message is malformed.
 pub fn decode<T: Encode>(bytes: Bytes) -> Result<T, Error> {
     let mut from = Reader::new(bytes);
     match from.u8() {

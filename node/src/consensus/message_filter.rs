@@ -54,11 +54,11 @@ use super::message::{
 };
 use super::types::{LogId, Vote};
 
-/// The greatest term and index that is taken. No cluster gets there by counting.
+/// The largest term or index that is accepted. No cluster reaches it in normal operation.
 pub const MAX_NUMBER: u64 = 1 << 62;
 
-/// How far a term may be beyond this node's own: a cluster without a majority calls an election a second for twelve days
-/// until then.
+/// How far a term may exceed this node's own. At one election per second, a cluster without a majority would need
+/// twelve days to get that far.
 pub const AHEAD: u64 = 1 << 20;
 
 /// The rule that a message breaks.
@@ -82,10 +82,10 @@ pub enum RaftProtocolViolation {
     FarAhead { latest: u64, found: u64 },
     #[error("node {found} is not a member of the current cluster configuration")]
     NoMember { found: u64 },
-    /// A grant is none, or for another election.
+    /// A grant is invalid, or for another election.
     #[error("{0}")]
     Grant(String),
-    /// A leader's word who is to lead next is none, or for another election.
+    /// A leadership transfer is invalid, or for another election.
     #[error("{0}")]
     Transfer(String),
     #[error("node {node} presents {found} signed vote grants for term {term}, but a leader needs {expected}")]
@@ -146,7 +146,7 @@ pub(super) fn check_ahead(own: u64, found: u64) -> Result<(), RaftProtocolViolat
     if found > latest { Err(RaftProtocolViolation::FarAhead { latest, found }) } else { Ok(()) }
 }
 
-/// Checks what a follower says to these entries.
+/// Checks a follower's response against the request.
 pub(super) fn check_appended(
     request: &AppendRequest,
     answer: &AppendResponse,
@@ -173,7 +173,7 @@ pub(super) fn check_appended(
     }
 }
 
-/// Checks what a voter says to a candidate.
+/// Checks a voter's response against the request.
 pub(super) fn check_elected(
     request: &ElectionRequest,
     answer: &ElectionResponse,
@@ -214,7 +214,7 @@ pub(super) fn check_append(from: u64, request: &AppendRequest) -> Result<(), Raf
     Ok(())
 }
 
-/// Checks that entries, or a heartbeat, leave what is committed in its place.
+/// Checks that entries or a heartbeat are consistent with the committed log.
 pub(super) fn check_history(
     committed: Option<&LogId>,
     request: &AppendRequest,
@@ -226,7 +226,7 @@ pub(super) fn check_history(
         .try_for_each(|id| in_order(committed, id))
 }
 
-/// Checks that a snapshot leaves what is committed in its place.
+/// Checks that a snapshot is consistent with the committed log.
 pub(super) fn check_replaced(
     committed: Option<&LogId>,
     request: &InstallSnapshotMessage,
@@ -247,7 +247,7 @@ fn in_order(committed: Option<&LogId>, found: &LogId) -> Result<(), RaftProtocol
     Ok(())
 }
 
-/// Checks a candidate's call.
+/// Checks a vote or pre-vote request.
 pub(super) fn check_vote(from: u64, request: &ElectionRequest) -> Result<(), RaftProtocolViolation> {
     sender(from, &request.vote)?;
     if request.vote.committed {
@@ -256,13 +256,13 @@ pub(super) fn check_vote(from: u64, request: &ElectionRequest) -> Result<(), Raf
     check_term(&request.vote, None, request.last_log_id.as_ref())
 }
 
-/// Checks a leader's offer of its lead.
+/// Checks a leadership transfer request.
 pub(super) fn check_offer(from: u64, request: &ElectionRequest) -> Result<(), RaftProtocolViolation> {
     elected(from, &request.vote)?;
     check_term(&request.vote, None, request.last_log_id.as_ref())
 }
 
-/// Checks what a leader says of a snapshot.
+/// Checks a snapshot's metadata.
 pub(super) fn check_install(
     from: u64,
     request: &InstallSnapshotMessage,
@@ -298,7 +298,7 @@ fn elected(from: u64, vote: &Vote) -> Result<(), RaftProtocolViolation> {
     if vote.committed { Ok(()) } else { Err(not_elected) }
 }
 
-/// The entry's leader comes not before `last`'s and not after the sender.
+/// Checks that the entry's leader ID is neither lower than that of `last` nor higher than the sender's.
 fn check_term(vote: &Vote, last: Option<&LogId>, entry: Option<&LogId>) -> Result<(), RaftProtocolViolation> {
     let Some(entry) = entry else { return Ok(()) };
     check_numbers("the entry's log ID", Some(entry))?;

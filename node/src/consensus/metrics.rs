@@ -11,7 +11,7 @@ use super::{Error, RaftHandle};
 /// Why a proposal failed: the values of the label `reason`.
 const FAILURES: [&str; 4] = ["not_leader", "unavailable", "too_large", "fatal"];
 
-/// The log has so many bytes, and was purged up to this index.
+/// Records the log's size and the last purged index.
 pub(super) fn log(bytes: u64, purged: u64) {
     gauge!("fairpost_log_bytes").set(bytes as f64);
     gauge!("fairpost_log_purged_index").set(purged as f64);
@@ -25,22 +25,22 @@ pub(super) fn suspected(by: String, suspect: String) {
     counter!("fairpost_suspicions_total", "by" => by, "suspect" => suspect).increment(1);
 }
 
-/// A leader is followed no more, because too many suspect it.
+/// Counts a leader that this node stopped following because too many members suspect it.
 pub(super) fn leader_replaced() {
     counter!("fairpost_leaders_replaced_total").increment(1);
 }
 
-/// Another leader is followed, or the same one in a later term.
+/// Counts a change of leader, including a re-election of the same one.
 pub(super) fn leader_changed() {
     counter!("fairpost_leader_changes_total").increment(1);
 }
 
-/// This node has heard no leader, and too few would have voted for it.
+/// Counts a failed pre-vote.
 pub(super) fn would_not_elect() {
     counter!("fairpost_pre_votes_refused_total").increment(1);
 }
 
-/// A proposal was applied after so long, or failed.
+/// Records a proposal's latency, or the reason for its failure.
 pub(super) fn proposed<T>(took: Duration, outcome: &Result<T, Error>) {
     counter!("fairpost_proposals_total").increment(1);
     let reason = match outcome {
@@ -53,18 +53,19 @@ pub(super) fn proposed<T>(took: Duration, outcome: &Result<T, Error>) {
     counter!("fairpost_proposals_failed_total", "reason" => reason).increment(1);
 }
 
-/// An entry has so many calls' commands.
+/// Records how many calls were batched into one entry.
 pub(super) fn batch(calls: usize) {
     histogram!("fairpost_batch_size").record(calls as f64);
 }
 
-/// A member has answered a heartbeat after so long.
+/// Records a heartbeat's round-trip time.
 pub(super) fn round_trip(member: &str, took: Duration) {
     histogram!("fairpost_peer_rtt_seconds", "member" => member.to_owned()).record(took);
 }
 
 impl RaftHandle {
-    /// Has all metrics of these members, this one left out, there from the start; and the skew that their clocks are allowed.
+    /// Registers the other members' metrics so that they are exported from the start, and sets the gauge of the allowed
+    /// clock skew.
     pub fn expect<'a>(&self, others: impl Iterator<Item = &'a str>) {
         for member in others {
             let _ = histogram!("fairpost_peer_rtt_seconds", "member" => member.to_owned());
@@ -73,7 +74,7 @@ impl RaftHandle {
         gauge!("fairpost_clock_skew_limit_seconds").set(skew as f64 / 1000.0);
     }
 
-    /// Brings the gauges up to date; `others` are all other members, by number. What is not known of a clock is NaN.
+    /// Updates the gauges. `others` are the IDs and names of all other members. An unknown clock offset is NaN.
     pub fn sample<'a>(&self, others: impl Iterator<Item = (u64, &'a str)>) {
         let status = self.status();
         gauge!("fairpost_leading").set(if self.is_leader() { 1.0 } else { 0.0 });

@@ -58,8 +58,8 @@ mod step_down;
 pub mod transport;
 mod types;
 
-/// What a node logs if nobody says otherwise. The parts of openraft that are left out tell with every heartbeat, and in every election,
-/// of each member that is down or says that it has lost its log; what matters of that is said once elsewhere.
+/// The default log filter. The disabled openraft modules log every member that is down or reports a lost log, on every
+/// heartbeat and in every election. What matters of that is logged once elsewhere.
 pub const LOG: &str = "info,openraft=warn,openraft::core::raft_core=off,openraft::engine=off,openraft::progress=off,\
                        openraft::replication=off";
 

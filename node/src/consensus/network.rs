@@ -48,21 +48,21 @@ pub const CHUNK_BYTES: usize = 1 << 20;
 /// How long a receiver of a snapshot may take for a chunk, or for its answer at the end.
 const CHUNK_TIME: Duration = Duration::from_secs(120);
 
-/// How long a heartbeat beside a longer message may take.
+/// Timeout of a heartbeat that is sent while a longer message is in flight.
 const BEAT: Duration = Duration::from_secs(2);
 
 /// How long a vote may take. One that comes after the next election has begun is ignored.
 const VOTE: Duration = Duration::from_secs(30);
 
-/// How long it may take for each on average: a snapshot that is under way holds up others' work on both sides.
+/// The maximum average time per chunk: a snapshot in flight holds up other work on both sides.
 const SLOWEST: Duration = Duration::from_secs(10);
 
-/// How long a snapshot may be under way of which so many chunks were taken.
+/// The time limit for a snapshot transfer after this number of chunks.
 pub(super) fn longest(chunks: u32) -> Duration {
     CHUNK_TIME + SLOWEST.saturating_mul(chunks)
 }
 
-/// Returns when there was no progress for too long, or too little; `progress` counts the chunks that were taken.
+/// Returns when the transfer has stalled or is too slow. `progress` counts the chunks sent.
 async fn stalled(mut progress: watch::Receiver<u32>) {
     let (began, mut all_taken) = (Instant::now(), false);
     loop {
@@ -94,20 +94,20 @@ pub(super) struct PeerState {
     pub(super) failures: PeerErrors,
     pub(super) transfers: TransferTracker,
     pub(super) confirmed: FollowerAcks,
-    /// Whether this node gives no sign of life as leader, so that another is elected.
+    /// Whether this node withholds its heartbeats as leader, so that another is elected.
     pub(super) silent: Arc<AtomicBool>,
 }
 
-/// Why a member gave no answer to the last message, by member.
+/// For each member, the transport error of the last message, if it failed.
 pub(super) type PeerErrors = Arc<Mutex<BTreeMap<u64, String>>>;
 
-/// The snapshots that are being sent, and who has taken one: what comes behind them stays in the log, so that their receivers can go on from
-/// there ([`purge`](super::purge)).
+/// The snapshots in flight, and the members that have received one. Later entries stay in the log, so that the
+/// receivers can continue from there ([`purge`](super::purge)).
 #[derive(Clone, Default)]
 pub(super) struct OutgoingSnapshots {
-    /// How many bytes of each were taken.
+    /// Bytes sent of each snapshot in flight.
     under_way: Arc<Mutex<Vec<Arc<AtomicU64>>>>,
-    /// How many bytes the last one had, by member.
+    /// Size of the last delivered snapshot, by member.
     arrived: Arc<Mutex<BTreeMap<u64, u64>>>,
 }
 
@@ -124,20 +124,20 @@ impl OutgoingSnapshots {
         Sent { all: self.clone(), taken }
     }
 
-    /// How many bytes were taken of those that are being sent; none if none is.
+    /// Total bytes sent of the snapshots in flight; `None` if there are none.
     pub(super) fn taken(&self) -> Option<u64> {
         let all = self.under_way.lock();
         (!all.is_empty()).then(|| all.iter().map(|taken| taken.load(Ordering::Relaxed)).sum())
     }
 
-    /// The members that have taken one since this was asked last, and how many bytes it had.
+    /// The members that have received a snapshot since the last call, with its size in bytes.
     pub(super) fn arrived(&self) -> BTreeMap<u64, u64> {
         std::mem::take(&mut *self.arrived.lock())
     }
 }
 
 impl Sent {
-    /// This member has taken all of it.
+    /// Records that this member has received the whole snapshot.
     fn arrived(&self, member: u64) {
         self.all.arrived.lock().insert(member, self.taken.load(Ordering::Relaxed));
     }
@@ -150,7 +150,7 @@ impl Drop for Sent {
 }
 
 impl<T> Network<T> {
-    /// Over this transport; a member that gives no answer is left alone for `pause`.
+    /// `pause` is the delay before retrying a member that did not answer.
     pub(super) const fn new(
         transport: T,
         pause: Duration,
@@ -162,7 +162,7 @@ impl<T> Network<T> {
 }
 
 impl<T: Transport> Network<T> {
-    /// Carries offers of the lead.
+    /// Returns a function that sends leadership transfer requests.
     pub(super) fn offer(&self) -> TransferTransport {
         let (transport, grants) = (self.transport.clone(), self.known.grants.clone());
         Arc::new(move |to, message| {
@@ -182,11 +182,11 @@ pub(super) struct Connection<T> {
     network: Network<T>,
     to: u64,
     member: Member,
-    /// The message that is under way, though nobody may wait for the answer just now.
+    /// The request in flight, which openraft may have stopped waiting for.
     under_way: Option<UnderWay>,
 }
 
-/// A message on its way to a member: from the leader with this vote, behind this entry, up to the last if it has entries.
+/// An append request in flight. `before` is the preceding entry, and `last` the request's last entry, if it has any.
 struct UnderWay {
     vote: Vote,
     before: Option<LogId>,
@@ -207,7 +207,8 @@ impl<T: Transport> RaftNetworkFactory<TypeConfig> for Network<T> {
 
 type Failure = RPCError<u64, Member, RaftError<u64>>;
 
-/// Any failure has openraft pause before it tries again; it would retry others at once, and forever.
+/// Reports every failure as `Unreachable`, so that openraft backs off. It would retry other errors immediately and
+/// forever.
 fn failed(error: &Error) -> Failure {
     Unreachable::new(error).into()
 }
@@ -216,20 +217,21 @@ fn garbled(error: &codec::Error) -> Failure {
     Unreachable::new(error).into()
 }
 
-/// An answer, or a message of this node's own, that breaks a rule.
+/// The failure for a response, or a message of this node's own, that breaks a rule.
 fn broken(violation: &RaftProtocolViolation) -> Failure {
     failed(&Error::Refused(violation.to_string()))
 }
 
 impl<T: Transport> Connection<T> {
-    /// Carries an encoded message to the member's log.
+    /// Sends an encoded append request to the member.
     fn carry(&self, message: Bytes) -> BoxFuture<'static, Result<Bytes, Error>> {
         let (transport, to, member) = (self.network.transport.clone(), self.to, self.member.clone());
         async move { transport.append_entries(to, &member, message).await }.boxed()
     }
 
-    /// Sends entries up to `last`, or waits on for as many of them as are under way. Gives the answer, when they were sent, and the last of
-    /// them. Heartbeats are not cancelled either: a follower that was frozen would find none when it runs again.
+    /// Sends the entries up to `last`, or keeps waiting for a request in flight that has a prefix of them. Returns the
+    /// response, the time of sending and the last entry sent. Heartbeats are not cancelled either, or a paused follower
+    /// would find none when it resumes.
     async fn send(
         &mut self,
         request: &AppendRequest,
@@ -260,7 +262,8 @@ impl<T: Transport> Connection<T> {
         Ok(answered)
     }
 
-    /// Whether this member would vote so, and its term, as far as it tells. One that does not know the question would, until it is called.
+    /// Sends a pre-vote request. Returns whether the member would grant the vote, and its term (0 if unknown). A member
+    /// that does not support pre-votes counts as agreeing; its real vote then decides.
     pub(super) async fn would_vote(&self, request: &ElectionRequest) -> (bool, u64) {
         let Ok(message) = self.write(request, Bytes::new()) else { return (false, 0) };
         let asked = Instant::now();
@@ -273,7 +276,8 @@ impl<T: Transport> Connection<T> {
         }
     }
 
-    /// Tells the member that this node leads, and nothing else, unless it is to make room. What it answers will be heard when it matters.
+    /// Builds a bare heartbeat, or a no-op if this node is stepping down. The response is ignored: regular messages
+    /// bring the same information when it matters.
     pub(super) fn beat(&self, vote: Vote) -> Result<BoxFuture<'static, ()>, Failure> {
         if self.network.known.silent.load(Ordering::Relaxed) {
             return Ok(std::future::ready(()).boxed());
@@ -283,7 +287,7 @@ impl<T: Transport> Connection<T> {
         Ok(sent.map(drop).boxed())
     }
 
-    /// Tells it that with every heartbeat, for ever.
+    /// Sends heartbeats forever.
     async fn keep_following(&self, vote: Vote) -> Infallible {
         loop {
             match self.beat(vote) {
@@ -303,7 +307,7 @@ impl<T> Connection<T> {
         front.before(&message).map_err(|error| garbled(&error))
     }
 
-    /// The answer, and what is shown with it.
+    /// Decodes a response and its attachment.
     fn read<M: Encode>(&self, answer: Result<Bytes, Error>, asked: Instant) -> Result<(M, Bytes), Failure> {
         let failures = &self.network.known.failures;
         let answer = answer.map_err(|error| {
@@ -316,14 +320,14 @@ impl<T> Connection<T> {
         Ok((message::decode(answer).map_err(|error| garbled(&error))?, front.shown))
     }
 
-    /// The later vote that this member names, as far as it is believed. Of one that is not believed openraft never hears: as if the
-    /// member had not answered.
+    /// Validates a higher vote that this member reports. A rejected one never reaches openraft, as if the member had
+    /// not answered.
     fn later(&self, vote: &Vote) -> Result<Vote, RaftProtocolViolation> {
         let sends = self.network.sending.taken().is_some();
         self.network.known.doubts.accept_term(self.to, vote, sends)
     }
 
-    /// What shows that this node was elected with this vote.
+    /// The grants that prove this node's election with this vote.
     fn shown(&self, vote: &Vote) -> Result<Bytes, Failure> {
         let shown = self.network.known.grants.shown(vote.leader_id.node_id, vote.leader_id.term);
         shown.map_err(|violation| broken(&violation))

@@ -27,17 +27,17 @@ use super::{elections, step_down};
 /// How this node takes part in Raft.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// This node's number among the members. It never changes.
+    /// This node's index among the members. It never changes.
     pub id: u64,
-    /// How often a leader tells its followers that it is there. An answer must come within this time as well.
+    /// The heartbeat interval, which is also the timeout for a response.
     pub heartbeat: Duration,
-    /// The shortest silence after which a follower calls an election. It must be longer than the heartbeat.
+    /// The minimum election timeout. It must be longer than the heartbeat interval.
     pub election_min: Duration,
-    /// The longest such silence; each follower draws its own between the two, so that one comes first.
+    /// The maximum election timeout. Each follower picks a random timeout between the two, so that one starts first.
     pub election_max: Duration,
     /// How many entries are sent to a follower in one message, at most.
     pub batch_entries: u64,
-    /// The largest proposal that is taken, in bytes.
+    /// The maximum size of a proposal, in bytes.
     pub proposal_bytes: usize,
     /// How long a proposal may wait for its outcome.
     pub proposal_timeout: Duration,
@@ -46,7 +46,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// The defaults for the node with this number: a dead leader is replaced in about a second.
+    /// The defaults for the node with this ID: a dead leader is replaced in about a second.
     pub const fn new(id: u64) -> Self {
         Self {
             id,
@@ -60,7 +60,7 @@ impl Options {
         }
     }
 
-    /// For how long after a leader was heard nobody votes for another.
+    /// The leader lease: how long after hearing from a leader a node votes for no other.
     pub(super) const fn lease(&self) -> Duration {
         self.election_min
     }
@@ -87,10 +87,10 @@ impl Options {
     }
 }
 
-/// Starts Raft among these members, with this log, machine and transport.
+/// Starts Raft.
 ///
-/// Before it returns, entries known to be committed that the machine has not stored are applied to it. A machine that
-/// lacks entries which the log has no more gets them by snapshot, later: see [`RaftHandle::recovering`].
+/// Entries that are known to be committed but missing from the state machine are applied before this returns. If the
+/// log no longer has them, the state machine gets them later by snapshot: see [`RaftHandle::recovering`].
 ///
 /// # Errors
 ///
@@ -179,7 +179,8 @@ pub async fn start<M: ReplicatedStateMachine, T: Transport>(
     Ok(handle)
 }
 
-/// Waits until the machine has come as far as this node's log was, and has it take part again.
+/// Waits until the state machine has caught up with the last entry that this node had, then lets the node take part in
+/// elections again.
 async fn recover(handle: RaftHandle, recovering: watch::Sender<Option<LogId>>) {
     let lost = *recovering.borrow();
     let (raft, log) = (handle.raft().clone(), handle.inner().log.clone());

@@ -33,23 +33,23 @@ use tracing::{debug, warn};
 use super::{RaftHandle, metrics};
 use crate::host::ticker;
 
-/// How often it is looked whether there is too much log.
+/// The interval between checks of the log's size.
 const EVERY: Duration = Duration::from_secs(1);
-/// How many bytes of log there may be for the sake of those who take snapshots: so many times what is kept, and at least as much
-/// as is kept by default.
+/// How large the log may grow for the sake of snapshot receivers: a multiple of the retention limit, and a minimum in
+/// bytes (the default limit).
 const HELD: (u64, u64) = (4, 64 << 20);
-/// How long whoever has taken a snapshot may get nothing more of the log before it is held no longer.
+/// How long a snapshot's receiver may make no progress before the log is no longer retained for it.
 const STILL: Duration = Duration::from_secs(120);
 /// How long Raft may take for one step.
 const RAFT_STEP_TIME: Duration = Duration::from_secs(60);
 
-/// Who else reads the log on this node.
+/// Lets another reader of this node's log prevent entries from being purged.
 pub trait PurgeLimit: Send + Sync + 'static {
-    /// The first entry, by index, that is still needed.
+    /// The index of the first entry that is still needed.
     ///
     /// # Errors
     ///
-    /// If that can't be told now: nothing is purged then.
+    /// If that cannot be determined now. Nothing is purged then.
     fn needed(&self) -> Result<u64, String>;
 }
 
@@ -60,15 +60,15 @@ pub struct Options {
 
 pub struct LogCompactionTask {
     options: Options,
-    /// Those who have taken a snapshot, by member.
+    /// The members that have received a snapshot and are catching up.
     behind: BTreeMap<u64, Behind>,
 }
 
-/// A member that has taken a snapshot, and gets the rest from the log.
+/// A member that has received a snapshot, and gets the rest from the log.
 struct Behind {
     /// How many bytes the snapshot had.
     taken: u64,
-    /// Up to where it has the log.
+    /// The last index replicated to it.
     at: Option<u64>,
     since: Instant,
 }
@@ -78,7 +78,7 @@ impl Behind {
         Self { taken, at: None, since }
     }
 
-    /// It has the log up to `at` now. Whether it still comes further.
+    /// Records that the member has the log up to `at`. Returns whether it is still making progress.
     fn comes(&mut self, at: Option<u64>, now: Instant) -> bool {
         if at > self.at {
             (self.at, self.since) = (at, now);
@@ -90,7 +90,7 @@ impl Behind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Look {
     Enough,
-    /// There is too much, but it is needed.
+    /// The log exceeds its limit, but the entries are still needed.
     Needed,
     /// The log was purged up to this index, inclusive.
     Purged(u64),

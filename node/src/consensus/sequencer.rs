@@ -45,9 +45,9 @@ use crate::host::clock;
 use crate::host::trace_spans::TARGET;
 use crate::store::Ledger;
 
-/// The longest pause after an entry in which the next one gathers.
+/// The longest pause after an entry, during which commands accumulate for the next one.
 const PAUSE: Duration = Duration::from_millis(100);
-/// More than the signed head of an entry takes.
+/// An upper bound on the size of an entry's signed header.
 const HEAD_BYTES: usize = 4096;
 
 /// Why commands were not ordered here.
@@ -85,7 +85,7 @@ pub struct Options {
 pub struct SequencerHandle {
     raft: Raft,
     rooms: MemberQuotas,
-    /// Bounded by the rooms.
+    /// Bounded by the members' quotas.
     queue: mpsc::UnboundedSender<QueuedCommandBatch>,
     ordering: Arc<Mutex<()>>,
 }
@@ -95,16 +95,16 @@ pub struct SequencerTask {
     queue: mpsc::UnboundedReceiver<QueuedCommandBatch>,
     waiting: FairQueue,
     stamps: Stamps,
-    /// Held while an entry is under way.
+    /// Held while an entry is in flight.
     ordering: Arc<Mutex<()>>,
 }
 
-/// What was stamped last: a term, and the sequence in it.
+/// The term and sequence of the last signed entry.
 #[derive(Debug, Default)]
 struct Stamps(Option<(u64, u64)>);
 
 impl Stamps {
-    /// Takes this place, if nothing was stamped for it or behind it in the same term.
+    /// Reserves this term and sequence. Returns false if they, or later ones, were already used.
     fn take(&mut self, term: u64, sequence: u64) -> bool {
         let free = self.0.is_none_or(|last| last < (term, sequence));
         if free {
@@ -114,7 +114,7 @@ impl Stamps {
     }
 }
 
-/// How long an entry that is under way may take to be applied, before the commands are handed in again.
+/// How long to wait for an entry in flight to be applied before the commands are resubmitted.
 const APPLY_TIME: Duration = Duration::from_secs(1);
 
 impl SequencerTask {
@@ -160,7 +160,8 @@ impl SequencerTask {
         }
     }
 
-    /// Answers the calls that nobody would vote for any more, and gives the others.
+    /// Rejects the calls for mails that have moved to the next epoch, for which nobody would vote, and returns the
+    /// rest.
     fn of_this_epoch(&self, mut calls: Vec<QueuedCommandBatch>) -> Vec<QueuedCommandBatch> {
         let tenure = self.options.ledger.tenure();
         let is_late =
@@ -252,23 +253,23 @@ impl From<super::Error> for Error {
 }
 
 impl SequencerHandle {
-    /// Has commands of this node's own ordered and decided; gives what became of each.
+    /// Orders and applies this node's own commands. Returns the result of each.
     pub async fn order(&self, commands: Vec<Command>) -> Result<Vec<CommandResult>, Error> {
         let own = u16::try_from(self.raft.id()).map_err(|_| Error::Full)?;
         self.order_in(self.room(own, &commands)?, commands).await
     }
 
-    /// As long as what this gives is held, no entry of this node is under way.
+    /// Pauses the sequencer: while the guard is held, no entry of this node is in flight.
     pub async fn pause(&self) -> MutexGuard<'_, ()> {
         self.ordering.lock().await
     }
 
-    /// Room for these commands, which a member has handed in: to be taken before more is done with them.
+    /// Reserves quota for commands that a member has submitted. Call this before doing any more work on them.
     pub fn room(&self, member: u16, commands: &[Command]) -> Result<QueuePermit, Error> {
         self.rooms.take(member, commands)
     }
 
-    /// Has the commands ordered and decided that this room was taken for; gives what became of each.
+    /// Orders and applies the commands for which `room` was reserved. Returns the result of each.
     pub async fn order_in(
         &self,
         room: QueuePermit,

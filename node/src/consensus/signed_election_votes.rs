@@ -51,7 +51,7 @@ use super::types::{Entry, Member, Membership, Vote};
 
 /// More grants than any view has members.
 const MAX_GRANTS: u64 = 64;
-/// A grant's length and one byte.
+/// Size of a grant's length prefix plus one byte.
 const MIN_GRANT_BYTES: u64 = 5;
 
 #[derive(Clone)]
@@ -70,7 +70,7 @@ struct Voter {
 }
 
 impl VoterSet {
-    /// The members of a view, by their indices; this node has this identity key.
+    /// The members of a view, by index. `identity` is this node's identity key.
     pub fn new(view: &View, identity: Arc<SigningKey>) -> Self {
         Self {
             cluster: view.cluster(),
@@ -81,7 +81,7 @@ impl VoterSet {
         }
     }
 
-    /// The members of a proposal, which keep the log of its key ceremony. Its digest stands for the cluster.
+    /// The members of a proposal, which replicate the log of its key ceremony. Its digest serves as the cluster ID.
     pub fn of_proposal(proposal: &Proposal, identity: Arc<SigningKey>) -> Self {
         Self {
             cluster: ClusterId::new(*proposal.digest().as_bytes()),
@@ -92,7 +92,7 @@ impl VoterSet {
         }
     }
 
-    /// As Raft knows them.
+    /// The members by Raft node ID.
     pub fn members(&self) -> BTreeMap<u64, Member> {
         self.voters.iter().map(|(id, voter)| (*id, voter.member.clone())).collect()
     }
@@ -105,7 +105,7 @@ impl VoterSet {
         self.voters.get(&id).map_or_else(|| id.to_string(), |voter| voter.member.name.clone())
     }
 
-    /// This node's word that it suspects the leader of this term; none if that is no member.
+    /// Signs a suspicion of the leader of this term. `None` if `leader` is not a member.
     pub(super) fn suspect(&self, leader: u64, term: u64) -> Option<Vec<u8>> {
         let suspect = cert_chain::key_id(&self.voters.get(&leader)?.identity);
         let suspicion = Suspicion { cluster: self.cluster, epoch: self.epoch, term, suspect };
@@ -113,7 +113,7 @@ impl VoterSet {
         Some(Signed::sign(suspicion, signer, &self.identity).bytes().to_vec())
     }
 
-    /// Who suspects whom, and in which term.
+    /// Verifies a suspicion, and returns its author, suspect and term.
     pub(super) fn suspicion(
         &self,
         signed: &Signed<Suspicion>,
@@ -158,10 +158,10 @@ impl Encode for ElectionVotes {
     }
 }
 
-/// No grants, as a list.
+/// The encoding of an empty list of grants.
 pub(super) const NONE: [u8; 1] = [0];
 
-/// What a leader shows of its election: `count 8; that many {node 64, length 32, grant}`, by ascending node.
+/// Encodes the grants that prove an election: `count 8; that many {node 64, length 32, grant}`, by ascending node.
 ///
 /// # Errors
 ///
@@ -200,15 +200,15 @@ pub(super) fn read_list(from: &mut Reader) -> Result<BTreeMap<u64, Bytes>, codec
 struct Inner {
     electorate: VoterSet,
     log: LogStore,
-    /// Those that this node was given.
+    /// The grants that this node has received.
     held: watch::Sender<ElectionVotes>,
-    /// Held while they are copied and queued for the disk: what is written last is the most.
+    /// Held while the grants are copied and queued for writing, so that the last write is the most complete.
     queuing: tokio::sync::Mutex<()>,
-    /// The last leader that has shown a majority's.
+    /// The last leader that has presented a majority's grants.
     elected: Mutex<Option<Vote>>,
 }
 
-/// The grants that this node gives, has and has seen. Clones are the same.
+/// Signs, stores and verifies grants. Clones share state.
 #[derive(Clone)]
 pub(super) struct ElectionVoteTracker(Arc<Inner>);
 
@@ -219,21 +219,21 @@ impl fmt::Debug for ElectionVoteTracker {
 }
 
 impl ElectionVoteTracker {
-    /// With those that are in the log's database.
+    /// Loads the stored grants from the log's database.
     pub(super) fn new(electorate: VoterSet, log: LogStore) -> Result<Self, log_store::Error> {
         let held = watch::Sender::new(log.grants()?.unwrap_or_default());
         let (queuing, elected) = (tokio::sync::Mutex::new(()), Mutex::default());
         Ok(Self(Arc::new(Inner { electorate, log, held, queuing, elected })))
     }
 
-    /// All members but this one, by number.
+    /// All members except `own`, by ID.
     pub(super) fn others(&self, own: u64) -> BTreeMap<u64, Member> {
         let mut members = self.0.electorate.members();
         members.remove(&own);
         members
     }
 
-    /// A member's name and address; of a stranger neither.
+    /// A member's name and address, both empty for an unknown ID.
     pub(super) fn member(&self, id: u64) -> Member {
         self.0.electorate.voters.get(&id).map(|voter| voter.member.clone()).unwrap_or_default()
     }
@@ -250,7 +250,7 @@ impl ElectionVoteTracker {
         self.0.electorate.majority()
     }
 
-    /// This node's grant: it lets `candidate` lead in this term. To be called once Raft has voted so.
+    /// Signs this node's grant for `candidate` in this term. Call this only after Raft has cast that vote.
     pub(super) fn give(&self, candidate: u64, term: u64) -> Result<Bytes, RaftProtocolViolation> {
         let grant = self.expected(candidate, term)?;
         let identity = &self.0.electorate.identity;
@@ -258,8 +258,9 @@ impl ElectionVoteTracker {
         Ok(Bytes::copy_from_slice(Signed::sign(grant, signer, identity).bytes()))
     }
 
-    /// Takes the grant of `voter` for this node, `own`, and has it written before all that this node writes as leader. Waits for no disk.
-    /// One of an earlier term than those that it has is passed over: Raft does not count it any more.
+    /// Verifies the grant from `voter` for this node (`own`), and queues it to be written before anything that this
+    /// node writes as leader. Does not wait for the disk. A grant for an earlier term than the stored ones is ignored,
+    /// since Raft no longer counts it.
     pub(super) async fn take(
         &self,
         own: u64,
@@ -290,7 +291,7 @@ impl ElectionVoteTracker {
         written.map_err(|error| super::transport::Error::Unreachable(error.to_string()))
     }
 
-    /// What this node, `own`, shows as leader of this term.
+    /// The encoded grants that this node (`own`) presents as leader of this term.
     pub(super) fn shown(&self, own: u64, term: u64) -> Result<Bytes, RaftProtocolViolation> {
         let held = self.0.held.borrow();
         if held.term == term {
@@ -302,8 +303,8 @@ impl ElectionVoteTracker {
         write_list(&alone).map_err(|error| RaftProtocolViolation::Grant(error.to_string()))
     }
 
-    /// What this node has been granted in this term, its own grant included, once an honest member's must be among it. Waits for
-    /// ever if that does not come about.
+    /// Waits until this node has more than `f` grants in this term, including its own, so that one is from an honest
+    /// member. Returns them encoded. There is no timeout.
     pub(super) async fn corroborated_grants(&self, term: u64) -> Result<Bytes, RaftProtocolViolation> {
         let (mut held, faulty) = (self.0.held.subscribe(), self.0.electorate.faulty);
         let enough = held.wait_for(|held| held.term == term && held.grants.len() > faulty).await;
@@ -311,12 +312,12 @@ impl ElectionVoteTracker {
         write_list(&held.grants).map_err(|error| RaftProtocolViolation::Grant(error.to_string()))
     }
 
-    /// Whether an honest member must be among those that, as shown, let this candidate lead.
+    /// Whether `shown` has more than `f` valid grants for this candidate, and so one from an honest member.
     pub(super) fn has_honest_grant(&self, candidate: u64, term: u64, shown: &Bytes) -> bool {
         self.count(candidate, term, shown).is_ok_and(|found| found > self.0.electorate.faulty)
     }
 
-    /// That a majority lets the leader of this vote lead.
+    /// Checks that `shown` has a majority's grants for the leader of this vote.
     pub(super) fn check(&self, vote: &Vote, shown: &Bytes) -> Result<(), RaftProtocolViolation> {
         if *self.0.elected.lock() == Some(*vote) {
             return Ok(());
@@ -330,7 +331,7 @@ impl ElectionVoteTracker {
         Ok(())
     }
 
-    /// How many members let this candidate lead, as shown; all that is shown holds.
+    /// Counts the grants for this candidate in `shown`. Fails if any is invalid.
     fn count(&self, candidate: u64, term: u64, shown: &Bytes) -> Result<usize, RaftProtocolViolation> {
         if shown.is_empty() {
             return Ok(0);
@@ -342,7 +343,7 @@ impl ElectionVoteTracker {
         Ok(grants.len())
     }
 
-    /// This node's word, as leader of this term, that `successor` is to lead next.
+    /// Signs a leadership transfer to `successor`, as leader of this term.
     pub(super) fn transfer(&self, successor: u64, term: u64) -> Result<Bytes, RaftProtocolViolation> {
         let identity = &self.0.electorate.identity;
         let signer = cert_chain::key_id(&identity.verifying_key());
@@ -350,7 +351,7 @@ impl ElectionVoteTracker {
         Ok(Bytes::copy_from_slice(Signed::sign(transfer, signer, identity).bytes()))
     }
 
-    /// That the leader of this term has named this successor so.
+    /// Checks that the leader of this term has signed `transfer` for this successor.
     pub(super) fn check_transfer(
         &self,
         leader: u64,
@@ -371,7 +372,7 @@ impl ElectionVoteTracker {
         Ok(Transfer { cluster, epoch, term, successor })
     }
 
-    /// That these are the view's members, all of them voters.
+    /// Checks that the membership is exactly the view's members, all of them voters.
     pub(super) fn check_members(&self, found: &Membership) -> Result<(), RaftProtocolViolation> {
         let expected = self.0.electorate.members();
         let all: BTreeSet<u64> = expected.keys().copied().collect();
@@ -380,7 +381,7 @@ impl ElectionVoteTracker {
         if same { Ok(()) } else { Err(RaftProtocolViolation::Members { found: format!("{found}") }) }
     }
 
-    /// That each entry of the ledger's is signed by the leader in whose term it stands in the log.
+    /// Checks that each ledger entry is signed by the leader in its log ID.
     pub(super) fn check_heads(&self, request: &AppendRequest) -> Result<(), RaftProtocolViolation> {
         for Entry { log_id, payload } in &request.entries {
             // What is no entry of the ledger's changes nothing, whoever made it.

@@ -36,10 +36,10 @@ use super::codec::{self, Reader};
 use super::network::CHUNK_BYTES;
 use super::state_machine_trait::{self, SnapshotSource, StagedSnapshot};
 
-/// The largest record that is made or taken.
+/// The maximum size of a record, when sending or receiving.
 pub(super) const MAX_RECORD: usize = 4 << 20;
 
-/// How many chunks wait to be sent.
+/// How many chunks are buffered for sending.
 const WAITING: usize = 2;
 
 const END: u8 = 0;
@@ -48,13 +48,13 @@ const RECORD_HEAD: usize = 5;
 const COUNT_BYTES: usize = 8;
 const DIGEST_BYTES: usize = 32;
 
-/// Why a snapshot is not one.
+/// Why a snapshot stream is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error("{problem} (in part {part} of the snapshot, at byte {at})")]
     At {
         at: u64,
-        /// Which one it is: the records count from 1, and the end after them.
+        /// The record's number, counting from 1. The trailer follows the last record.
         part: u64,
         problem: Box<Error>,
     },
@@ -69,7 +69,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// What is wrong, wherever it is.
+    /// The error without its position.
     #[cfg(test)]
     pub(super) fn problem(self) -> Self {
         match self {
@@ -79,15 +79,15 @@ impl Error {
     }
 }
 
-/// A snapshot as Raft hands it around.
+/// A snapshot as openraft passes it around.
 #[derive(Default)]
 pub enum SnapshotData {
-    /// Nothing: for a snapshot that is older than what is here.
+    /// No data: for a snapshot that is older than the local state.
     #[default]
     Nothing,
-    /// Of this node's own machine.
+    /// A snapshot of this node's own state machine.
     Made(Arc<dyn SnapshotSource>),
-    /// Came from another node, was verified, and lies ready.
+    /// Received from another node, verified and ready to install.
     Staged(Box<dyn StagedSnapshot>),
 }
 
@@ -101,7 +101,8 @@ impl fmt::Debug for SnapshotData {
     }
 }
 
-/// The bytes of a snapshot for somebody who holds this of it, in chunks. If the source fails, they end without an end, which no receiver takes.
+/// Streams a snapshot in chunks. `held` describes what the receiver already has of it. If the source fails, the stream
+/// ends without a trailer, so that the receiver rejects it.
 pub(super) fn chunks(source: Arc<dyn SnapshotSource>, held: Bytes) -> BoxStream<'static, Bytes> {
     let (sender, receiver) = mpsc::channel(WAITING);
     let read = move || {
@@ -122,7 +123,7 @@ fn gone() -> state_machine_trait::Error {
     state_machine_trait::Error::new("sending a snapshot", "the receiver has closed the gRPC stream")
 }
 
-/// Writes records down as chunks.
+/// Encodes records into chunks.
 pub(super) struct SnapshotChunkEncoder<F> {
     send: F,
     chunk: BytesMut,
@@ -150,7 +151,7 @@ impl<F: FnMut(Bytes) -> Result<(), state_machine_trait::Error>> SnapshotChunkEnc
         Ok(())
     }
 
-    /// Closes the snapshot.
+    /// Writes the trailer and sends the last chunk.
     pub(super) fn finish(&mut self) -> Result<(), state_machine_trait::Error> {
         let mut end = BytesMut::new();
         end.put_u8(END);
@@ -176,21 +177,21 @@ impl<F: FnMut(Bytes) -> Result<(), state_machine_trait::Error>> SnapshotChunkEnc
     }
 }
 
-/// What stands in a snapshot.
+/// A decoded part of a snapshot.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum SnapshotItem {
     Record(Bytes),
-    /// The end: all that came before was right.
+    /// The trailer: the record count and the checksum are verified.
     End,
 }
 
-/// Reads chunks, of which none need be kept by the caller.
+/// An incremental decoder. It copies each chunk, so the caller need not keep it.
 #[derive(Default)]
 pub(super) struct SnapshotChunkDecoder {
     bytes: BytesMut,
     digest: Sha256,
     records: u64,
-    /// How many bytes the pieces had that came out.
+    /// The number of bytes decoded so far.
     at: u64,
     ended: bool,
 }
@@ -200,7 +201,7 @@ impl SnapshotChunkDecoder {
         self.bytes.put_slice(chunk);
     }
 
-    /// The next piece; none if more must come first.
+    /// The next item; `None` if more input is needed.
     pub(super) fn next(&mut self) -> Result<Option<SnapshotItem>, Error> {
         let (at, part) = (self.at, self.part());
         self.piece().map_err(|problem| located(at, part, problem))
@@ -223,7 +224,7 @@ impl SnapshotChunkDecoder {
         }
     }
 
-    /// Says that nothing more will come.
+    /// Ends the input. Fails if the trailer is missing or followed by more bytes.
     pub(super) fn finish(self) -> Result<(), Error> {
         let problem = match (self.ended, self.bytes.len()) {
             (true, 0) => return Ok(()),

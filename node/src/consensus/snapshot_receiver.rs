@@ -23,23 +23,23 @@ use super::state_machine_trait::{self, RecordSender, SnapshotRecords, StagedSnap
 use super::types::{LogId, Member, SnapshotMeta, Vote};
 use super::{metrics, state_machine};
 
-/// How long the next part of a snapshot may take to come.
+/// The timeout for the next chunk of a snapshot.
 const NEXT_PART_TIME: Duration = Duration::from_secs(30);
 
 impl RaftHandle {
-    /// How much of a snapshot is here already, for the leader that is about to send one.
+    /// Describes how much of a snapshot this node already has, for the leader that is about to send one.
     #[must_use]
     pub fn held(&self) -> Bytes {
         self.inner().machine.held()
     }
 
-    /// Takes a snapshot, in the chunks in which the transport was given it, that the member `from` has proved
-    /// to have sent. Raft hears of it only once it was verified and lies ready.
+    /// Receives a snapshot, chunked as it was sent, from the authenticated member `from`. Raft sees it only after it
+    /// has been verified and staged.
     ///
     /// # Errors
     ///
-    /// If the snapshot is refused, damaged or not whole, or Raft has stopped. All but the last leave this node as it
-    /// was.
+    /// If the snapshot is refused, damaged or incomplete, or Raft has stopped. All but the last leave this node
+    /// unchanged.
     pub async fn install_snapshot<S, E>(&self, from: u64, chunks: S) -> Result<Bytes, PeerMessageError>
     where
         S: Stream<Item = Result<Bytes, E>> + Send,
@@ -92,8 +92,9 @@ impl RaftHandle {
         Ok(message::encode(&answer.map_err(fatal)?)?)
     }
 
-    /// Gives back a verified snapshot that goes up to `end` if it still fits, and sees to it that nothing more is applied as long as the guard
-    /// is held. What has come from the log meanwhile may contradict it, and Raft stops a node on which an installation fails.
+    /// Rechecks a verified snapshot that ends at `end`, and returns it with a guard that keeps further entries from
+    /// being applied. Entries that arrived during the transfer may contradict it, and Raft stops a node on which an
+    /// installation fails.
     async fn fitting(
         &self,
         data: SnapshotData,
@@ -110,7 +111,7 @@ impl RaftHandle {
         Ok((SnapshotData::Staged(staged), Some(turn)))
     }
 
-    /// Gives back a verified snapshot if it fits all that is committed here, once that is applied, which may take so long.
+    /// Waits up to `patience` for all committed entries to be applied, then checks a verified snapshot against them.
     async fn checked(
         &self,
         staged: Box<dyn StagedSnapshot>,
@@ -129,7 +130,7 @@ impl RaftHandle {
         checked.inspect_err(|_| metrics::snapshot_refused())
     }
 
-    /// Up to where everything is committed here, once all of that is applied, which may take so long.
+    /// Waits up to `patience` for all committed entries to be applied, and returns the committed position.
     async fn settled(&self, patience: Duration) -> Result<Option<LogId>, PeerMessageError> {
         // Raft answers behind all that it was sent before, also by calls that were given up.
         let (_, committed) = self.standing().await?;
@@ -140,7 +141,7 @@ impl RaftHandle {
         applied.map(|_| committed).map_err(busy)
     }
 
-    /// Has the machine verify what comes from the leader with this vote, as it comes.
+    /// Streams the snapshot from the leader with this vote to the state machine, which verifies and stages it.
     async fn stage<S, E>(
         &self,
         meta: &SnapshotMeta,
@@ -165,12 +166,13 @@ impl RaftHandle {
         staged.map_err(|error| PeerMessageError::NotTaken(error.to_string()))
     }
 
-    /// Whether this node has all that others may need of it to go on: its ledger was not lost, and it takes in no snapshot.
+    /// Whether this node has all the data that others may need from it to make progress: it is neither restoring a lost
+    /// ledger nor receiving a snapshot.
     pub fn has_all(&self) -> bool {
         self.recovering().is_none() && !self.accepts()
     }
 
-    /// Whether a snapshot is being taken in that the machine has accepted, and still lacks.
+    /// Whether a snapshot is being received that the state machine has accepted and still needs.
     pub(super) fn accepts(&self) -> bool {
         let accepted = self.inner().accepted.lock().upgrade();
         accepted.is_some_and(|accepted| accepted.get().is_some_and(|lacks| lacks()))
@@ -182,14 +184,14 @@ async fn outvoted(mut votes: watch::Receiver<RaftServerMetrics<u64, Member>>, vo
     let _ = votes.wait_for(|now| now.vote > vote).await;
 }
 
-/// How long the next part of a snapshot may take, after so many bytes in so much time; none if that was too little.
+/// The timeout for the next chunk, given the progress so far; `None` if the transfer is already too slow.
 fn next_chunk_timeout(bytes: usize, elapsed: Duration) -> Option<Duration> {
     let chunks = u32::try_from(bytes / CHUNK_BYTES).unwrap_or(u32::MAX);
     Some(network::longest(chunks).checked_sub(elapsed)?.min(NEXT_PART_TIME))
 }
 
-/// Hands the records in these chunks on, and at last that their end was right. Ends early when nobody takes them, and when it is
-/// outvoted.
+/// Decodes the chunks and forwards their records, then `None` once the trailer is verified. Stops early if the receiver
+/// is dropped or the sender is outvoted.
 async fn unpack<S, E>(
     mut chunks: Pin<&mut S>,
     feed: RecordSender,
@@ -231,7 +233,7 @@ where
     Ok(unpacker.finish()?)
 }
 
-/// The chunk, if it came and is not too large.
+/// Returns the chunk, unless it is a transport error or too large.
 fn small<E: std::fmt::Display>(chunk: Result<Bytes, E>) -> Result<Bytes, PeerMessageError> {
     let chunk = chunk.map_err(|error| PeerMessageError::BrokenOff(error.to_string()))?;
     let found = chunk.len();

@@ -39,7 +39,7 @@ impl<M: ReplicatedStateMachine> StateMachine<M> {
         Self { machine }
     }
 
-    /// What is to be sent now.
+    /// A snapshot to send now.
     fn latest(&self) -> Result<Snapshot<TypeConfig>, state_machine_trait::Error> {
         let state_machine_trait::Snapshot { applied, source } = self.machine.snapshot()?;
         let (last_log_id, last_membership) = position(applied)?;
@@ -55,7 +55,7 @@ impl AppliedPosition {
     ///
     /// # Errors
     ///
-    /// If the position is none.
+    /// If the position or the membership cannot be decoded.
     pub fn index(&self) -> Result<u64, state_machine_trait::Error> {
         Ok(position(self.clone())?.0.map_or(0, |position| position.index))
     }
@@ -150,8 +150,8 @@ impl<M: ReplicatedStateMachine> RaftStateMachine<TypeConfig> for StateMachine<M>
         staged.install().await.map_err(fail)
     }
 
-    /// Always made now: so nothing that was made long ago is sent, and the log behind it is still there. It may be older than what is
-    /// applied, and openraft goes on from where it ends.
+    /// Always builds a new snapshot, so that no stale one is sent and the entries after it are still in the log. It may
+    /// end before the last applied entry; openraft continues from where it ends.
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, StorageError> {
         let latest = self.latest();
         let latest = latest.map_err(|error| StorageIOError::read_snapshot(None, AnyError::new(&error)))?;
@@ -161,7 +161,7 @@ impl<M: ReplicatedStateMachine> RaftStateMachine<TypeConfig> for StateMachine<M>
 }
 
 impl<M: ReplicatedStateMachine> StateMachine<M> {
-    /// Takes in another machine's snapshot within one process.
+    /// Stages a snapshot from another state machine in the same process.
     async fn stage(
         &self,
         meta: &SnapshotMeta,
@@ -186,7 +186,7 @@ impl<M: ReplicatedStateMachine> StateMachine<M> {
     }
 }
 
-/// How far a machine has come that has this snapshot.
+/// The position of a state machine that has installed this snapshot.
 pub(super) fn applied(meta: &SnapshotMeta) -> Result<AppliedPosition, codec::Error> {
     Ok(AppliedPosition {
         position: meta.last_log_id.map(|id| id.encode()).transpose()?,

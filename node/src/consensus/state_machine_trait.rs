@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 
-/// Why the machine cannot go on. The node stops: it must not act on a state that it could not store.
+/// A fatal state machine error. The node stops: it must not act on a state that it could not store.
 #[derive(Debug, thiserror::Error)]
 #[error("{doing}: {source}")]
 pub struct Error {
@@ -16,18 +16,17 @@ pub struct Error {
 }
 
 impl Error {
-    /// The machine failed while `doing` something.
+    /// `doing` names the operation that failed.
     pub fn new(doing: &'static str, source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
         Self { doing, source: source.into() }
     }
 }
 
-/// One entry that a majority has stored: it will be applied by every node, in this place.
+/// An entry that a majority has stored. Every node applies it at this index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedEntry {
-    /// Its place in the log.
     pub index: u64,
-    /// What the leader proposed; none for an entry that Raft made for itself.
+    /// What the leader proposed; `None` for Raft's internal entries.
     pub proposal: Option<Bytes>,
     /// To be stored with the entry's effects, as [`AppliedPosition::position`].
     pub position: Bytes,
@@ -35,7 +34,7 @@ pub struct CommittedEntry {
     pub membership: Option<Bytes>,
 }
 
-/// How far the machine has come. Opaque bytes, which the machine stores and hands back unchanged.
+/// The state machine's applied position: opaque bytes, which it stores and returns unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AppliedPosition {
     /// The position of the last entry that was applied, if any was.
@@ -44,13 +43,13 @@ pub struct AppliedPosition {
     pub membership: Option<Bytes>,
 }
 
-/// Takes the records of a snapshot, in their order.
+/// Receives the records of a snapshot, in order.
 pub type RecordSink<'a> = dyn FnMut(&[u8]) -> Result<(), Error> + 'a;
 
-/// Where the records of a snapshot are read from, once or more, by whoever sends it.
+/// The source from which the sender reads a snapshot's records, possibly more than once.
 pub trait SnapshotSource: Send + Sync {
-    /// Hands all records to `sink`, in their order, but for those that the receiver says to have ([`SnapshotStager::held`]). It blocks, and goes on
-    /// for as long as the sink takes them: nothing in it grows with the number of records.
+    /// Passes all records to `sink` in order, except those that the receiver says it has ([`SnapshotStager::held`]).
+    /// Blocks for as long as the sink accepts them. Memory use does not grow with the number of records.
     ///
     /// # Errors
     ///
@@ -58,25 +57,24 @@ pub trait SnapshotSource: Send + Sync {
     fn read(&self, held: &[u8], sink: &mut RecordSink<'_>) -> Result<(), Error>;
 }
 
-/// The state after one entry, not read yet: what it takes to read it later.
+/// A handle to the state after one entry, to be read later.
 #[derive(Clone)]
 pub struct Snapshot {
-    /// How far the machine had come then.
+    /// The applied position at that entry.
     pub applied: AppliedPosition,
-    /// Gives the records.
     pub source: Arc<dyn SnapshotSource>,
 }
 
-/// The records of a snapshot on their way in, in their order. Whoever sends them may lie.
+/// The records of an incoming snapshot, in order. The sender may be Byzantine.
 pub struct SnapshotRecords {
     records: mpsc::Receiver<Option<Bytes>>,
     accepted: Arc<SnapshotStillNeededCheck>,
 }
 
-/// Tells of a snapshot that the machine has accepted whether it still lacks what is in it.
+/// Set when the state machine accepts a snapshot: tells whether it still lacks the snapshot's content.
 pub(super) type SnapshotStillNeededCheck = OnceLock<Box<dyn Fn() -> bool + Send + Sync>>;
 
-/// The other end of [`SnapshotRecords`]: each record, and none once the end has come and the checksum was right.
+/// The sending end of [`SnapshotRecords`]: each record, then `None` once the checksum is verified.
 pub(crate) type RecordSender = mpsc::Sender<Option<Bytes>>;
 
 /// How many records may wait to be verified.
@@ -88,24 +86,24 @@ impl SnapshotRecords {
         (sender, Self { records, accepted: Arc::default() })
     }
 
-    /// Says that a quorum has vouched for what comes. Until it is here, or breaks off, this node suspects no leader because nothing comes
-    /// about ([`RaftHandle::suspect`](super::RaftHandle::suspect)), as long as the machine `lacks` it: it may come from
-    /// the log as well.
+    /// Declares that a quorum has signed the incoming snapshot. Until the transfer completes or fails, this node does
+    /// not suspect the leader for lack of progress ([`RaftHandle::suspect`](super::RaftHandle::suspect)), provided that
+    /// `lacks` returns true: the same entries may also arrive through the log.
     pub fn accept(&self, lacks: impl Fn() -> bool + Send + Sync + 'static) {
         // Once is enough.
         let _ = self.accepted.set(Box::new(lacks));
     }
 
-    /// What was said of it, from then on.
+    /// The shared cell that `accept` sets.
     pub(super) fn accepted(&self) -> Arc<SnapshotStillNeededCheck> {
         Arc::clone(&self.accepted)
     }
 
-    /// The next record, or none at the end. It awaits the record.
+    /// The next record, or `None` at the end.
     ///
     /// # Errors
     ///
-    /// If the snapshot broke off.
+    /// If the snapshot stream ended early.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         self.records.recv().await.ok_or_else(broke_off)
     }
@@ -114,7 +112,7 @@ impl SnapshotRecords {
     ///
     /// # Errors
     ///
-    /// If the snapshot broke off.
+    /// If the snapshot stream ended early.
     pub fn blocking_next(&mut self) -> Result<Option<Bytes>, Error> {
         self.records.blocking_recv().ok_or_else(broke_off)
     }
@@ -124,7 +122,7 @@ fn broke_off() -> Error {
     Error::new("receiving a snapshot", "the snapshot stream ended early")
 }
 
-/// A snapshot that was verified and lies ready, synced. Dropped, it is gone.
+/// A snapshot that is verified, synced and ready to install. Dropping it discards it.
 pub trait StagedSnapshot: Send + Sync {
     /// Checks that it does not contradict what the machine has applied meanwhile.
     ///
@@ -135,19 +133,19 @@ pub trait StagedSnapshot: Send + Sync {
         Ok(())
     }
 
-    /// Makes it the machine's state, together or not at all, and synced: the log behind it is purged next.
+    /// Makes it the state machine's state, atomically and synced, because the log that it covers is purged next.
     fn install(self: Box<Self>) -> BoxFuture<'static, Result<(), Error>>;
 }
 
-/// The machine's own side of snapshots, behind a pointer for those who take them in.
+/// The receiving side of snapshots, as a separate trait so that it can be used as a trait object.
 pub trait SnapshotStager: Send + Sync + 'static {
-    /// What is here already of any snapshot that may come, in the machine's own encoding. Whoever sends one is told, and may leave that out.
+    /// Describes, in the state machine's own encoding, what this node already has of any future snapshot. The sender
+    /// may omit that part.
     fn held(&self) -> Bytes {
         Bytes::new()
     }
 
-    /// Verifies a snapshot that claims to have come as far as `applied`, and lays it ready beside the state, which it
-    /// does not touch.
+    /// Verifies a snapshot that claims to end at `applied`, and stages it without touching the current state.
     fn stage(
         &self,
         applied: AppliedPosition,
@@ -155,35 +153,34 @@ pub trait SnapshotStager: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<Box<dyn StagedSnapshot>, Error>>;
 }
 
-/// The replicated machine that the log drives.
+/// The state machine to which the log is applied.
 ///
 /// # Relies on
 ///
-/// Calls of [`apply`](ReplicatedStateMachine::apply) and [`StagedSnapshot::install`] come one after the other. When a
-/// node starts, entries that were applied but lost with an unsynced write are applied once more, before
+/// Calls of [`apply`](ReplicatedStateMachine::apply) and [`StagedSnapshot::install`] are never concurrent. When a node
+/// starts, entries that were applied but lost with an unsynced write are applied once more, before
 /// [`start`](super::start) returns.
 pub trait ReplicatedStateMachine: SnapshotStager {
-    /// Applies the entries in their order, and returns one outcome for each; empty where `proposal` is none.
+    /// Applies the entries in order, and returns one outcome for each, which is empty if `proposal` is `None`.
     ///
-    /// The effects of one entry and its position are written together or not at all. They need not be synced:
-    /// the log has the entries, and is purged only behind a [`sync`](ReplicatedStateMachine::sync).
+    /// An entry's effects and its position are written atomically. They need not be synced: the log has the entries,
+    /// and is purged only after a [`sync`](ReplicatedStateMachine::sync).
     ///
     /// # Errors
     ///
-    /// An entry that is wrong is no error, its outcome says so. An error is a machine that cannot store: the
-    /// node stops.
+    /// If the state cannot be stored, which stops the node. An invalid entry is not an error: its outcome reports it.
     fn apply(&self, entries: Vec<CommittedEntry>) -> impl Future<Output = Result<Vec<Bytes>, Error>> + Send;
 
-    /// How far the machine has come, as stored.
+    /// The stored applied position.
     ///
     /// # Errors
     ///
     /// If that cannot be read.
     fn applied(&self) -> Result<AppliedPosition, Error>;
 
-    /// The state as it is now, or was after an earlier entry of which the machine can convince others better, to be read later, while
-    /// entries go on being applied. It costs next to nothing. It is never of before the last one; and whoever takes it gets what comes behind
-    /// it from the log, which must have that still.
+    /// Returns a cheap handle to the current state, or to an earlier one that is easier to prove to others. It can be
+    /// read later, while entries continue to be applied. It never ends before the previous snapshot, and the log must
+    /// still have the entries after it, since the receiver gets them from there.
     ///
     /// # Errors
     ///

@@ -18,44 +18,45 @@ pub struct RaftStatus {
     pub term: u64,
     /// The era of Raft's log, within which terms and indexes are counted here.
     pub era: u32,
-    /// The number of the leader that this node follows, if it knows one.
+    /// The ID of the leader that this node follows, if it knows one.
     pub leader: Option<u64>,
     /// Index of the last entry in the log; 0 if there is none.
     pub last_log_index: u64,
     /// Index of the last entry that was applied; 0 if there is none.
     pub applied_index: u64,
-    /// Index of the last entry that the log has no more; 0 if it was never purged.
+    /// Index of the last purged entry; 0 if there is none.
     pub purged_index: u64,
 }
 
-/// Where another's log ends, or a snapshot: [`RaftHandle::locate`].
+/// The end of a peer's log or of a snapshot: see [`RaftHandle::locate`].
 #[derive(Debug)]
 pub struct PeerLogPosition {
     log: LogStore,
     end: LogId,
-    /// Up to where the log is committed here.
+    /// The last entry that is committed locally.
     committed: Option<LogId>,
-    /// Up to where it is applied.
+    /// The last entry that is applied locally.
     applied: Option<LogId>,
 }
 
-/// How another's log that ends at a position stands to the one here.
+/// How a peer's log compares with the local one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerLogComparison {
-    /// Whether the log is committed here up to that position.
+    /// Whether the peer's last entry is committed locally.
     pub committed: bool,
-    /// Whether the other can't get any more what it lacks: something else is in its place there, or before it.
+    /// Whether the logs have diverged: the peer can no longer get what it lacks, because it has a different entry at or
+    /// before that index.
     pub parted: bool,
 }
 
 impl PeerLogPosition {
-    /// Its index in Raft's log, if the machine has come as far here.
+    /// Its index in Raft's log, if the local state machine has applied that far.
     pub fn applied(&self) -> Option<u64> {
         (Some(self.end) <= self.applied).then_some(self.end.index)
     }
 
-    /// Compares the logs, where the other lacks what is applied here from the index `lacking` on, if anything. It blocks: of an entry with
-    /// megabytes all is read.
+    /// Compares the logs. `lacking` is the index of the first locally applied entry that the peer lacks, if any.
+    /// Blocking: it reads a whole entry, which may be megabytes.
     pub fn compare(&self, lacking: Option<u64>) -> PeerLogComparison {
         let held = self.log.id(self.end.index);
         let held = held.inspect_err(|error| warn!(%error, "failed to read the Raft log")).ok();
@@ -99,8 +100,8 @@ impl RaftHandle {
         }
     }
 
-    /// Whether this node leads, as it thinks, and no majority has answered it for longer than an election takes: the others follow
-    /// another by now, or will soon.
+    /// Whether this node believes that it leads, but no majority has answered it for longer than an election timeout.
+    /// The others follow another leader by now, or soon will.
     pub fn leads_without_quorum(&self) -> bool {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow();
@@ -109,9 +110,8 @@ impl RaftHandle {
             && metrics.millis_since_quorum_ack.is_some_and(|heard| u128::from(heard) > most)
     }
 
-    /// The position at which another's log ends, or up to which a snapshot goes ([`AppliedPosition`]), to be compared
-    /// with the log here; none if it is no
-    /// position, or Raft has stopped.
+    /// Decodes the end of a peer's log or of a snapshot ([`AppliedPosition`]), for comparison with the local log.
+    /// `None` if the position is malformed, or Raft has stopped.
     ///
     /// [`AppliedPosition`]: super::state_machine_trait::AppliedPosition
     pub async fn locate(&self, position: impl Into<Bytes>) -> Option<PeerLogPosition> {
@@ -125,7 +125,7 @@ impl RaftHandle {
         self.raft().metrics().borrow().current_term
     }
 
-    /// Waits until another node leads, or none, but at most so long.
+    /// Waits until the leader changes or is lost, for at most `most`.
     pub async fn leader_changed(&self, most: Duration) {
         let mut leader = self.watch_leader();
         // Whether it changed or time ran out, or Raft has stopped: the caller looks for itself.

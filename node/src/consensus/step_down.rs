@@ -16,7 +16,7 @@ use super::clock_skew::CannotLeadReason;
 use super::handle::RaftHandle;
 use crate::host::ticker;
 
-/// How often it is looked while another leads.
+/// The check interval while another node leads.
 const REST: Duration = Duration::from_secs(1);
 
 /// Watches until Raft stops.
@@ -54,12 +54,12 @@ pub(super) async fn watch(handle: RaftHandle) {
     }
 }
 
-/// Whether another node leads: then it does not matter.
+/// Whether another node leads, so that this node's fitness does not matter.
 fn follows(handle: &RaftHandle) -> bool {
     handle.leader().is_some_and(|leader| leader.id != handle.id())
 }
 
-/// The end of the log that is not applied yet, read once.
+/// Caches the latest timestamp among the unapplied entries.
 #[derive(Default)]
 pub(super) struct UnappliedLogEntries {
     read: Option<(u64, Option<u64>, Option<u64>)>,
@@ -67,7 +67,6 @@ pub(super) struct UnappliedLogEntries {
 }
 
 impl UnappliedLogEntries {
-    /// The latest time in it.
     pub(super) fn latest(&mut self, handle: &RaftHandle) -> Option<Timestamp> {
         let (now, applied) = {
             let metrics = handle.raft().metrics();

@@ -14,21 +14,21 @@ pub enum Error {
     Unreachable(String),
     #[error("the Raft request was refused: {0}")]
     Refused(String),
-    /// It does not know the question: its version is an earlier one.
+    /// It runs an earlier version that does not support this call.
     #[error("the other member's software version does not support this call")]
     Unsupported,
 }
 
-/// Who carries Raft's messages.
+/// The transport for Raft's messages.
 ///
 /// # Relies on
 ///
-/// The connection proves to each side who the other is: what comes back is the member's own answer, and the
-/// other side's [`RaftHandle`](super::RaftHandle) is given the id of the member that really sent.
+/// Connections are mutually authenticated: a response is the member's own, and the other side's
+/// [`RaftHandle`](super::RaftHandle) is given the ID of the real sender.
 ///
-/// Answers are awaited for a limited time: Raft drops the future when it has waited long enough.
+/// Raft enforces timeouts by dropping the future.
 pub trait Transport: Clone + Send + Sync + 'static {
-    /// Carries entries, or a heartbeat, to [`RaftHandle::append_entries`](super::RaftHandle::append_entries).
+    /// Sends entries, or a heartbeat, to [`RaftHandle::append_entries`](super::RaftHandle::append_entries).
     fn append_entries(
         &self,
         to: u64,
@@ -36,7 +36,7 @@ pub trait Transport: Clone + Send + Sync + 'static {
         request: Bytes,
     ) -> impl Future<Output = Result<Bytes, Error>> + Send;
 
-    /// Carries a candidate's call to [`RaftHandle::vote`](super::RaftHandle::vote).
+    /// Sends a vote request to [`RaftHandle::vote`](super::RaftHandle::vote).
     fn vote(
         &self,
         to: u64,
@@ -44,8 +44,8 @@ pub trait Transport: Clone + Send + Sync + 'static {
         request: Bytes,
     ) -> impl Future<Output = Result<Bytes, Error>> + Send;
 
-    /// Carries the question whether the member would vote so to [`RaftHandle::pre_vote`](super::RaftHandle::pre_vote).
-    /// Where nothing else is said it runs an earlier version.
+    /// Sends a pre-vote request to [`RaftHandle::pre_vote`](super::RaftHandle::pre_vote). The default behaves like an
+    /// earlier version, which does not support it.
     fn pre_vote(
         &self,
         to: u64,
@@ -56,8 +56,8 @@ pub trait Transport: Clone + Send + Sync + 'static {
         std::future::ready(Err(Error::Unsupported))
     }
 
-    /// Carries an offer of the lead to [`RaftHandle::take_lead`](super::RaftHandle::take_lead). Where nothing else is
-    /// said it runs an earlier version.
+    /// Sends a leadership transfer request to [`RaftHandle::take_lead`](super::RaftHandle::take_lead). The default
+    /// behaves like an earlier version, which does not support it.
     fn take_lead(
         &self,
         to: u64,
@@ -68,14 +68,14 @@ pub trait Transport: Clone + Send + Sync + 'static {
         std::future::ready(Err(Error::Unsupported))
     }
 
-    /// Asks how much of a snapshot the member has already: [`RaftHandle::held`](super::RaftHandle::held). Where nothing
-    /// else is said it runs an earlier version.
+    /// Asks how much of a snapshot the member has already: [`RaftHandle::held`](super::RaftHandle::held). The default
+    /// behaves like an earlier version, which does not support it.
     fn held(&self, to: u64, member: &Member) -> impl Future<Output = Result<Bytes, Error>> + Send {
         let _ = (to, member);
         std::future::ready(Err(Error::Unsupported))
     }
 
-    /// Carries a snapshot, in chunks of at most [`CHUNK_BYTES`](super::CHUNK_BYTES), to
+    /// Sends a snapshot, in chunks of at most [`CHUNK_BYTES`](super::CHUNK_BYTES), to
     /// [`RaftHandle::install_snapshot`](super::RaftHandle::install_snapshot).
     fn install_snapshot(
         &self,

@@ -23,7 +23,7 @@ openraft::declare_raft_types!(
 #[serde(from = "Vec<u8>", into = "Vec<u8>")]
 pub struct Proposal(pub Bytes);
 
-/// What came of one entry when it was applied; opaque here, and empty for entries that Raft made for itself.
+/// The result of applying one entry. It is opaque here, and empty for Raft's internal entries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<u8>", into = "Vec<u8>")]
 pub struct ApplyResult(pub Bytes);
@@ -56,7 +56,7 @@ pub struct Member {
     pub address: String,
 }
 
-/// The member that leads, and where it is.
+/// The current leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {
     pub id: u64,
@@ -71,11 +71,11 @@ pub type Vote = openraft::Vote<u64>;
 pub type Membership = openraft::Membership<u64, Member>;
 pub(super) type RaftInstant =
     <<TypeConfig as openraft::RaftTypeConfig>::AsyncRuntime as openraft::AsyncRuntime>::Instant;
-/// Who votes, and which entry said so.
+/// The membership, and the ID of the entry that set it.
 pub(super) type StoredMembership = openraft::StoredMembership<u64, Member>;
-/// Up to where a snapshot goes.
+/// A snapshot's last log ID, membership and name.
 pub(super) type SnapshotMeta = openraft::SnapshotMeta<u64, Member>;
-/// What makes openraft stop.
+/// A storage error, which stops openraft.
 pub(super) type StorageError = openraft::StorageError<u64>;
 /// What openraft was doing when the store failed.
 pub(super) type StorageIOError = openraft::StorageIOError<u64>;

@@ -10,15 +10,15 @@ use crate::consensus::codec::Encode as _;
 use crate::consensus::log_ids_after_reset;
 use crate::store::{Durability, WriteOps};
 
-/// The start of an era that begins when this node starts again.
+/// The start of the era that begins at the next restart.
 const NEXT: &str = "next era";
-/// The start of the era that this log is of.
+/// The start of the current era.
 const NOW: &str = "era";
-/// How many eras have begun since anything came about, as the last one began.
+/// The number of log resets without progress, as of the last reset.
 const VAIN: &str = "eras in vain";
 
 impl LogStore {
-    /// Writes, synced, that this node begins an era when it starts again.
+    /// Durably schedules a new era for the next restart.
     ///
     /// # Errors
     ///
@@ -29,7 +29,7 @@ impl LogStore {
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
 
-    /// The start of the era that this node is to begin, if it is.
+    /// The start of the scheduled era, if any.
     ///
     /// # Errors
     ///
@@ -38,7 +38,7 @@ impl LogStore {
         Ok(self.db.get(META, NEXT)?)
     }
 
-    /// The start of the era that this log is of; none in the first.
+    /// The start of the current era; `None` in the first era.
     ///
     /// # Errors
     ///
@@ -47,21 +47,21 @@ impl LogStore {
         Ok(self.db.get(META, NOW)?)
     }
 
-    /// How many eras had begun, this one included, since anything came about.
+    /// The number of log resets, including the last one, since the cluster had last made progress.
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it says is damaged.
+    /// If the disk fails, or the stored data is damaged.
     pub fn unsuccessful_resets(&self) -> Result<u64, Error> {
         Ok(self.meta(VAIN)?.unwrap_or_default())
     }
 
-    /// Begins an era with an empty log, and ends the plan. What stands behind the index `kept`, or all if there is none, is cut off; gives how many
-    /// entries that were.
+    /// Begins an era with an empty log, and clears the plan. Truncates the entries after index `kept`, or all of them
+    /// if it is `None`, and returns their number.
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it says is damaged.
+    /// If the disk fails, or the stored data is damaged.
     pub async fn begin_era(
         &self,
         start: Vec<u8>,

@@ -21,10 +21,9 @@ use crate::consensus::log_ids_after_reset;
 use crate::consensus::types::{Entry, LogId, Vote};
 use crate::store::{Database, Durability, ScanOrder, WriteOps};
 
-/// Who stamped an entry, and its term and sequence.
+/// An entry's signer, term and sequence.
 type Place = (KeyId, u64, u64);
 
-/// The heads of what was cut off.
 #[derive(Debug, Default)]
 pub(super) struct HeadersOfTruncatedEntries(HashMap<Place, Signed<EntryHeader>>);
 
@@ -44,13 +43,13 @@ fn place(head: &Signed<EntryHeader>) -> Place {
     (*head.signer(), head.payload().term, head.payload().sequence)
 }
 
-/// Whether these are two different heads of one leader for one term and sequence.
+/// Whether these are two different headers from one leader for the same term and sequence.
 pub(in crate::consensus) fn contradict(first: &Signed<EntryHeader>, second: &Signed<EntryHeader>) -> bool {
     place(first) == place(second) && first.digest() != second.digest()
 }
 
 impl LogStore {
-    /// Writes, synced, that this node goes back to the ledger's entry with this sequence when it starts again.
+    /// Durably schedules a truncation to the ledger entry with this sequence for the next restart.
     ///
     /// # Errors
     ///
@@ -61,26 +60,27 @@ impl LogStore {
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
 
-    /// To which of the ledger's entries this node is to go back, if it is.
+    /// The sequence of the ledger entry to which a truncation is scheduled, if any.
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it says is damaged.
+    /// If the disk fails, or the stored data is damaged.
     pub fn planned(&self) -> Result<Option<u64>, Error> {
         self.meta(BACK)
     }
 
-    /// Whether entries behind this position, as the machine stores it, were purged: then the machine can't go on with this log.
+    /// Whether entries after this position (in the state machine's encoding) were purged, so that the state machine
+    /// cannot continue from this log.
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it says is damaged.
+    /// If the disk fails, or the stored data is damaged.
     pub fn is_purged_after(&self, position: Vec<u8>) -> Result<bool, Error> {
         let position = LogId::decode(position).map_err(|source| damaged("position", source))?;
         Ok(self.meta::<LogId>(PURGED)? > Some(position))
     }
 
-    /// Ends the plan without going back.
+    /// Cancels the scheduled truncation.
     ///
     /// # Errors
     ///
@@ -91,11 +91,11 @@ impl LogStore {
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
 
-    /// What was proposed in the entry at `index`; none if that entry is not here, or Raft's own.
+    /// The proposal in the entry at `index`; `None` if the entry is missing or internal to Raft.
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it says is damaged.
+    /// If the disk fails, or the stored data is damaged.
     pub fn proposal(&self, index: u64) -> Result<Option<Bytes>, Error> {
         Ok(match self.held(index)?.map(|entry| entry.payload) {
             Some(EntryPayload::Normal(proposal)) => Some(proposal.0),
@@ -103,12 +103,12 @@ impl LogStore {
         })
     }
 
-    /// The position, as the machine stores it, at which the log ends when all behind `index` is cut off; without an index, when
-    /// all is from the first proposal on. None if that is not here any more.
+    /// The position (in the state machine's encoding) at which the log would end if truncated after `index` or, without
+    /// an index, before the first proposal. `None` if that entry is no longer stored.
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it says is damaged.
+    /// If the disk fails, or the stored data is damaged.
     pub fn position(&self, index: Option<u64>) -> Result<Option<Bytes>, Error> {
         let end = self.end(index)?;
         end.map(|id| id.encode().map_err(|source| damaged("position", source))).transpose()
@@ -139,12 +139,12 @@ impl LogStore {
         }
     }
 
-    /// Cuts off what stands behind the position, of [`LogStore::position`] for the same index, and ends the plan; gives how
-    /// many entries that were. This node's vote stays, but no longer makes it leader.
+    /// Truncates the log after the [`LogStore::position`] of `index`, and clears the plan. Returns the number of
+    /// entries removed. This node's vote is kept, but no longer makes it leader.
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it says is damaged.
+    /// If the disk fails, or the stored data is damaged.
     pub async fn cut(&self, index: Option<u64>) -> Result<usize, Error> {
         let mut ops = WriteOps::new();
         ops.delete(META, BACK);
@@ -169,7 +169,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// Has all entries from the index `from` on removed, and their heads kept; gives how many there are.
+    /// Adds writes to `ops` that remove the entries from index `from` on and keep their headers. Returns their number.
     pub(super) fn cut_from(&self, from: u64, ops: &mut WriteOps) -> Result<usize, Error> {
         let mut count = 0_usize;
         for stored in self.db.range(ENTRIES, &from.to_be_bytes(), None, ScanOrder::Ascending)? {
@@ -187,12 +187,12 @@ impl LogStore {
         Ok(count)
     }
 
-    /// The heads of all that was cut off here.
+    /// The headers of all truncated entries.
     pub fn cut_off(&self) -> Vec<Signed<EntryHeader>> {
         self.severed.read().0.values().cloned().collect()
     }
 
-    /// The head of an entry that was cut off here and this one's, if they are two of one leader for one term and sequence.
+    /// The header of a truncated entry and that of `entry`, if one leader signed both for the same term and sequence.
     pub(in crate::consensus) fn truncated_headers(&self, entry: &Entry) -> Option<[Signed<EntryHeader>; 2]> {
         if self.severed.read().0.is_empty() {
             return None;
@@ -203,16 +203,17 @@ impl LogStore {
         held.map(|held| [held, found])
     }
 
-    /// The head of the entry at `index`; none if that entry is not here, or Raft's own. All of the entry is read for it.
+    /// The header of the entry at `index`; `None` if the entry is missing or internal to Raft. Reads the whole entry.
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it says is damaged.
+    /// If the disk fails, or the stored data is damaged.
     pub fn head(&self, index: u64) -> Result<Option<Signed<EntryHeader>>, Error> {
         Ok(self.proposal(index)?.and_then(|bytes| log_entry::head(&bytes)))
     }
 
-    /// Another head of the same leader for the same term and sequence: one that was cut off here, or this one, which is `held`.
+    /// Finds a different header from the same leader for the same term and sequence, among the truncated headers and
+    /// `held`.
     pub fn contradicting(
         &self,
         head: &Signed<EntryHeader>,

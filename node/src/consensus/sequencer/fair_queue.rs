@@ -18,33 +18,32 @@ use tracing::Span;
 
 use super::Error;
 
-/// How much may wait of each member, by weight: more than the requests that a node holds at once.
+/// Each member's quota, by weight: more than the requests that a node holds at once.
 const ROOM: usize = 16 << 20;
-/// What a command weighs beside its bytes: however short it is, each node checks its signatures.
+/// A command's weight in addition to its size: however short it is, each node verifies its signatures.
 const COMMAND: usize = 4 << 10;
-/// An entry is closed once its commands have so many bytes.
+/// The maximum size of the commands in an entry, unless they come from a single call.
 const BATCH_BYTES: usize = 2 << 20;
 
-/// The room that the commands of a call take, until this is dropped.
+/// The quota reserved for a call's commands. Dropping it releases the quota.
 pub struct QueuePermit {
-    /// The member that handed them in.
+    /// The member that submitted them.
     from: u16,
     bytes: usize,
     weight: u32,
     _held: OwnedSemaphorePermit,
 }
 
-/// Commands that were handed in together.
+/// Commands that were submitted together.
 pub(super) struct QueuedCommandBatch {
     /// Held until they are answered.
     pub(super) room: QueuePermit,
     pub(super) commands: Vec<Command>,
-    /// Where they come from.
+    /// The caller's tracing span.
     pub(super) span: Span,
     pub(super) answer: oneshot::Sender<Result<Vec<CommandResult>, Error>>,
 }
 
-/// The room for each member's calls.
 #[derive(Clone)]
 pub(super) struct MemberQuotas(Arc<[Arc<Semaphore>]>);
 
@@ -53,7 +52,7 @@ impl MemberQuotas {
         Self((0..members).map(|_| Arc::new(Semaphore::new(ROOM))).collect())
     }
 
-    /// Room for these commands of a member, if it has some left.
+    /// Reserves quota for a member's commands, or fails if too little is left.
     pub(super) fn take(&self, from: u16, commands: &[Command]) -> Result<QueuePermit, Error> {
         let bytes: usize = commands.iter().map(Command::size).sum();
         let weight = u32::try_from(bytes + commands.len() * COMMAND).map_err(|_| Error::Full)?;
@@ -63,14 +62,15 @@ impl MemberQuotas {
     }
 }
 
-/// Calls in the order of their turns. Each begins when its member's last one ends, but not in the past, and takes as long as it weighs.
+/// Start-time fair queuing. In virtual time, a call starts when its member's previous call ends, but not in the past,
+/// and lasts as long as its weight.
 #[derive(Default)]
 pub(super) struct FairQueue {
-    /// By when they begin; those that begin together, as they came.
+    /// Keyed by virtual start time, then by order of arrival.
     calls: BTreeMap<(u64, u64), QueuedCommandBatch>,
     /// When each member's last call ends.
     ends: BTreeMap<u16, u64>,
-    /// When the last one that was taken began.
+    /// Virtual time: the start of the last dequeued call.
     now: u64,
     came: u64,
 }
@@ -88,7 +88,8 @@ impl FairQueue {
         self.calls.insert((begins, self.came), call);
     }
 
-    /// The calls whose turn it is: one, and what goes with it in an entry of so many commands. None if all callers have gone.
+    /// Dequeues the next call, and as many following ones as fit in an entry of `most` commands. Empty if all calls
+    /// were cancelled.
     pub(super) fn take(&mut self, most: usize) -> Vec<QueuedCommandBatch> {
         self.forget_gone();
         let (mut taken, mut commands, mut bytes) = (Vec::new(), 0, 0);
@@ -104,7 +105,7 @@ impl FairQueue {
         taken
     }
 
-    /// Drops the calls whose callers have gone. Those behind them have their turns as if they had never been there.
+    /// Drops cancelled calls, and reschedules the rest as if those had never been queued.
     fn forget_gone(&mut self) {
         if !self.calls.values().any(|call| call.answer.is_closed()) {
             return;
