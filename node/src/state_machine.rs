@@ -37,7 +37,7 @@ use crate::ledger::{self, CommandOutcome, InvalidEntry, LedgerPosition, Unverifi
 use crate::members::PeerRpcClient;
 use crate::store::{self, Ledger, SnapshotRecord};
 
-/// The ledger as the machine that Raft's log drives.
+/// The ledger as Raft's state machine.
 #[derive(Clone)]
 pub struct LedgerStateMachine {
     view: Arc<View>,
@@ -52,7 +52,8 @@ pub struct LedgerStateMachine {
 }
 
 impl LedgerStateMachine {
-    /// The machine over this ledger; snapshots that come are vouched for by these. Its own go as far as the ledger.
+    /// `vouchers` asks the other members to confirm incoming snapshots. By default, outgoing snapshots cover the whole
+    /// ledger.
     pub fn new(view: Arc<View>, ledger: Ledger, vouchers: Arc<dyn PeerRpcClient>) -> Self {
         let (strange, reported, unfinished) = (Arc::default(), Arc::default(), PartialSnapshot::default());
         Self {
@@ -68,25 +69,26 @@ impl LedgerStateMachine {
         }
     }
 
-    /// The same, by another clock.
+    /// Replaces the clock.
     #[cfg(test)]
     pub(crate) fn at(self, clock: fn() -> Timestamp) -> Self {
         Self { clock, ..self }
     }
 
-    /// The same, whose own snapshots go up to where these tell.
+    /// Sets the policy that decides where outgoing snapshots end.
     pub fn ending(self, ends: SnapshotIndexPolicy) -> Self {
         Self { ends: Some(ends), ..self }
     }
 
-    /// The same, where a quorum has agreed that everybody's ledger stands there: a snapshot that ends so needs no other witnesses.
+    /// Sets a ledger position on which a quorum has already agreed. A snapshot that ends there needs no other members
+    /// to confirm its position.
     pub fn agreeing(self, agreed: Option<UnverifiedSnapshotPosition>) -> Self {
         Self { agreed, ..self }
     }
 
-    /// The highest sequence in whose place there is something that does not follow what is here: an entry was applied that names another
-    /// history or comes too late in one, or a snapshot contradicts the ledger. 0 if there was none. Once the ledger has come as far, it says
-    /// nothing any more.
+    /// The highest sequence at which a conflict with the local ledger was seen: an applied entry named another history
+    /// or skipped ahead in the sequence, or a snapshot contradicted the ledger. 0 if there was none. The value is
+    /// meaningless once the ledger has reached that sequence.
     pub fn highest_conflict(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.strange)
     }
@@ -117,7 +119,7 @@ impl LedgerStateMachine {
         Ok(ForwardResponse { results }.encode_to_vec().into())
     }
 
-    /// What the entry does; or, if it changes nothing, for how many commands.
+    /// Computes the entry's effects. If the entry is ignored, the inner error is its number of commands.
     fn decide(&self, proposal: &[u8], index: u64) -> Result<Result<ledger::AppliedEntry, usize>, Error> {
         let entry = match Entry::parse(proposal) {
             Ok(entry) if self.ledger.level(&self.view) == FeatureLevel::FIRST && revokes(&entry) => {
@@ -203,7 +205,7 @@ impl ReplicatedStateMachine for LedgerStateMachine {
     }
 }
 
-/// The ledger's records as a snapshot's: behind a byte that says what each is.
+/// The ledger's records as a snapshot source. Each is prefixed with a byte for its kind.
 struct Kept(store::LedgerReadView);
 
 impl SnapshotSource for Kept {
@@ -273,7 +275,7 @@ fn revokes(entry: &Entry) -> bool {
     entry.commands.iter().any(|command| matches!(command, Command::Revoke(_)))
 }
 
-/// Either side's failure while a snapshot is read.
+/// An error of the store or of the sink while a snapshot is read.
 struct Failed(Error);
 
 impl From<store::Error> for Failed {

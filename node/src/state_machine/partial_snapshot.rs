@@ -12,10 +12,10 @@ use tokio::runtime;
 use crate::ledger::{AppliedEntryRecord, LedgerPosition, RebuildProgress};
 use crate::store::StagedLedger;
 
-/// How long it is kept, on a disk that may have little room.
+/// How long a partial snapshot is kept, since the disk may be short of space.
 const KEPT: Duration = Duration::from_secs(600);
 
-/// The beginning of a ledger, beside the own one.
+/// A partially received ledger, staged next to the current one.
 pub(super) struct PartialLedger {
     /// Where it ends; none if it is empty.
     pub(super) progress: Option<RebuildProgress>,
@@ -29,12 +29,12 @@ impl PartialLedger {
     }
 }
 
-/// The last snapshot that broke off, if it is still there.
+/// The last interrupted snapshot, if it is still kept.
 #[derive(Clone, Default)]
 pub(super) struct PartialSnapshot(Arc<Mutex<Option<PartialLedger>>>);
 
 impl PartialSnapshot {
-    /// Up to where it goes.
+    /// The position up to which it was received.
     pub(super) fn held(&self) -> Option<LedgerPosition> {
         self.0.lock().as_ref().and_then(PartialLedger::held)
     }

@@ -58,17 +58,17 @@ pub(super) const EXCHANGE: u8 = 2;
 pub(super) const STATE: u8 = 3;
 pub(super) const HELD: u8 = 4;
 
-/// How long a quorum's signatures may take to come.
+/// The timeout for collecting a quorum's signatures.
 const SIGNATURES_TIME: Duration = Duration::from_secs(10);
 /// How long to wait before the others are asked again.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// Why a snapshot is not taken.
+/// Why a snapshot is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("{problem} (in record {record} of the snapshot)")]
     At {
-        /// Which one it is: the state is the first.
+        /// The record's number, counting from 1 (the state record).
         record: u64,
         problem: Box<Error>,
     },
@@ -117,7 +117,7 @@ pub(super) struct Options<'a> {
     pub(super) now: Timestamp,
 }
 
-/// Takes in a snapshot that claims to have come as far as `applied`.
+/// Verifies and stages a snapshot that claims to end at `applied`.
 pub(super) async fn take(
     options: &Options<'_>,
     applied: AppliedPosition,
@@ -208,7 +208,8 @@ async fn verify(
     Ok(staging.finish(applied.position, applied.membership, state).await?)
 }
 
-/// Where a snapshot is put whose second record is this one, and what is there of it already.
+/// Chooses the staging database by the snapshot's second record: a new one, an interrupted snapshot, or a copy of the
+/// local ledger.
 async fn begin(options: &Options<'_>, second: Option<&[u8]>) -> Result<PartialLedger, Error> {
     let part = options.unfinished.take();
     let Some((&HELD, held)) = second.and_then(<[u8]>::split_first) else {
@@ -228,7 +229,7 @@ async fn begin(options: &Options<'_>, second: Option<&[u8]>) -> Result<PartialLe
     Ok(PartialLedger { progress, staging, last })
 }
 
-/// Waits until a quorum has signed this log; gives its votes, among others.
+/// Waits until a quorum has signed this root. Returns all votes received, which include the quorum's.
 async fn checkpoint(options: &Options<'_>, root: MerkleRootAtEntry) -> Result<Vec<ReceivedVote>, Error> {
     let (until, expected) = (Instant::now() + SIGNATURES_TIME, options.view.quorum().q());
     loop {
@@ -244,7 +245,7 @@ async fn checkpoint(options: &Options<'_>, root: MerkleRootAtEntry) -> Result<Ve
     }
 }
 
-/// Waits until so many members have come as far, to the very same, that one of them is honest.
+/// Waits until `f + 1` members, and so an honest one, have committed the same position with the same history.
 async fn committed(
     options: &Options<'_>,
     applied: &AppliedPosition,
@@ -268,13 +269,13 @@ async fn committed(
     }
 }
 
-/// A record that holds, by all that came before it.
+/// A record that was verified against all preceding ones.
 pub(crate) enum VerifiedSnapshotRecord {
     Block(VerifiedEntryRecord),
     Exchange(DecidedMailRecord),
 }
 
-/// The records of a snapshot, one by one: what can be said of them without a disk.
+/// Verifies a snapshot's records one by one, as far as that needs no disk access.
 pub(crate) struct SnapshotReader {
     rebuild: LedgerRebuilder,
     records: u64,
@@ -307,12 +308,12 @@ impl SnapshotReader {
         step.map_err(|problem| problem.in_record(self.records))
     }
 
-    /// Goes on behind what is there already.
+    /// Resumes after the records that this node already has.
     fn resume_from(&mut self, progress: RebuildProgress) {
         self.rebuild.resume_from(progress);
     }
 
-    /// Says that nothing more comes.
+    /// Ends the input, and returns the verified state.
     pub(crate) fn finish(self) -> Result<LedgerState, Error> {
         let records = self.records;
         self.rebuild.finish().map_err(|problem| Error::Record(problem).in_record(records))
@@ -325,18 +326,18 @@ impl Error {
     }
 }
 
-/// A snapshot half taken in.
+/// A snapshot import in progress.
 struct Intake {
     reading: SnapshotReader,
     staging: StagedLedger,
-    /// The last entry in the own ledger when this began.
+    /// The local ledger's last sequence when the import began.
     own: u64,
     ledger: Ledger,
     last: Option<AppliedEntryRecord>,
 }
 
 impl Intake {
-    /// What has come, for the next snapshot.
+    /// Keeps what was received, so that the next snapshot can resume from it.
     fn into_part(self) -> PartialLedger {
         PartialLedger {
             progress: Some(self.reading.rebuild.into_progress()),

@@ -28,22 +28,22 @@ use crate::consensus::state_machine_trait::Error;
 use crate::signing::store::Store;
 use crate::store::{Ledger, LedgerReadView};
 
-/// Tells up to where snapshots go.
+/// Decides at which entry snapshots end.
 #[derive(Clone)]
 pub struct SnapshotIndexPolicy {
     witness: Store,
     log: LogStore,
-    /// The last entry of the one that went furthest.
+    /// The highest sequence at which a snapshot has ended.
     furthest: Arc<AtomicU64>,
 }
 
 impl SnapshotIndexPolicy {
-    /// By what this witness store has votes for, where this log has the rest.
+    /// `witness` supplies the checkpoint, and `log` the entries after it.
     pub fn new(witness: Store, log: LogStore) -> Self {
         Self { witness, log, furthest: Arc::default() }
     }
 
-    /// Those of the ledger's records that go into a snapshot.
+    /// Limits the ledger's records to those that go into a snapshot.
     pub(super) fn cut(&self, ledger: &Ledger, records: LedgerReadView) -> Result<LedgerReadView, Error> {
         let vouched = self.witness.checkpoint().max(ledger.taken());
         let end = vouched.max(self.furthest.load(Ordering::SeqCst));
@@ -58,7 +58,7 @@ impl SnapshotIndexPolicy {
         Ok(records)
     }
 
-    /// Up to where Raft's log was applied before the entry behind this one; none if the log does not have that any more.
+    /// The Raft position just before the ledger entry that follows `sequence`; `None` if the log no longer has it.
     fn place(&self, ledger: &Ledger, sequence: u64) -> Result<Option<Bytes>, Error> {
         let next = ledger.block(sequence.saturating_add(1));
         let next = next.map_err(|error| Error::new("reading the ledger", error))?.map(|next| next.index);

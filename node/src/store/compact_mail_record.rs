@@ -24,14 +24,14 @@ use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 use crate::ledger::{DecidedMailRecord, Error, RecordedMailOutcome, read_place, read_time};
 
-/// No message has more parts than bytes. Records of before may have a part for every few bytes; those of now have far fewer, by
-/// [`SHORTEST`].
+/// No message has more parts than bytes. Older records may have a part for every few bytes; current ones have far
+/// fewer, because of [`SHORTEST`].
 const MAX_PARTS: u64 = cose::MAX_BYTES as u64;
-/// What is shorter is no certificate, though it may look like one: a message can be full of such.
+/// Shorter strings are not treated as certificates, because a message can be full of lookalikes.
 const SHORTEST: usize = 256;
-/// `59`: a byte string whose length stands in 16 bits.
+/// `59`: a CBOR byte string with a 16-bit length.
 const BYTES_16: u8 = 0x59;
-/// `30 82`: a sequence whose length stands in 16 bits.
+/// `30 82`: a DER sequence with a 16-bit length.
 const SEQUENCE_16: [u8; 2] = [0x30, 0x82];
 const HEAD: usize = 4;
 
@@ -41,7 +41,7 @@ pub(crate) struct CompactMailRecord<'e> {
     pub(crate) certificates: Vec<(Digest, &'e [u8])>,
 }
 
-/// The record of an exchange.
+/// Encodes an exchange, and extracts its certificates.
 pub(crate) fn pack(exchange: &DecidedMailRecord) -> CompactMailRecord<'_> {
     let (leaf, mut certificates) = (&exchange.leaf, Vec::new());
     let mut writer = Writer::new();
@@ -65,7 +65,7 @@ pub(crate) fn pack(exchange: &DecidedMailRecord) -> CompactMailRecord<'_> {
     CompactMailRecord { record: writer.finish(), certificates }
 }
 
-/// The message as parts: its own bytes and certificates, in turn.
+/// Writes the message as alternating parts: literal bytes and certificate digests.
 fn put_parts<'e>(writer: &mut Writer, mut message: &'e [u8], certificates: &mut Vec<(Digest, &'e [u8])>) {
     let mut parts: Vec<(&[u8], Digest)> = Vec::new();
     while let Some((before, certificate, after)) = split(message) {
@@ -81,7 +81,7 @@ fn put_parts<'e>(writer: &mut Writer, mut message: &'e [u8], certificates: &mut 
     writer.bytes(message);
 }
 
-/// The first certificate in the message, and what stands around it.
+/// Splits the message into the bytes before its first certificate, the certificate, and the rest.
 fn split(message: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let mut from = 0;
     while let Some(found) = message.get(from..)?.iter().position(|byte| *byte == BYTES_16) {
@@ -102,7 +102,7 @@ fn split(message: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     None
 }
 
-/// What the record of the exchange with this id says without its evidence.
+/// Decodes only the outcome from an exchange's record, without its evidence.
 pub(super) fn standing(exchange: ExchangeId, record: &[u8]) -> Result<RecordedMailOutcome, Error> {
     let mut reader = Reader::new(record);
     let _parts = reader.array("a mail's record", 8)?;
@@ -110,7 +110,7 @@ pub(super) fn standing(exchange: ExchangeId, record: &[u8]) -> Result<RecordedMa
     Ok(RecordedMailOutcome { exchange, verdict, sequence, place, round })
 }
 
-/// The exchange with this id, from its record; `certificate` gives what was taken out.
+/// Decodes an exchange's record. `certificate` looks up the extracted certificates by digest.
 pub(super) fn unpack<E: From<Error>>(
     id: ExchangeId,
     record: &[u8],

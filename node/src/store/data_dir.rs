@@ -11,20 +11,20 @@ use tracing::info;
 
 use super::{ColumnFamilySpec, Database, DatabaseKind, Error, MemoryBudget};
 
-/// Held, locked, as long as the folder is in use.
+/// The lock file, held while the directory is in use.
 const LOCK: &str = "lock";
-/// Says whose folder it is.
+/// The file that names the directory's owner.
 const IDENTITY: &str = "node.json";
-/// Says which of the ledger's databases is the ledger.
+/// The file that names the ledger's current generation.
 const LEDGER: &str = "ledger.json";
 /// The layout of a cluster of level 1, which earlier versions read as well.
 const FORMAT: u32 = 4;
-/// The same layout, with records of a higher level, by which earlier versions would judge wrongly.
+/// The same layout with records of a higher feature level, which earlier versions would misinterpret.
 const RAISED: u32 = 5;
 /// Level 3: later epochs lie side by side, and retired ones are in the history store only.
 const WITH_HISTORY: u32 = 6;
 
-/// Whose data folder it is.
+/// The member and cluster that own a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataDirOwner {
     /// The node's name in the view.
@@ -32,23 +32,23 @@ pub struct DataDirOwner {
     pub cluster: ClusterId,
 }
 
-/// A data folder in use: this process alone has it until the value is dropped.
+/// A data directory, locked for this process until the value is dropped.
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
     identity: DataDirOwner,
-    // Dropping the file unlocks the folder.
+    // Dropping the file unlocks the directory.
     _lock: File,
 }
 
 impl DataDir {
-    /// Takes the folder for this node, and makes it if there is none.
+    /// Locks the directory for this node, and creates it if needed.
     ///
     /// # Errors
     ///
-    /// [`Error::InUse`] if another process has it; [`Error::OtherNode`], [`Error::OtherCluster`],
-    /// [`Error::Format`] or [`Error::NoIdentity`] if it is not this node's: then nothing in it was changed;
-    /// else what the file system says.
+    /// [`Error::InUse`] if another process has it; [`Error::OtherNode`], [`Error::OtherCluster`], [`Error::Format`] or
+    /// [`Error::NoIdentity`] if it is not this node's, in which case nothing in it was changed; otherwise the file
+    /// system's error.
     pub fn open(path: &Path, identity: &DataDirOwner) -> Result<Self, Error> {
         DirBuilder::new()
             .recursive(true)
@@ -66,7 +66,8 @@ impl DataDir {
         Ok(Self { path: path.to_owned(), identity: identity.clone(), _lock: lock })
     }
 
-    /// Has versions refuse this folder that know no level above the first: before anything is written by one.
+    /// Makes versions that know only feature level 1 refuse this directory. Call this before writing anything of a
+    /// higher level.
     ///
     /// # Errors
     ///
@@ -92,7 +93,7 @@ impl DataDir {
         }
     }
 
-    /// Whether a node has been at work in this folder, whatever is left of it.
+    /// Whether a node has ever used this directory: its identity file or any of its databases exists.
     pub fn is_known(path: &Path) -> bool {
         path.join(IDENTITY).exists() || DatabaseKind::ALL.iter().any(|store| path.join(store.name()).exists())
     }
@@ -101,7 +102,7 @@ impl DataDir {
         &self.path
     }
 
-    /// Opens one of its databases with these columns, and makes it if there is none.
+    /// Opens one of its databases with these columns, and creates it if needed.
     ///
     /// # Errors
     ///
@@ -115,7 +116,7 @@ impl DataDir {
         Database::open(&self.path.join(store.name()), columns, memory)
     }
 
-    /// Which generation of the ledger is the ledger: 1, until a snapshot has taken its place.
+    /// The ledger's current generation: 1 until a snapshot is installed.
     pub(super) fn generation(&self) -> Result<u32, Error> {
         let path = self.path.join(LEDGER);
         let corrupt = |reason: String| Error::Corrupt { path: path.clone(), reason };
@@ -131,19 +132,18 @@ impl DataDir {
         }
     }
 
-    /// Makes this generation the ledger, at once and for good.
+    /// Makes this generation the current one, atomically and durably.
     pub(super) fn set_generation(&self, generation: u32) -> Result<(), Error> {
         write_file(&self.path, LEDGER, &Current { generation })
     }
 
-    /// Where a generation of the ledger lies.
+    /// The path of a generation of the ledger.
     pub(super) fn ledger(&self, generation: u32) -> PathBuf {
         let name = DatabaseKind::Ledger.name();
         self.path.join(if generation == 1 { name.to_owned() } else { format!("{name}-{generation}") })
     }
 
-    /// Removes all generations of the ledger but this one: what is left of a snapshot that was not taken to its end, or
-    /// of the ledger before it.
+    /// Removes all other generations of the ledger: leftovers of an unfinished snapshot, or of a replaced ledger.
     pub(super) fn remove_other_generations(&self, current: u32) -> Result<(), Error> {
         let current = self.ledger(current);
         let fail = |error: io::Error| Error::io(&self.path, &error);
@@ -160,7 +160,7 @@ impl DataDir {
     }
 }
 
-/// The file that names the ledger.
+/// The content of the file that names the ledger's current generation.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Current {
@@ -246,7 +246,7 @@ fn write(folder: &Path, identity: &DataDirOwner, format: u32) -> Result<(), Erro
     write_file(folder, IDENTITY, &stored)
 }
 
-/// Writes a file so that after a crash it is there whole, or as it was before.
+/// Writes a JSON file atomically and durably.
 pub(super) fn write_file(folder: &Path, name: &str, content: &impl Serialize) -> Result<(), Error> {
     let (path, new) = (folder.join(name), folder.join(format!("{name}.new")));
     let write = || -> io::Result<()> {

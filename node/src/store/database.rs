@@ -18,7 +18,7 @@ use crate::host::background_work::BackgroundThrottle;
 
 pub type KeyValue = (Box<[u8]>, Box<[u8]>);
 
-/// A named part of a database, with keys of its own.
+/// A RocksDB column family: a named part of a database, with its own key space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ColumnFamilySpec {
     name: &'static str,
@@ -36,8 +36,8 @@ impl ColumnFamilySpec {
         Self { name, filters: BloomFilterPolicy::FilesAndMemtable }
     }
 
-    /// The same, where keys that are looked up are there, or lie beyond all that are, or where only ranges are read: it has no filter that
-    /// tells which keys are not there.
+    /// A column without Bloom filters: for keys that either exist or lie beyond all existing ones, or that are only
+    /// read in ranges.
     pub const fn unfiltered(name: &'static str) -> Self {
         Self { name, filters: BloomFilterPolicy::None }
     }
@@ -57,9 +57,9 @@ pub enum ScanOrder {
     Descending,
 }
 
-/// One open database. Clones are the same database.
+/// An open database. Clones share it.
 ///
-/// It is read by anybody and written by its [`Writer`](super::Writer) alone.
+/// Anybody may read it, but only its [`Writer`](super::Writer) writes it.
 #[derive(Clone)]
 pub struct Database(Arc<Inner>);
 
@@ -67,7 +67,7 @@ struct Inner {
     path: PathBuf,
     db: DB,
     columns: Vec<ColumnFamilySpec>,
-    /// What each batch begins with.
+    /// The marker with which each write batch begins.
     stamp: torn_writes::WalRecordMarker,
 }
 
@@ -78,10 +78,10 @@ impl fmt::Debug for Database {
 }
 
 impl Database {
-    /// Opens the database at `path` with these columns; makes it, and columns that it lacks, where needed.
+    /// Opens the database at `path` with these columns, and creates it and any missing columns.
     ///
-    /// What a power cut kept from being written to its end is dropped: nobody was told that it was saved. Anything else that does not
-    /// fit is damage, and the database does not open: what was acknowledged is never dropped.
+    /// A write torn by a power cut is dropped, since it was never acknowledged. Any other inconsistency is corruption,
+    /// and the database does not open: an acknowledged write is never dropped.
     ///
     /// # Errors
     ///
@@ -100,7 +100,8 @@ impl Database {
         }
     }
 
-    /// The same, for what comes again from elsewhere: from damage in its log on, all that was written is dropped.
+    /// Like `open`, for data that can be recovered from elsewhere: drops all writes from the first corruption in the
+    /// write-ahead log on.
     ///
     /// # Errors
     ///
@@ -168,7 +169,7 @@ impl Database {
             .map_err(|error| self.0.error(&error))
     }
 
-    /// The same, for one of many that are read once: what it finds takes no memory from what is read again.
+    /// Like `get`, but without filling the block cache, so that bulk reads do not evict frequently used data.
     ///
     /// # Errors
     ///
@@ -181,12 +182,12 @@ impl Database {
         without_caching(|| self.get(column, key))
     }
 
-    /// The same, for a value that many records share: it is cached even during a bulk read.
+    /// Like `get`, for a value that many records share: it is cached even during a bulk read.
     pub(super) fn get_shared(&self, column: ColumnFamilySpec, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         self.0.db.get_cf(self.0.column(column)?, key).map_err(|error| self.0.error(&error))
     }
 
-    /// The first bytes of the value of `key`, at most so many, if there is one: no more of it is copied.
+    /// The first `most` bytes of the value of `key`, if there is one. The rest is not copied.
     ///
     /// # Errors
     ///
@@ -206,7 +207,7 @@ impl Database {
     ///
     /// # Errors
     ///
-    /// If there is no such column. Reading on can fail with each entry.
+    /// If there is no such column. Each step of the iterator can also fail.
     pub fn range(
         &self,
         column: ColumnFamilySpec,
@@ -219,7 +220,7 @@ impl Database {
         Ok(KeyValueIterator { db, inner: db.db.iterator_cf_opt(db.column(column)?, read, mode(order)) })
     }
 
-    /// The entries from `from` on, ascending, for whoever reads many of them once.
+    /// The entries from `from` on, ascending, without filling the block cache.
     pub(super) fn scan(&self, column: ColumnFamilySpec, from: &[u8]) -> Result<KeyValueIterator<'_>, Error> {
         let (db, mut read) = (&self.0, bounded(from, None));
         read.fill_cache(false);
@@ -233,7 +234,7 @@ impl Database {
     ///
     /// # Errors
     ///
-    /// If there is no such column. Reading on can fail with each entry.
+    /// If there is no such column. Each step of the iterator can also fail.
     pub fn prefix(
         &self,
         column: ColumnFamilySpec,
@@ -256,8 +257,8 @@ impl Database {
         self.range(column, &[], None, ScanOrder::Descending)?.next().transpose()
     }
 
-    /// Gives the space of deleted entries with keys up to `last`, inclusive, back to the file system: all of them must be deleted. It
-    /// blocks.
+    /// Returns the space of the keys up to and including `last` to the file system. All of them must already be
+    /// deleted. Blocking.
     ///
     /// # Errors
     ///
@@ -329,7 +330,7 @@ impl Database {
         done.unwrap_or_else(|error| Err(Error::io(self.path(), &error.into())))
     }
 
-    /// Has the write-ahead log deleted. It is shared, so it goes only when every column is flushed.
+    /// Flushes all columns, so that RocksDB deletes the write-ahead log that they share.
     fn flush_all(&self) -> Result<(), Error> {
         let flush = |column: &ColumnFamilySpec| {
             self.0.db.flush_cf(self.0.column(*column)?).map_err(|error| self.0.error(&error))
@@ -337,7 +338,7 @@ impl Database {
         self.0.columns.iter().try_for_each(flush)
     }
 
-    /// Makes another database at `path`, with all that is in this one now. They share files on disk, none of which ever changes.
+    /// Creates a RocksDB checkpoint at `path`: a copy of the current state that shares this database's immutable files.
     ///
     /// # Errors
     ///
@@ -347,7 +348,7 @@ impl Database {
         copied.map_err(|error| self.0.error(&error))
     }
 
-    /// The same with only these columns.
+    /// Like `copy_to`, but keeps only these columns.
     pub(super) fn copy_columns_to(
         &self,
         path: &Path,
@@ -361,14 +362,15 @@ impl Database {
         others.try_for_each(|column| db.drop_cf(column.name).map_err(|error| Error::rocksdb(path, &error)))
     }
 
-    /// How often it could not do what it does by itself, such as merging its files: as for lack of room. It does no more of that until it is opened anew.
+    /// The number of RocksDB background errors, such as a compaction that ran out of space. After one, background work
+    /// stops until the database is reopened.
     pub fn failures(&self) -> u64 {
         self.0.db.property_int_value("rocksdb.background-errors").ok().flatten().unwrap_or_default()
     }
 
-    /// The database as it is now, whatever is written while the view is held.
+    /// A snapshot of the current state, unaffected by later writes.
     ///
-    /// A view keeps old versions on disk: hold it no longer than it is needed.
+    /// It keeps old versions on disk, so hold it no longer than needed.
     pub fn view(&self) -> ReadSnapshot<'_> {
         ReadSnapshot { db: &self.0, snapshot: self.0.db.snapshot() }
     }

@@ -13,23 +13,23 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use super::Error;
 
 const MIB: u64 = 1 << 20;
-/// The least that is enough for the databases, and the most that makes sense.
+/// Bounds of the default size: the minimum that the databases need, and the maximum that is useful.
 const DEFAULT: (u64, u64) = (48 * MIB, 256 * MIB);
 
-/// It grows by so much at least, but for the last time.
+/// The minimum by which the file grows, except in the last step.
 const STEP: u64 = 4 * MIB;
 
-/// The file's name in the data folder.
+/// The file's name in the data directory.
 const NAME: &str = "reserve";
 
-/// What a node takes in, as there is room for it.
+/// Which writes a node accepts, depending on its free disk space.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LowDiskWritePolicy {
     #[default]
     All,
-    /// No exchange that is not decided.
+    /// Rejects exchanges that are not yet decided.
     NothingNew,
-    /// Nothing, not even what others have decided.
+    /// Also stops replicating what others have decided.
     Nothing,
 }
 
@@ -41,7 +41,7 @@ pub struct DiskSpace {
 }
 
 impl DiskSpace {
-    /// Of the disk with this folder. It waits for the disk, if that hangs.
+    /// Measures this directory's file system. Blocks if the disk hangs.
     pub fn of(folder: &Path) -> Result<Self, Error> {
         let found = statvfs(folder).map_err(|error| Error::io(folder, &error.into()))?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
@@ -49,7 +49,7 @@ impl DiskSpace {
     }
 }
 
-/// The reserve of one data folder.
+/// The reserve of one data directory.
 #[derive(Clone, Debug)]
 pub struct DiskReserve {
     folder: PathBuf,
@@ -57,7 +57,7 @@ pub struct DiskReserve {
 }
 
 impl DiskReserve {
-    /// Of so many bytes; none: a sixteenth of the disk, within what makes sense, and a quarter of a small one.
+    /// A reserve of `bytes`. The default is a sixteenth of the disk within fixed bounds, but at most a quarter of it.
     pub fn new(folder: &Path, bytes: Option<u64>) -> Result<Self, Error> {
         let bytes = match bytes {
             Some(bytes) => bytes,
@@ -70,19 +70,19 @@ impl DiskReserve {
         self.bytes
     }
 
-    /// How much room the disk has, this reserve not counted.
+    /// The disk's space, in which the reserve does not count as free.
     pub fn space(&self) -> Result<DiskSpace, Error> {
         DiskSpace::of(&self.folder)
     }
 
-    /// How much of it is there.
+    /// How many bytes of the reserve are allocated.
     pub fn kept(&self) -> u64 {
         // What a file does not have does not count, whatever its length.
         let kept = |file: fs::Metadata| file.blocks().saturating_mul(512).min(file.len());
         fs::metadata(self.path()).map_or(0, kept).min(self.bytes)
     }
 
-    /// Takes as much of it as there is room for, but for some that is left to what is under way.
+    /// Allocates as much of the reserve as fits, but leaves some space for writes in progress.
     pub fn keep(&self) -> Result<(), Error> {
         let (kept, free) = (self.kept(), self.space()?.free);
         let most = kept.saturating_add(free.saturating_sub(self.bytes / 8)).min(self.bytes);
@@ -93,7 +93,7 @@ impl DiskReserve {
         self.change(|file| Ok(fallocate(file, FallocateFlags::empty(), 0, most)?))
     }
 
-    /// Gives most of it back, so that the databases have room to open. The rest is for another try.
+    /// Releases most of the reserve, so that the databases can open. The rest is kept for another attempt.
     pub fn release_most(&self) -> Result<(), Error> {
         let left = self.kept() / 4;
         self.change(|file| file.set_len(left))

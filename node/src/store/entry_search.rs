@@ -8,7 +8,7 @@ use super::{Error, Ledger};
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState};
 
 impl Ledger {
-    /// The exchange as this round had it.
+    /// The exchange's record from this voting round.
     pub fn exchange_in(
         &self,
         id: &ExchangeId,
@@ -17,10 +17,12 @@ impl Ledger {
         Ok(of_round(&self.generation().database, id, round)?.map(|(exchange, _)| exchange))
     }
 
-    /// Whether `sequence` was the ledger's last entry, and this its history, when Raft's log was applied as far as `index`. It must be by now.
+    /// Whether `sequence` was the ledger's last entry, with this history digest, when Raft's log was applied up to
+    /// `index`. The log must already be applied that far.
     ///
-    /// An `index` before that entry won't do, though what stands in between only comes again: a liar may have put the next entry before this one. It
-    /// was void here, and would count for whoever goes on from there.
+    /// An `index` before that entry is not enough, even though the entries in between would only be replayed: a
+    /// Byzantine leader may have put the next entry before this one. It was void here, but would take effect on a node
+    /// that continues from there.
     pub fn had(&self, index: u64, sequence: u64, history: &Digest) -> Result<bool, Error> {
         let found = match self.block(sequence)? {
             Some(block) => (block.index <= index).then_some(block.history),
@@ -30,8 +32,8 @@ impl Ledger {
         Ok(found.as_ref() == Some(history) && next.is_none_or(|next| next.index > index))
     }
 
-    /// Sequence of the first entry of which `reached` is true, where it stays true from some entry on; one above the last if
-    /// there is none. Looks at as many entries as their number has bits.
+    /// Binary search for the sequence of the first entry for which `reached` is true; one above the last if there is
+    /// none. `reached` must stay true for all later entries.
     pub fn first_entry(&self, reached: impl Fn(&AppliedEntryRecord) -> bool) -> Result<u64, Error> {
         let (mut from, mut to) = (1, self.state().sequence.saturating_add(1));
         while from < to {

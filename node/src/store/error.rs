@@ -3,7 +3,7 @@ use std::path::{Path, PathBuf};
 
 use fairpost_proto::ids::{ClusterId, Digest};
 
-/// Why the store cannot go on. It can be cloned, because one failed write fails everything queued behind it.
+/// A storage error. It can be cloned, because one failed write fails everything queued behind it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error(
@@ -13,7 +13,7 @@ pub enum Error {
     InUse { path: PathBuf },
     #[error("cannot write to {}: {reason}; let the user that runs fairpostd write there", path.display())]
     NotWritable { path: PathBuf, reason: String },
-    /// The file system is read-only: mounted so, turned so by an error of the disk, or shown so by the sandbox of systemd's unit.
+    /// The file system is read-only because of its mount options, a disk error, or the systemd unit's sandbox.
     #[error(
         "the disk of {} is read-only: {reason}; check for disk errors, which remount a file system read-only, and for \
          systemd's sandbox, which allows writes only below StateDirectory and ReadWritePaths; make it writable and \
@@ -68,7 +68,7 @@ pub enum Error {
     Panicked { store: &'static str },
 }
 
-/// What to do with a folder of another format.
+/// What to do with a directory in another format.
 const fn advice(expected: u32, found: u32) -> &'static str {
     if found < expected {
         "there is no migration between the two formats; use the version that wrote the data, or create a \
@@ -79,7 +79,7 @@ const fn advice(expected: u32, found: u32) -> &'static str {
 }
 
 impl Error {
-    /// What a failed call to the operating system means for `path`.
+    /// Classifies an I/O error on `path`.
     pub(crate) fn io(path: &Path, error: &io::Error) -> Self {
         let (path, reason) = (path.to_owned(), error.to_string());
         match error.kind() {
@@ -90,9 +90,9 @@ impl Error {
         }
     }
 
-    /// What an error of RocksDB means for the database at `path`.
+    /// Classifies a RocksDB error of the database at `path`.
     ///
-    /// RocksDB hands the system's error on as text only, so it is told apart by the text of `strerror`.
+    /// RocksDB reports the system's error only as text, so this matches the messages of `strerror`.
     pub(super) fn rocksdb(path: &Path, error: &rocksdb::Error) -> Self {
         let (path, reason) = (path.to_owned(), error.to_string());
         let says = |text: &str| reason.contains(text);

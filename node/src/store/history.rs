@@ -62,7 +62,7 @@ const EPOCHS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("epochs");
 /// A frontier has up to a kilobyte, so only some are stored, and the others computed from the leaves since.
 const FRONTIER_EVERY: u64 = 256;
 
-/// An entry, with what is kept of each of its leaves.
+/// An entry, with the stored evidence of each of its leaves.
 #[derive(Clone, Debug)]
 pub struct ArchivedLogEntry {
     pub entry: Entry,
@@ -88,7 +88,7 @@ impl From<VerdictEvidence> for StoredVerdictRecord {
 }
 
 impl StoredVerdictRecord {
-    /// What the ledger keeps of this leaf; none if it no longer has the leaf.
+    /// The ledger's evidence for this leaf; `None` if it no longer has the leaf.
     pub(crate) fn from_ledger(
         ledger: &Ledger,
         leaf: &Leaf,
@@ -148,10 +148,10 @@ impl StoredVerdictRecord {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum EpochImportStatus {
-    /// No import has come to its end.
+    /// No import has finished.
     #[default]
     Unfinished,
-    /// All of a backup that ends before the epoch did.
+    /// A backup was fully imported, but it ends before the epoch did.
     Partial,
     Complete,
 }
@@ -244,7 +244,7 @@ fn frontier_bytes(frontier: &MerkleFrontier) -> Vec<u8> {
     size.to_be_bytes().into_iter().chain(nodes.iter().flat_map(Digest::as_bytes).copied()).collect()
 }
 
-/// The database. Clones are the same.
+/// The history store's database. Clones share state.
 #[derive(Clone)]
 pub struct PastEpochStore(Arc<Inner>);
 
@@ -338,7 +338,7 @@ impl PastEpochStore {
         Ok(self.entry(epoch, position)?.map(|entry| (entry, place.into())))
     }
 
-    /// What is kept of the leaf at `place` in this entry.
+    /// The stored evidence of the leaf at `place` in this entry.
     pub fn kept(
         &self,
         epoch: u32,
@@ -390,7 +390,7 @@ impl PastEpochStore {
         Ok(Some(frontier))
     }
 
-    /// Encoded records of this epoch from the cursor on, about so many bytes of them, and the cursor of the rest.
+    /// About `bytes` of this epoch's encoded records from the cursor on, and the cursor of the rest.
     pub fn records(&self, epoch: u32, cursor: &[u8], bytes: usize) -> Result<(Vec<Vec<u8>>, Vec<u8>), Error> {
         let (from, to) = ([&epoch.to_be_bytes()[..], cursor].concat(), key(epoch, u64::MAX));
         let (mut records, mut size) = (Vec::new(), 0);
@@ -405,7 +405,7 @@ impl PastEpochStore {
         Ok((records, Vec::new()))
     }
 
-    /// Notes that an import has brought all of the epoch, or all of a backup of it.
+    /// Records that an import has copied the whole epoch, or a whole backup of it.
     pub fn finish(&self, epoch: u32, completeness: EpochImportStatus) -> Result<(), Error> {
         self.update(epoch, |state, _| {
             state.completeness = state.completeness.max(completeness);
@@ -421,7 +421,7 @@ impl PastEpochStore {
         })
     }
 
-    /// Writes what `change` does to an epoch as a whole, if it does anything.
+    /// Atomically writes what `change` does to an epoch, if anything.
     fn update<T>(
         &self,
         epoch: u32,

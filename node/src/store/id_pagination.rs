@@ -23,7 +23,7 @@ impl IdPage {
     /// Where the first page begins.
     pub const FIRST: ExchangeId = ExchangeId::new([0; 32]);
 
-    /// The first page of these ids, which ascend and may repeat.
+    /// The first page of these IDs, which must be sorted and may contain duplicates.
     pub fn of<E>(all: impl Iterator<Item = Result<ExchangeId, E>>) -> Result<Self, E> {
         let mut ids = Vec::new();
         for id in all {
@@ -48,7 +48,7 @@ impl IdPage {
         Self { next: page.next.or(end), ..page }
     }
 
-    /// The ids of all pages that `read` gives.
+    /// Iterates over the IDs of all pages that `read` returns.
     pub fn chain<'a, E: std::error::Error + Send + Sync + 'static>(
         read: impl Fn(&ExchangeId) -> Result<Self, E> + 'a,
     ) -> SortedIds<'a> {

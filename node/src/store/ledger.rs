@@ -49,8 +49,7 @@ use crate::ledger::{
     MailOutcomeLookup, RebuildProgress, RecordedMailOutcome,
 };
 
-/// A token that this node has verified, in its encoding: whoever is given it verifies it anew, so here it is not parsed
-/// again.
+/// An encoded token that this node has verified. Its recipients verify it again, so it is not parsed here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerifiedVerdictSignature([u8; Token::SIZE]);
 
@@ -59,13 +58,13 @@ impl VerifiedVerdictSignature {
         self.0
     }
 
-    /// One that was verified before it was stored.
+    /// Wraps a token that was verified before it was stored.
     pub const fn stored(bytes: [u8; Token::SIZE]) -> Self {
         Self(bytes)
     }
 }
 
-/// The ledger's records. Clones are the same ledger.
+/// The ledger's records. Clones share state.
 #[derive(Clone)]
 pub struct Ledger(Arc<Inner>);
 
@@ -74,16 +73,16 @@ struct Inner {
     current: ArcSwap<LedgerDatabase>,
     state: RwLock<LedgerState>,
     sequence: watch::Sender<u64>,
-    /// Snapshots that are being read: meanwhile nothing that they may still read is dropped.
+    /// The number of snapshots being read. Meanwhile retention drops nothing that they may still need.
     read: Arc<AtomicUsize>,
     taken: AtomicU64,
-    /// Counts up whenever other entries may have come to stand where there were some.
+    /// Incremented whenever existing entries may have been replaced.
     edition: AtomicU64,
-    /// Held by the one database beside this one.
+    /// Held by the staged database, so that there is only one at a time.
     staging: Arc<Mutex<()>>,
-    /// Held by whoever writes an exchange's record that it has read before: else the older of two would stay.
+    /// Held during a read-modify-write of an exchange's record, to prevent lost updates.
     changing: Mutex<()>,
-    /// For what there is room, and how many MiB are free.
+    /// The write policy, and the free space in MiB.
     room: RwLock<(LowDiskWritePolicy, u64)>,
     tenure: EpochTimeRange,
     revoked: RevokedCertificates,
@@ -98,7 +97,7 @@ struct Inner {
 impl Ledger {
     pub const COLUMNS: &[ColumnFamilySpec] = &[EXCHANGES, EARLIER, CERTIFICATES, BLOCKS, NODES, TOKENS, META];
 
-    /// Opens the ledger of this folder, and reads where it stands.
+    /// Opens the ledger in this data directory, and loads its state.
     pub fn open(home: LedgerOpenOptions) -> Result<Self, Error> {
         let current = home.current()?;
         let state = stored_state(&current.database)?;
@@ -128,7 +127,7 @@ impl Ledger {
         })))
     }
 
-    /// Its database and writer, for tests that spoil what is stored.
+    /// Its database and writer, for tests that corrupt stored data.
     #[cfg(test)]
     pub(crate) fn raw(&self) -> (super::Database, super::WriterHandle) {
         let current = self.generation();
@@ -146,7 +145,7 @@ impl Ledger {
         self.generation().close().await
     }
 
-    /// Which exchanges it decides.
+    /// The time range of the exchanges that this epoch decides.
     pub fn tenure(&self) -> &EpochTimeRange {
         &self.0.tenure
     }
@@ -168,13 +167,14 @@ impl Ledger {
         self.0.current.load_full()
     }
 
-    /// Begins with another database, beside this one. There is one at a time: it waits until the last one is gone.
+    /// Stages a new, empty database next to this one. Waits until the previous staged database is gone.
     pub async fn stage(&self) -> Result<StagedLedger, Error> {
         let turn = Arc::clone(&self.0.staging).lock_owned().await;
         StagedLedger::new(self.clone(), turn)
     }
 
-    /// The same, with all that is here already; gives where that ends. It costs next to nothing: they share their files.
+    /// Like `stage`, but starts with a copy of this ledger, and returns where that ends. The copy is cheap because it
+    /// shares the files.
     pub async fn stage_copy(&self) -> Result<(StagedLedger, Option<RebuildProgress>), Error> {
         let turn = Arc::clone(&self.0.staging).lock_owned().await;
         let ledger = self.clone();
@@ -182,12 +182,12 @@ impl Ledger {
         copied.unwrap_or(Err(Error::Panicked { store: super::DatabaseKind::Ledger.name() }))
     }
 
-    /// Up to where this ledger goes; none before its first entry.
+    /// This ledger's position; `None` before its first entry.
     pub fn held(&self) -> Result<Option<LedgerPosition>, Error> {
         Ok(progress(&self.generation().database)?.map(|progress| progress.held()))
     }
 
-    /// Puts another generation in the place of this one, which it gives.
+    /// Makes `generation` the current one, and returns the previous one.
     pub(super) fn replace(&self, generation: LedgerDatabase, state: LedgerState) -> Arc<LedgerDatabase> {
         let sequence = state.sequence;
         let old = {
@@ -204,7 +204,7 @@ impl Ledger {
         old
     }
 
-    /// The ledger stands here now, in the same database.
+    /// Updates the in-memory state after entries were undone in the same database.
     pub(super) fn stands_at(&self, state: LedgerState) {
         let sequence = state.sequence;
         self.0.revoked.undo(&self.generation().database);
@@ -225,22 +225,22 @@ impl Ledger {
         Some(self.state()).filter(|_| self.edition() == edition)
     }
 
-    /// By which rules the next entry is judged.
+    /// The feature level that applies to the next entry.
     pub fn level(&self, view: &View) -> FeatureLevel {
         self.0.state.read().level(view)
     }
 
-    /// All revocations, as they came.
+    /// All revocations, in their original encoding.
     pub fn revocations(&self) -> Result<Vec<Vec<u8>>, Error> {
         revocations::all(&self.generation().database)
     }
 
-    /// When a certificate that is revoked was recorded as such, if that is known.
+    /// When a certificate's revocation was recorded, if known.
     pub fn revoked_at(&self, certificate: &Digest) -> Result<Option<Timestamp>, Error> {
         revocations::recorded(&self.generation().database, certificate)
     }
 
-    /// Tells the sequence of the last entry, whenever there is another.
+    /// Watches the sequence of the last entry.
     pub fn watch(&self) -> watch::Receiver<u64> {
         self.0.sequence.subscribe()
     }
@@ -266,24 +266,24 @@ impl Ledger {
         self.0.taken.load(Ordering::SeqCst)
     }
 
-    /// Which edition of the ledger this is: there is another one once a snapshot has taken its place, or entries were undone. Until then a block
-    /// that was read after this was asked for is the ledger's.
+    /// A counter that increases when a snapshot replaces the ledger, or entries are undone. While it is unchanged, a
+    /// block read after this call is still part of the ledger.
     pub fn edition(&self) -> u64 {
         self.0.edition.load(Ordering::SeqCst)
     }
 
-    /// The votes of a quorum on that entry, as [`StagedLedger::put_checkpoint_votes`] was given them; none
-    /// if it was given none.
+    /// The quorum's votes on the last entry of the installed snapshot, as passed to
+    /// [`StagedLedger::put_checkpoint_votes`], if any.
     pub fn checkpoint_votes(&self) -> Result<Option<Vec<u8>>, Error> {
         self.generation().database.get(META, VOUCHERS)
     }
 
-    /// The exchange as its last round has it, if it is decided.
+    /// The exchange's record from its latest voting round, if it is decided.
     pub fn exchange(&self, id: &ExchangeId) -> Result<Option<DecidedMailRecord>, Error> {
         exchange(&self.generation().database, id)
     }
 
-    /// The exchange with its evidence, as it stood then.
+    /// The full record, with evidence, of the voting round that `stood` refers to.
     pub fn with_evidence(&self, stood: &RecordedMailOutcome) -> Result<DecidedMailRecord, Error> {
         let current = self.generation();
         let missing = || Error::Corrupt {
@@ -294,7 +294,7 @@ impl Ledger {
         found.map(|(exchange, _)| exchange).ok_or_else(missing)
     }
 
-    /// The exchange as each of its rounds had it, the first one first. Most have one.
+    /// The exchange's record from each voting round, oldest first. Most exchanges have one.
     pub fn rounds(&self, id: &ExchangeId) -> Result<Vec<DecidedMailRecord>, Error> {
         let current = self.generation();
         let Some(last) = exchange(&current.database, id)? else { return Ok(Vec::new()) };
@@ -313,7 +313,7 @@ impl Ledger {
         block(&self.generation().database, sequence)
     }
 
-    /// The same, for whoever reads many of them once.
+    /// Like `block`, but without filling the block cache, for bulk reads.
     pub fn block_once(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, Error> {
         let current = self.generation();
         parse_block(&current.database, current.database.get_once(BLOCKS, sequence.to_be_bytes())?)
@@ -329,7 +329,8 @@ impl Ledger {
         Ok(bytes.and_then(|bytes| Some(VerifiedVerdictSignature(bytes.try_into().ok()?))))
     }
 
-    /// Keeps a token that was verified, if there is room: it can be made again, and proves as much if it is not kept.
+    /// Stores a verified token, unless disk space is low: it can be recomputed, and is equally valid if it is not
+    /// stored.
     pub async fn put_token(
         &self,
         exchange: &ExchangeId,
@@ -342,7 +343,8 @@ impl Ledger {
         }
     }
 
-    /// Keeps tokens that were verified. They can always be made again, or come from other members: so they are not synced.
+    /// Stores verified tokens. The write is not synced, because they can always be recomputed or fetched from other
+    /// members.
     pub async fn put_tokens(&self, tokens: &[(ExchangeId, Verdict, Token)]) -> Result<(), Error> {
         self.check_room(LowDiskWritePolicy::NothingNew)?;
         let mut ops = WriteOps::new();
@@ -362,7 +364,7 @@ impl Ledger {
         self.generation().database.get(META, MEMBERSHIP)
     }
 
-    /// Writes what one entry of Raft's log did, and its position, as a whole.
+    /// Atomically writes the effects of one Raft log entry and its position.
     pub async fn commit(
         &self,
         position: Bytes,
@@ -391,7 +393,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// From now on there is room for this, with so many MiB free: where there is little, what can be done without is not written.
+    /// Sets the write policy and the free space in MiB. While space is low, inessential writes are skipped.
     pub fn has_room(&self, takes: LowDiskWritePolicy, free_mib: u64) {
         *self.0.room.write() = (takes, free_mib);
     }
@@ -401,7 +403,7 @@ impl Ledger {
         self.generation().database.failures()
     }
 
-    /// That there is room for this, and for what takes more.
+    /// Fails unless the current write policy is `All` or `least`.
     pub(crate) fn check_room(&self, least: LowDiskWritePolicy) -> Result<(), Error> {
         let (takes, free_mib) = *self.0.room.read();
         if takes == LowDiskWritePolicy::All || takes == least {
@@ -410,7 +412,7 @@ impl Ledger {
         Err(Error::NoRoom { path: self.generation().database.path().to_owned(), free_mib })
     }
 
-    /// Writes something, synced: whether the disk takes writes. All that was written before is synced with it.
+    /// Tests whether the disk accepts a synced write. This also syncs all earlier writes.
     pub async fn probe(&self) -> Result<(), Error> {
         self.check_room(LowDiskWritePolicy::All)?;
         let mut ops = WriteOps::new();

@@ -17,7 +17,7 @@ const PROOFS: ColumnFamilySpec = ColumnFamilySpec::new("proofs");
 /// By epoch: how many leaves of its log were archived.
 const EPOCHS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("epochs");
 
-/// The database. Clones are the same.
+/// The archive's database. Clones share it.
 #[derive(Clone)]
 pub struct LegacyArchive(Database);
 

@@ -81,22 +81,22 @@ pub use write_batch::WriteOps;
 pub(crate) use writer::WriteBatchSink;
 pub use writer::{Durability, Writer, WriterHandle};
 
-/// Which of a node's three databases.
+/// One of a node's three databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DatabaseKind {
     /// Raft's entries, vote, and what is committed and purged.
     Log,
     /// All replicated state: exchanges, evidence, the evidence log, views.
     Ledger,
-    /// All that this node has signed or promised, and the certificates it holds. It lives and dies with the
-    /// node's share.
+    /// Everything that this node has signed or promised, and its quorum certificates. The node's key share is
+    /// permanently bound to it.
     Witness,
 }
 
 impl DatabaseKind {
     pub const ALL: [Self; 3] = [Self::Log, Self::Ledger, Self::Witness];
 
-    /// Its name, which is also that of its directory in the data folder.
+    /// Its name, which is also that of its subdirectory in the data directory.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Log => "log",

@@ -12,13 +12,15 @@ use super::{Database, Durability, Error, Ledger, LowDiskWritePolicy, WriteOps};
 const PROVED: &[u8] = b"proved";
 
 impl Ledger {
-    /// In which of the ledger's databases the first entry is that may decide an exchange which can't be proved from here, and its sequence.
+    /// The ledger's generation, and the sequence of the first entry that may decide an exchange which this node cannot
+    /// prove alone.
     pub fn proved_from(&self) -> Result<(u32, u64), Error> {
         let current = self.generation();
         Ok((current.number, from(&current.database)?))
     }
 
-    /// Keeps that in this database all exchanges before the entry `from` can be proved from here; does nothing if another has taken its place.
+    /// Records that this node can prove all exchanges before the entry `from`. Does nothing if `database` is no longer
+    /// the current generation.
     pub async fn put_proved_from(&self, database: u32, from: u64) -> Result<(), Error> {
         self.check_room(LowDiskWritePolicy::NothingNew)?;
         let current = self.generation();
@@ -40,7 +42,7 @@ pub(super) fn from(database: &Database) -> Result<u64, Error> {
     Ok(if is_same { from } else { 1 })
 }
 
-/// Keeps it, where the ledger had this history before that entry.
+/// Stores the watermark, with the ledger's history digest before the entry `from`.
 pub(super) fn put(ops: &mut WriteOps, from: u64, history: &Digest) {
     ops.put(META, PROVED, [&from.to_be_bytes()[..], history.as_bytes()].concat());
 }

@@ -9,12 +9,12 @@ use parking_lot::RwLock;
 use super::ledger::records::META;
 use super::{Database, Error, ScanOrder, WriteOps};
 
-/// Before the SHA-256 of a certificate: how it was revoked.
+/// Key prefix, followed by a certificate's SHA-256, of its revocation.
 const REVOKED: &[u8] = b"revoked ";
-/// Before the SHA-256 of a certificate: the time of the entry that revoked it.
+/// Key prefix, followed by a certificate's SHA-256, of the time of the entry that revoked it.
 const RECORDED: &[u8] = b"revocation time ";
 
-/// The certificates, in memory: each command asks for them.
+/// The revoked certificates, cached in memory because every command checks them.
 pub(super) struct RevokedCertificates(RwLock<HashSet<Digest>>);
 
 impl RevokedCertificates {
@@ -22,13 +22,13 @@ impl RevokedCertificates {
         Ok(Self(RwLock::new(certificates(database)?)))
     }
 
-    /// Another database has come to be the ledger's.
+    /// Reloads the set after the ledger's database was replaced.
     pub(super) fn replace(&self, database: &Database) {
         // What can't be read now could not be read later either: then the node stops by that.
         *self.0.write() = certificates(database).unwrap_or_default();
     }
 
-    /// Entries of this database were undone.
+    /// Reloads the set after entries were undone.
     pub(super) fn undo(&self, database: &Database) {
         if let Ok(left) = certificates(database) {
             *self.0.write() = left;
@@ -54,13 +54,13 @@ fn certificates(database: &Database) -> Result<HashSet<Digest>, Error> {
     all.filter_map(|revocation| revocation.map(|(key, _)| of(&key)).transpose()).collect()
 }
 
-/// All revocations, as they came.
+/// All revocations, in their original encoding.
 pub(super) fn all(database: &Database) -> Result<Vec<Vec<u8>>, Error> {
     let all = database.prefix(META, REVOKED, ScanOrder::Ascending)?;
     all.map(|revocation| Ok(revocation?.1.into_vec())).collect()
 }
 
-/// When a certificate that is revoked was recorded as such; none if a version before 0.2.0 did that.
+/// When a certificate's revocation was recorded; `None` if a version before 0.2.0 recorded it.
 pub(super) fn recorded(database: &Database, certificate: &Digest) -> Result<Option<Timestamp>, Error> {
     let millis = database.get(META, [RECORDED, certificate.as_bytes()].concat())?;
     Ok(millis.and_then(|millis| Timestamp::from_millis(u64::from_be_bytes(millis.try_into().ok()?))))
@@ -75,12 +75,12 @@ pub(super) fn put(ops: &mut WriteOps, revocations: &[Vec<u8>], time: Timestamp) 
     }
 }
 
-/// Where it is kept how this certificate was revoked.
+/// The key under which this revocation is stored.
 pub(super) fn key(revocation: &[u8]) -> Option<Vec<u8>> {
     certificate(revocation).map(|certificate| [REVOKED, certificate.as_bytes()].concat())
 }
 
-/// The certificate that counts no more by this: it was checked before it was stored.
+/// The digest of the certificate that this revokes. The revocation was verified before it was stored.
 fn certificate(revocation: &[u8]) -> Option<Digest> {
     Some(ApprovedRevocation::parse(revocation).ok()?.revocation().certificate)
 }

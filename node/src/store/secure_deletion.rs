@@ -59,8 +59,8 @@ impl Ledger {
         self.write(ops, Durability::Synced).await
     }
 
-    /// Erases what was dropped, and the certificates that no record uses. Gives false if it has to be done again: the
-    /// disk has no room for it, or the ledger was replaced or truncated meanwhile. One caller at a time.
+    /// Erases dropped data, and the certificates that no record uses. Returns false if it must be retried, because disk
+    /// space is low or the ledger was replaced or truncated meanwhile. Must not be called concurrently.
     pub async fn erase_dropped(&self) -> Result<bool, Error> {
         if self.check_room(LowDiskWritePolicy::All).is_err() {
             return Ok(false);
@@ -93,7 +93,7 @@ impl Ledger {
         }
     }
 
-    /// Takes up to `most` certificates for unused, from this key on. Gives the key of the next one.
+    /// Marks up to `most` certificates from this key on as unused. Returns the key of the next one.
     async fn begin_sweep(
         &self,
         database: &Database,

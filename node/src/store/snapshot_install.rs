@@ -42,7 +42,7 @@ use crate::ledger::{DecidedMailRecord, LedgerState, RebuildProgress, VerifiedEnt
 /// How many bytes of a snapshot are written at once.
 const BATCH_BYTES: usize = 2 << 20;
 
-/// Where generations are opened.
+/// How to open the ledger's generations.
 #[derive(Clone)]
 pub struct LedgerOpenOptions {
     folder: Arc<DataDir>,
@@ -52,7 +52,7 @@ pub struct LedgerOpenOptions {
 }
 
 impl LedgerOpenOptions {
-    /// In this folder, with this memory; `on_fatal` hears of a database that can't be written.
+    /// `on_fatal` is called when a database write fails.
     pub fn new(
         folder: Arc<DataDir>,
         memory: MemoryBudget,
@@ -61,12 +61,11 @@ impl LedgerOpenOptions {
         Self { folder, memory, on_fatal: Arc::new(on_fatal), is_read_only: false }
     }
 
-    /// The folder.
     pub(super) fn folder(&self) -> &DataDir {
         &self.folder
     }
 
-    /// The generation that is the ledger; others are removed.
+    /// Opens the current generation, and removes the others.
     pub(super) fn current(&self) -> Result<LedgerDatabase, Error> {
         let number = self.folder.generation()?;
         self.folder.remove_other_generations(number)?;
@@ -87,7 +86,7 @@ impl LedgerOpenOptions {
     }
 }
 
-/// One database of the ledger. It is removed when it is dropped, unless it is the ledger.
+/// One generation of the ledger. Dropping it removes the database, unless it is the current one.
 pub(super) struct LedgerDatabase {
     pub(super) number: u32,
     pub(super) database: Database,
@@ -98,12 +97,12 @@ pub(super) struct LedgerDatabase {
 }
 
 impl LedgerDatabase {
-    /// It is not the ledger, or has ceased to be.
+    /// Marks it for removal, because it is not or no longer the current generation.
     fn retire(&self) {
         self.leftover.0.store(true, Ordering::SeqCst);
     }
 
-    /// Has all that is queued written and synced.
+    /// Writes and syncs everything that is queued, and stops the writer.
     pub(super) async fn close(&self) -> Result<(), Error> {
         self.writer.close().await;
         let Some(thread) = self.thread.lock().take() else { return Ok(()) };
@@ -129,7 +128,7 @@ impl Drop for Leftover {
     }
 }
 
-/// A generation on its way. Dropped before `StagedLedger::install`, it is removed.
+/// A generation that is being built. Dropping it before it is installed removes it.
 pub struct StagedLedger {
     ledger: Ledger,
     generation: LedgerDatabase,
@@ -138,7 +137,7 @@ pub struct StagedLedger {
     fresh: HashMap<ExchangeId, VotingRound>,
     /// The ledger's last entry when this began.
     began: u64,
-    /// Whether it began with all that the ledger had.
+    /// Whether it began as a copy of the ledger.
     copied: bool,
     // Last, so that the next one begins when this one is gone.
     turn: OwnedMutexGuard<()>,
@@ -149,7 +148,7 @@ impl StagedLedger {
         Self::make(ledger, turn, false)
     }
 
-    /// With all that the ledger has; gives where that ends.
+    /// Starts with a copy of the ledger, and returns where that ends.
     pub(super) fn copy_of(
         ledger: Ledger,
         turn: OwnedMutexGuard<()>,
@@ -190,7 +189,7 @@ impl StagedLedger {
         self.write_if_large().await
     }
 
-    /// Puts an exchange as one of its rounds had it: the first one first.
+    /// Adds an exchange's record from one voting round. Rounds must be added in order.
     pub async fn put_exchange(&mut self, exchange: &DecidedMailRecord) -> Result<(), Error> {
         let Leaf { exchange: id, round, .. } = exchange.leaf;
         if self.fresh.contains_key(&id) {
@@ -202,14 +201,14 @@ impl StagedLedger {
         self.write_if_large().await
     }
 
-    /// Puts the votes of a quorum on the last entry, as the witness writes them down: whoever takes a snapshot from this node in turn is shown
-    /// them.
+    /// Adds a quorum's votes on the last entry, in the witness's encoding, to show to members that later get a snapshot
+    /// from this node.
     pub fn put_checkpoint_votes(&mut self, votes: Vec<u8>) {
         self.ops.put(META, VOUCHERS, votes);
     }
 
-    /// Puts what belongs to the whole, takes the tokens along that are here already, and syncs. It is ready then. A copy has them, but for those
-    /// that came since, which other members have.
+    /// Writes the state and position, carries over the current ledger's tokens, and syncs, which makes it ready to
+    /// install. A copy already has the tokens, except for those added since, which other members have.
     pub async fn finish(
         mut self,
         position: Option<Bytes>,
@@ -237,7 +236,7 @@ impl StagedLedger {
         Ok(RestoredLedger { ledger, generation, state, checked: AtomicU64::new(began), _turn: turn })
     }
 
-    /// Takes entries of another database along, up to a batch; gives the key that comes next.
+    /// Copies up to one batch of entries from another database. Returns the next key.
     fn copy(
         &mut self,
         from: &Database,
@@ -264,7 +263,7 @@ impl StagedLedger {
     }
 }
 
-/// A generation that is whole and synced. Dropped before [`RestoredLedger::install`], it is removed.
+/// A complete and synced generation. Dropping it before [`RestoredLedger::install`] removes it.
 pub struct RestoredLedger {
     ledger: Ledger,
     generation: LedgerDatabase,
@@ -275,12 +274,13 @@ pub struct RestoredLedger {
 }
 
 impl RestoredLedger {
-    /// Checks that it has the same leaves in the same places as all entries that the ledger got since this began. What was there before is
-    /// compared by whoever puts the blocks, and what was found the same is not compared again.
+    /// Checks that it has the same leaves at the same positions as all entries that the ledger has applied since
+    /// staging began. Earlier entries are compared by the caller that adds the blocks, and entries that matched are not
+    /// compared again.
     ///
     /// # Errors
     ///
-    /// [`Error::Fork`] if it has not; else if a disk fails.
+    /// [`Error::Fork`] if they differ, or the error of a failed disk.
     pub fn check(&self) -> Result<(), Error> {
         let last = self.ledger.state().sequence;
         for sequence in self.checked.load(Ordering::SeqCst).saturating_add(1)..=last {
@@ -295,11 +295,11 @@ impl RestoredLedger {
         Ok(())
     }
 
-    /// Makes it the ledger.
+    /// Makes it the current generation.
     ///
     /// # Errors
     ///
-    /// As [`Self::check`], by what the ledger has at that moment: then that stays.
+    /// As [`Self::check`], against the ledger at that moment, which then stays in place.
     pub async fn install(self) -> Result<(), Error> {
         self.check()?;
         // The turn ends when all else is gone.

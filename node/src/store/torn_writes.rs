@@ -49,7 +49,7 @@ use super::data_dir::{read_file, write_file};
 const BLOCK: usize = 32 << 10;
 const HEADER: usize = 7;
 const CHECKSUM: usize = 4;
-/// No disk writes less at a time.
+/// The smallest unit that a disk writes.
 const SECTOR: usize = 512;
 
 /// The types of fragments: a whole record, and the first and the last part of one. Parts in between have the type 3.
@@ -60,9 +60,9 @@ const LAST: u8 = 4;
 /// What each record of a database begins with.
 pub(super) type WalRecordMarker = [u8; 16];
 
-/// The file in a database's folder that has its stamp.
+/// The file in a database's directory that contains its stamp.
 pub(super) const STAMP: &str = "stamp.json";
-/// How far behind its beginning a record has its stamp, at most.
+/// The maximum offset of the stamp within a record.
 const STAMP_AT: usize = HEADER + 8 + 4 + 2;
 
 /// The stamp of the database at `path`, if it has one that can be read.
@@ -70,7 +70,7 @@ pub(super) fn stamp(path: &Path) -> Result<Option<WalRecordMarker>, Error> {
     Ok(read_file(&path.join(STAMP))?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
 }
 
-/// Gives the database at `path` a stamp: when it is open, and before anything is written.
+/// Creates a stamp for the database at `path`. Call this after opening it, and before writing anything.
 pub(super) fn make_stamp(path: &Path) -> Result<WalRecordMarker, Error> {
     let stamp: WalRecordMarker = rand::random();
     write_file(path, STAMP, &stamp)?;
@@ -93,7 +93,7 @@ fn logs(path: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(logs.into_values().collect())
 }
 
-/// What a log holds; nothing if it is gone, because the database is open elsewhere, which RocksDB will tell.
+/// Reads a log. Returns nothing if it is gone because the database is open elsewhere, which RocksDB will report.
 fn read(log: &Path) -> io::Result<Vec<u8>> {
     match fs::read(log) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -101,7 +101,7 @@ fn read(log: &Path) -> io::Result<Vec<u8>> {
     }
 }
 
-/// Where records are missing in the logs of the database at `path`, and others begin behind them; none if there is no such place.
+/// Describes the first gap in the logs of the database at `path` that is followed by further records, if there is one.
 pub(super) fn hole(path: &Path, stamp: Option<WalRecordMarker>) -> io::Result<Option<String>> {
     for path in logs(path)? {
         let log = read(&path)?;
@@ -117,7 +117,7 @@ pub(super) fn hole(path: &Path, stamp: Option<WalRecordMarker>) -> io::Result<Op
     Ok(None)
 }
 
-/// Has RocksDB see damage wherever a record should begin in a log of the database at `path` and there are zeros.
+/// Makes RocksDB report corruption where a log of the database at `path` has zeros instead of the start of a record.
 pub(super) fn mark(path: &Path) -> io::Result<()> {
     for path in logs(path)? {
         let log = read(&path)?;
@@ -135,7 +135,7 @@ pub(super) fn mark(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Cuts a torn record off the newest log of the database at `path`; whether there was one.
+/// Truncates a torn last record from the newest log of the database at `path`. Returns whether there was one.
 pub(super) fn cut(path: &Path, stamp: Option<WalRecordMarker>) -> io::Result<bool> {
     let Some(newest) = logs(path)?.pop() else { return Ok(false) };
     let log = fs::read(&newest)?;
@@ -168,7 +168,8 @@ fn torn(log: &[u8], stamp: Option<WalRecordMarker>) -> Option<usize> {
     (is_torn && !is_followed(log, begin, stamp)).then_some(begin)
 }
 
-/// Whether another record begins behind the one at this place: anywhere, since the length that leads to the next one may be what is damaged.
+/// Whether another record begins after the one at this offset. Every offset is searched, since the length field may be
+/// what is damaged.
 fn is_followed(log: &[u8], record: usize, stamp: Option<WalRecordMarker>) -> bool {
     let Some(stamp) = stamp else {
         return (record + 1..log.len()).any(|place| matches!(fragment(log, place), Some((WHOLE | FIRST, _))));
@@ -180,7 +181,8 @@ fn is_followed(log: &[u8], record: usize, stamp: Option<WalRecordMarker>) -> boo
     content.windows(stamp.len()).skip(STAMP_AT + 1).any(|part| part == stamp)
 }
 
-/// Where the whole records end, and where the fragments do. What they hold is not checked, so that it takes no time: RocksDB does that.
+/// The offsets at which the complete records and the complete fragments end. For speed, checksums are not verified:
+/// RocksDB does that.
 fn ends(log: &[u8]) -> (usize, usize) {
     let (mut records, mut fragments) = (0, 0);
     while let Some((kind, .., next)) = unchecked(log, fragments) {
@@ -192,13 +194,14 @@ fn ends(log: &[u8]) -> (usize, usize) {
     (records, fragments)
 }
 
-/// The type of the fragment at this place, and where the next one is; none if there is no whole one.
+/// The type of the fragment at this offset, and the offset of the next; `None` if there is no intact fragment.
 fn fragment(log: &[u8], at: usize) -> Option<(u8, usize)> {
     let (kind, sum, checked, next) = unchecked(log, at)?;
     (checksum(checked) == sum).then_some((kind, next))
 }
 
-/// The type of the fragment at this place, its checksum, what that is of, and where the next fragment is; none if it has no type, or no room.
+/// Parses the fragment at this offset into its type, its checksum, the bytes that it covers, and the offset of the next
+/// fragment. `None` if the type is invalid or the fragment does not fit.
 fn unchecked(log: &[u8], at: usize) -> Option<(u8, u32, &[u8], usize)> {
     let block = log.get(at..log.len().min((at + 1).next_multiple_of(BLOCK)))?;
     let [a, b, c, d, low, high, kind] = *block.first_chunk::<HEADER>()?;

@@ -14,8 +14,9 @@ use crate::consensus::log_ids_after_reset::RaftStateAfterReset;
 use crate::ledger::AppliedEntryRecord;
 
 impl Ledger {
-    /// Undoes all entries after `to`, and says that Raft's log was applied as far as `position`: together or not at all, and synced. Tokens stay,
-    /// they are true whatever the order; so do the evidence log's nodes, which are written anew as it grows.
+    /// Undoes all entries after `to`, and sets the applied position to `position`, atomically and synced. Tokens are
+    /// kept, since they are valid whatever the order. So are the evidence log's nodes, which are overwritten as it
+    /// grows again.
     ///
     /// # Errors
     ///
@@ -24,7 +25,8 @@ impl Ledger {
         self.undo_with(to, position, None).await
     }
 
-    /// The same, where an era of Raft's log begins with these members. Earlier versions, which know of no eras, refuse the folder from then on.
+    /// Like `undo`, at the start of a new era with these members. Earlier versions, which do not know eras, refuse the
+    /// data directory from then on.
     ///
     /// # Errors
     ///

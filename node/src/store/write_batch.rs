@@ -2,7 +2,7 @@ use bytes::Bytes;
 
 use super::ColumnFamilySpec;
 
-/// Changes to one database that are made together or not at all, in the order in which they were added.
+/// Changes to one database that are applied atomically, in the order in which they were added.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteOps {
     list: Vec<WriteOp>,
@@ -28,7 +28,7 @@ pub(super) enum WriteOp {
     },
 }
 
-/// What one operation costs beside its key and value, roughly.
+/// The approximate memory overhead of one operation, in addition to its key and value.
 const OVERHEAD: usize = 32;
 
 impl WriteOps {
@@ -65,7 +65,7 @@ impl WriteOps {
         self.add(WriteOp::DeleteRange { column, from, to }, bytes)
     }
 
-    /// Adds all of `more` behind these.
+    /// Appends all operations of `more`.
     pub fn append(&mut self, more: Self) -> &mut Self {
         self.bytes = self.bytes.saturating_add(more.bytes);
         self.list.extend(more.list);

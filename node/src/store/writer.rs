@@ -26,12 +26,12 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{Database, DatabaseKind, Error, WriteOps, metrics};
 
-/// How many writes may wait; whoever comes next waits for a place.
+/// The capacity of the queue. When it is full, callers wait.
 const QUEUE: usize = 1024;
-/// A batch is closed once it has so many bytes.
+/// A batch is closed once it reaches this size.
 const BATCH_BYTES: usize = 8 << 20;
 
-/// What must have happened to a write before it is answered.
+/// How durable a write must be before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Durability {
     /// It survives a crash of this process, but perhaps not of the machine.
@@ -42,7 +42,7 @@ pub enum Durability {
 
 /// Where a writer's batches go: a database, or in tests a disk that is slow or broken.
 pub(crate) trait WriteBatchSink: Send + 'static {
-    /// Makes all changes together, in order, and syncs them if `durability` says so.
+    /// Applies all changes atomically and in order, and syncs them if `durability` says so.
     fn write(
         &mut self,
         ops: &mut dyn Iterator<Item = &WriteOps>,
@@ -53,7 +53,7 @@ pub(crate) trait WriteBatchSink: Send + 'static {
     fn flush(&mut self) -> Result<(), Error>;
 }
 
-/// Starts the threads that write.
+/// Starts writer threads.
 #[derive(Debug)]
 pub struct Writer;
 
@@ -61,12 +61,12 @@ impl Writer {
     /// Starts the thread that writes `database`; it runs until [`WriterHandle::close`], until every handle is
     /// dropped, or until a write fails, and its result says which.
     ///
-    /// `on_fatal` is called at most once, on the writer's thread, after a write has failed: it must see to it
-    /// that the node stops, and must not block.
+    /// `on_fatal` is called at most once, on the writer's thread, after a write has failed: it must stop the node, and
+    /// must not block.
     ///
     /// # Errors
     ///
-    /// If the system gives no thread.
+    /// If the thread cannot be spawned.
     pub fn start(
         database: Database,
         store: DatabaseKind,
@@ -106,8 +106,8 @@ impl Writer {
     }
 }
 
-/// Queues writes for one database. Clones queue for the same; whoever drops the last waits until what is queued is
-/// written and the thread has ended.
+/// Queues writes for one database. Clones share the queue. Dropping the last one blocks until the queued writes are
+/// done and the thread has ended.
 #[derive(Clone, Debug)]
 pub struct WriterHandle {
     queue: mpsc::Sender<Item>,
@@ -135,7 +135,7 @@ impl Drop for End {
 }
 
 impl WriterHandle {
-    /// Makes the changes, and returns when they are made as durably as asked.
+    /// Writes the changes, and returns when they have the requested durability.
     ///
     /// A future that is dropped after its first poll may still have its changes made.
     ///
@@ -148,8 +148,8 @@ impl WriterHandle {
         receiver.await.unwrap_or_else(|_| Err(self.ended()))
     }
 
-    /// Queues the changes, waiting only for a place in the queue, and has the writer's thread call `then`
-    /// when they are made as durably as asked, or have failed. `then` must not block.
+    /// Queues the changes, and waits only for space in the queue. The writer's thread calls `then` when they have the
+    /// requested durability, or have failed. `then` must not block.
     ///
     /// # Errors
     ///
@@ -164,8 +164,7 @@ impl WriterHandle {
         self.queue.send(write).await.map_err(|_| self.ended())
     }
 
-    /// Refuses further writes, has all that is queued written and synced, and ends the thread. Join it to
-    /// know that this is done.
+    /// Rejects further writes. The thread writes and syncs what is queued, and then ends; join it to wait for that.
     pub async fn close(&self) {
         // If nobody receives, the thread has ended already.
         let _ = self.queue.send(Item::Close).await;

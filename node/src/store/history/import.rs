@@ -20,7 +20,7 @@ const STEP: u64 = 64;
 pub enum AppendPolicy<'a> {
     /// They do. The log comes from the ledger of this member of the epoch.
     From(&'a str),
-    /// Only their verdicts are kept: anybody can make up entries without end, but no tokens.
+    /// Only their verdicts are kept, because anybody can forge any number of entries, but no tokens.
     No,
 }
 

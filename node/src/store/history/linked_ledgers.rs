@@ -125,7 +125,7 @@ fn surplus(epochs: &BTreeMap<u32, ArchivedEpochMetadata>) -> Option<u32> {
     candidates.min_by_key(|(_, state)| (state.copied_until == 0, state.log_size)).map(|(epoch, _)| *epoch)
 }
 
-/// The member's data directory around it records the real owner.
+/// Uses a placeholder owner: the enclosing data directory records the real one.
 fn data_dir(path: &Path) -> Result<DataDir, Error> {
     DataDir::open(path, &DataDirOwner { node: "history".into(), cluster: ClusterId::new([0; 32]) })
 }

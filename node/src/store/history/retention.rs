@@ -19,7 +19,7 @@ pub(super) struct RetentionCursor {
     records_before: u64,
     /// Leaves before this index have no old version in any file.
     erased_size: u64,
-    /// Whether records may have.
+    /// Whether records may have old versions in a file.
     has_old_records: bool,
 }
 
@@ -35,8 +35,8 @@ impl RetentionCursor {
 }
 
 impl PastEpochStore {
-    /// Drops some of the statements of this epoch that are due at `now`. Returns of how many exchanges, or none if
-    /// nothing more is due.
+    /// Drops a batch of this epoch's statements that are due at `now`. Returns the number of exchanges affected, or
+    /// `None` if nothing more is due.
     pub fn drop_due(&self, epoch: u32, retention: Span, now: Timestamp) -> Result<Option<u64>, Error> {
         let is_due = |time: Timestamp| time.plus(retention) <= now;
         self.update(epoch, |state, ops| {

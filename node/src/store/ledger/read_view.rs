@@ -10,7 +10,7 @@ use crate::store::snapshot_install::LedgerDatabase;
 use crate::store::{Error, ScanOrder};
 
 impl Ledger {
-    /// All that the rest can be rebuilt from, as it is now, to be read later.
+    /// A view of the current records from which the rest of the ledger can be rebuilt, to be read later.
     pub fn records(&self) -> Result<LedgerReadView, Error> {
         self.0.read.fetch_add(1, Ordering::SeqCst);
         let (generation, read) = (self.generation(), Reading(Arc::clone(&self.0.read)));
@@ -26,7 +26,7 @@ impl Ledger {
     }
 }
 
-/// Counts a reader as long as it is there.
+/// Counts as a reader until it is dropped.
 struct Reading(Arc<AtomicUsize>);
 
 impl Drop for Reading {
@@ -46,13 +46,13 @@ pub struct LedgerReadView {
 }
 
 impl LedgerReadView {
-    /// Sequence of the last entry that they have.
+    /// Sequence of the last entry in this view.
     pub const fn sequence(&self) -> u64 {
         self.state.sequence
     }
 
-    /// The same, as they were after an earlier entry, when Raft's log was applied as far as `position`.
-    /// Only signed bytes that were dropped since are not there any more.
+    /// Limits the view to an earlier entry, at which Raft's log was applied up to `position`. Signed messages that
+    /// retention has dropped since then are missing.
     ///
     /// # Errors
     ///
@@ -62,10 +62,10 @@ impl LedgerReadView {
         Ok(Self { state, position: Some(position.to_vec()), ..self })
     }
 
-    /// Hands every record to `sink`: first the state; then each block, followed at once by its exchanges. Blocks never
-    /// change once they are written, and each exchange is there as each round had it, so this may take its time.
+    /// Passes every record to `sink`: first the state, then each block followed by its exchanges. Blocks are immutable,
+    /// and each voting round's record is kept, so a slow read is still consistent.
     ///
-    /// Of what the reader has already nothing comes but up to where it goes, if it is of this ledger.
+    /// If `held` is a position in this ledger, the records up to it are replaced by that position.
     pub fn read<E: From<Error>>(
         &self,
         held: Option<LedgerPosition>,
@@ -116,6 +116,6 @@ pub enum SnapshotRecord<'b> {
     Block(&'b [u8]),
     Exchange(&'b [u8]),
     State(&'b [u8]),
-    /// What does not come, because the receiver has it: up to where ([`LedgerPosition`]).
+    /// Replaces the records that the receiver already has: the position at which they end ([`LedgerPosition`]).
     Held(&'b [u8]),
 }

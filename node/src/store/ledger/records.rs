@@ -9,9 +9,9 @@ use crate::ledger::{
 };
 use crate::store::{ColumnFamilySpec, Database, Error, WriteOps, compact_mail_record, revocations};
 
-/// Each exchange as its last round has it.
+/// Each exchange's record from its latest voting round.
 pub(in crate::store) const EXCHANGES: ColumnFamilySpec = ColumnFamilySpec::searched_often("exchanges");
-/// Exchanges as earlier rounds had them, by exchange and round.
+/// Records from earlier voting rounds, by exchange and round.
 pub(in crate::store) const EARLIER: ColumnFamilySpec = ColumnFamilySpec::new("earlier");
 pub(in crate::store) const CERTIFICATES: ColumnFamilySpec = ColumnFamilySpec::new("certificates");
 pub(in crate::store) const BLOCKS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("blocks");
@@ -40,7 +40,7 @@ impl MerkleNodeSource for MerkleNodeStore<'_> {
     }
 }
 
-/// Where the ledger stood after the entry `to`.
+/// The ledger's state after the entry `to`.
 pub(in crate::store) fn state_at(database: &Database, to: u64) -> Result<LedgerState, Error> {
     if to == 0 {
         return Ok(LedgerState::empty());
@@ -54,7 +54,7 @@ pub(in crate::store) fn state_at(database: &Database, to: u64) -> Result<LedgerS
     Ok(LedgerState { sequence: to, head, history, time, log, raised })
 }
 
-/// How the exchange stands, if it is decided.
+/// The exchange's recorded outcome, if it is decided.
 pub(in crate::store) fn standing(
     database: &Database,
     id: &ExchangeId,
@@ -82,7 +82,7 @@ pub(super) fn read(
     attempt().or_else(|_| attempt())
 }
 
-/// The exchange as this round had it, and the column that has it.
+/// The exchange's record from this voting round, and the column that has it.
 pub(in crate::store) fn of_round(
     database: &Database,
     id: &ExchangeId,
@@ -112,7 +112,7 @@ fn unpack(database: &Database, id: &ExchangeId, record: &[u8]) -> Result<Decided
     }
 }
 
-/// Why an exchange was not put together.
+/// Why an exchange's record could not be reassembled.
 enum Unpacking {
     Store(Error),
     Record(crate::ledger::Error),
@@ -152,8 +152,8 @@ pub(in crate::store) fn put_nodes(ops: &mut WriteOps, nodes: &[(u8, u64, Digest)
     }
 }
 
-/// Puts an exchange as its last round has it. How the round before had it stays, beside it; that must be in the database
-/// already.
+/// Writes an exchange's record for its latest voting round. The previous round's record, which must already be in the
+/// database, moves to `EARLIER`.
 pub(in crate::store) fn put_exchange(
     ops: &mut WriteOps,
     database: &Database,
@@ -202,7 +202,7 @@ pub(in crate::store) fn progress(database: &Database) -> Result<Option<RebuildPr
     Ok(last.map(|last| RebuildProgress::behind(state, &last)))
 }
 
-/// That the ledger stands where its blocks end. Those of a snapshot are written first, and where it stands last.
+/// Checks that the stored state matches the last block. A snapshot's blocks are written first, and its state last.
 pub(super) fn check_end(database: &Database, state: &LedgerState) -> Result<(), Error> {
     let last = database.last(BLOCKS)?.and_then(|(key, _)| <[u8; 8]>::try_from(&*key).ok());
     let (stands, last) = (state.sequence, last.map_or(0, u64::from_be_bytes));

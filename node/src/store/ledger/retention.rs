@@ -9,10 +9,10 @@ use super::records::{BLOCKS, DROPPED, META, of_round, parse, put_record};
 use crate::ledger::AppliedEntryRecord;
 use crate::store::{Database, Durability, Error, LowDiskWritePolicy, ScanOrder, WriteOps};
 
-/// What a step of dropping did.
+/// The result of one retention step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetentionProgress {
-    /// How many exchanges lost their signed bytes.
+    /// How many exchanges had their signed messages dropped.
     pub dropped: usize,
     /// Whether more may be due.
     pub more: bool,
@@ -24,20 +24,20 @@ impl Ledger {
         kept_from(&self.generation().database)
     }
 
-    /// The time by which retention goes: the ledger's own, unless it was advanced.
+    /// The time that retention uses: the ledger's own, unless it was advanced.
     pub fn retention_time(&self) -> Timestamp {
         let advanced = Timestamp::from_millis(self.0.advanced.load(Ordering::SeqCst));
         self.0.state.read().time.max(advanced.unwrap_or(Timestamp::EPOCH))
     }
 
-    /// Has retention go on in a ledger that gets no more entries. It is not stored.
+    /// Lets retention continue in a ledger that gets no more entries. The time is not persisted.
     pub fn advance_retention_time(&self, now: Timestamp) {
         self.0.advanced.fetch_max(now.millis(), Ordering::SeqCst);
     }
 
-    /// Drops the signed bytes of exchanges whose verdict is older than `retention`, by [`Self::retention_time`]; looks
-    /// at so many exchanges, and a block more. Does nothing while a snapshot is read: it promises what was there when
-    /// it began.
+    /// Drops the signed messages of exchanges whose verdict is older than `retention` at [`Self::retention_time`].
+    /// Examines at most `most` exchanges plus one block. Does nothing while a snapshot is being read, since that must
+    /// deliver what existed when it began.
     pub async fn drop_due(&self, retention: Span, most: usize) -> Result<RetentionProgress, Error> {
         if self.check_room(LowDiskWritePolicy::NothingNew).is_err() {
             return Ok(RetentionProgress { dropped: 0, more: false });
