@@ -3,13 +3,13 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// How often it is written down how much room there is.
+/// The interval between samples of the free space.
 const EVERY: Duration = Duration::from_secs(60);
-/// How many times that is kept: for six hours.
+/// How many samples are kept: six hours' worth.
 const KEPT: usize = 360;
-/// With fewer there is no telling.
+/// The minimum number of samples for a forecast.
 const FEWEST: usize = 10;
-/// What is further away is not told.
+/// The forecast's horizon.
 const FURTHEST: Duration = Duration::from_secs(30 * 86_400);
 
 #[derive(Debug, Default)]
@@ -26,8 +26,8 @@ impl DiskFullForecast {
         self.0.push_back((now, free));
     }
 
-    /// In what time there will be no more than `mark`: by the line that is nearest to all that was written down (least squares). None if it does not come to that
-    /// soon.
+    /// The time until the free space falls to `mark`, by a least-squares fit of the samples. `None` if there are too
+    /// few samples, or that does not happen within the horizon.
     pub(super) fn reaches(&self, mark: u64) -> Option<Duration> {
         let (first, (last, free)) = (self.0.front()?.0, self.0.back()?);
         if self.0.len() < FEWEST {

@@ -8,8 +8,8 @@
 //! | free space | accepted writes |
 //! |---|---|
 //! | at least half | [all](LowDiskWritePolicy::All) |
-//! | less | [nothing new](LowDiskWritePolicy::NothingNew): no new exchanges, and another server leads if one has space |
-//! | less than a quarter | [nothing](LowDiskWritePolicy::Nothing): it stops replicating, and makes only essential writes |
+//! | less | [nothing new](LowDiskWritePolicy::NothingNew): no new exchanges; another server leads if one has space |
+//! | less than a quarter | [nothing](LowDiskWritePolicy::Nothing): no replication, only essential writes |
 //!
 //! In every mode it serves verdicts, proofs, evidence, signature shares and metrics, and it resumes when space is
 //! freed. Servers fill at the same rate, so all may reach this point together; then nothing new is decided, but no
@@ -47,16 +47,16 @@ use crate::members::error as refusal;
 use crate::store::{self, Database, DiskReserve, DiskSpace, Ledger, LowDiskWritePolicy};
 use forecast::DiskFullForecast;
 
-/// How often it is looked.
+/// The interval between checks of the free space.
 const EVERY: Duration = Duration::from_millis(500);
 
-/// With less of its reserve a node does not start on a full disk.
+/// The minimum reserve that a node needs to start on a full disk.
 const LEAST_KEPT: u64 = 8 << 20;
 
-/// For how long a node runs at least before it starts again because a database has met the lack of room: it may meet that again.
+/// The minimum uptime before a restart because a database ran out of space, since it may run out again.
 const LEAST: Duration = Duration::from_secs(60);
 
-/// What a node takes in with so much room beside its reserve; before that it was this.
+/// The next write policy, given the current one and the free space (`room`) outside the reserve.
 const fn next(now: LowDiskWritePolicy, room: u64, reserve: u64) -> LowDiskWritePolicy {
     let quarter = reserve / 4;
     let (all, some) = match now {
@@ -76,18 +76,19 @@ const fn next(now: LowDiskWritePolicy, room: u64, reserve: u64) -> LowDiskWriteP
 struct Inner {
     takes: watch::Sender<LowDiskWritePolicy>,
     reserve: DiskReserve,
-    /// Whether the file system can't reserve room.
+    /// Whether the file system cannot reserve space.
     without: AtomicBool,
     space: Mutex<DiskSpace>,
     forecast: Mutex<DiskFullForecast>,
 }
 
-/// Tells what this node takes in. Clones are the same.
+/// The current disk space and write policy. Clones share state.
 #[derive(Clone)]
 pub struct DiskSpaceHandle(Arc<Inner>);
 
 impl DiskSpaceHandle {
-    /// Looks how much room there is, and lends the reserve to the databases if they need it: before they are opened.
+    /// Measures the free space, and releases most of the reserve if the databases need it. Call this before opening
+    /// them.
     pub fn begin(reserve: DiskReserve) -> Result<Self, store::Error> {
         let space = reserve.space()?;
         if space.free < reserve.bytes() / 2 && reserve.kept() > 0 {
@@ -101,7 +102,7 @@ impl DiskSpaceHandle {
         Ok(Self(Arc::new(Inner { takes, reserve, without, space: Mutex::new(space), forecast })))
     }
 
-    /// The databases are open: takes the reserve again before anything else does.
+    /// Reclaims the reserve before anything else can use the space. Call this once the databases are open.
     pub fn opened(&self) -> Result<(), store::Error> {
         self.look().map(drop)
     }
@@ -110,7 +111,7 @@ impl DiskSpaceHandle {
         *self.0.takes.borrow()
     }
 
-    /// Refuses what would begin to be decided, if there is no room for it.
+    /// Fails if there is too little space to accept new exchanges.
     pub fn check(&self) -> Result<(), Status> {
         match self.takes() {
             LowDiskWritePolicy::All => Ok(()),
@@ -118,7 +119,7 @@ impl DiskSpaceHandle {
         }
     }
 
-    /// Refuses what others have decided, if there is no room for that either.
+    /// Fails if there is too little space even to replicate what others have decided.
     pub fn check_any(&self) -> Result<(), Status> {
         match self.takes() {
             LowDiskWritePolicy::Nothing => Err(refusal::disk_full()),
@@ -126,7 +127,8 @@ impl DiskSpaceHandle {
         }
     }
 
-    /// In what time nothing new will be taken any more, as the disk has filled lately; zero if that is so now, and none if it does not fill.
+    /// The time until new exchanges are rejected, at the recent rate of growth. Zero if they already are, and `None` if
+    /// the disk is not expected to fill soon.
     pub fn full_in(&self) -> Option<Duration> {
         match self.takes() {
             LowDiskWritePolicy::All => self.0.forecast.lock().reaches(self.0.reserve.bytes() / 2),
@@ -139,7 +141,7 @@ impl DiskSpaceHandle {
         self.0.reserve.kept() >= LEAST_KEPT
     }
 
-    /// Looks once more, and takes what is missing of the reserve; says what the node takes in now if that has changed.
+    /// Measures the free space and refills the reserve. Returns the new write policy if it has changed.
     fn look(&self) -> Result<Option<LowDiskWritePolicy>, store::Error> {
         let (inner, before) = (&self.0, self.takes());
         if !inner.without.load(Ordering::Relaxed)
@@ -165,15 +167,15 @@ impl DiskSpaceHandle {
 
 pub struct DiskSpaceMonitor {
     pub space: DiskSpaceHandle,
-    /// Raft: a node without room does not lead.
+    /// Used to give up leadership while space is low.
     pub consensus: consensus::RaftHandle,
-    /// Whether it leads for another reason.
+    /// A drained node must keep declining leadership when space is freed.
     pub drain: DrainState,
-    /// Says whether the disk takes writes.
+    /// Receives the write policy, and reports whether the disk accepts writes.
     pub ledger: Ledger,
     pub databases: Vec<Database>,
     pub started: Instant,
-    /// Hears that it must start again.
+    /// Set to request a restart.
     pub fails: watch::Sender<bool>,
 }
 
@@ -200,7 +202,7 @@ impl DiskSpaceMonitor {
         }
     }
 
-    /// Has the node start again if there is room, and a database has met the lack of it.
+    /// Requests a restart if a database ran out of space, and space is available again.
     fn look_for_failures(&self) {
         if self.space.takes() != LowDiskWritePolicy::All
             || self.started.elapsed() < LEAST

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 /// Such a thread gets about 3 % of a core that an ordinary thread wants too, and all of an idle one.
 const NICENESS: i32 = 15;
 
-/// A job of up to so many exchanges takes a few seconds, and at low priority minutes on an overloaded host.
+/// A job of up to this many exchanges takes a few seconds, but minutes at low priority on an overloaded host.
 const SHORT_JOB: u64 = 4096;
 /// Such a job still yields to requests, but gets a quarter of a contended core.
 const SHORT_NICENESS: i32 = 5;
@@ -32,7 +32,8 @@ where
     spawn_for(u64::MAX, work)
 }
 
-/// The same for a step of a job of so many exchanges. A short job gets a higher priority than a long one.
+/// Like `spawn`, for one step of a job that covers this number of exchanges. A short job gets a higher priority than a
+/// long one.
 pub(crate) fn spawn_for<T, F>(
     exchanges: u64,
     work: F,
@@ -58,10 +59,11 @@ where
     }
 }
 
-/// For each verdict during a step, background work rests for so many times the step's length, and at most for [`MAX_REST`].
+/// For each verdict during a step, background work rests for this multiple of the step's duration, up to a total
+/// multiple of [`MAX_REST`].
 const REST: u32 = 6;
 const MAX_REST: u32 = 24;
-/// No rest is longer, however long a step has waited for somebody.
+/// The maximum rest, even after a step that spent a long time waiting.
 const LONGEST_REST: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
@@ -79,12 +81,12 @@ pub(crate) struct BackgroundThrottle {
 }
 
 impl BackgroundThrottle {
-    /// Begins the first step. `verdicts` counts those of this node.
+    /// Begins the first step. `verdicts` returns this node's verdict count.
     pub(crate) fn new(verdicts: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
         Self { step: (Instant::now(), verdicts()), verdicts: Box::new(verdicts), longest: LONGEST_REST }
     }
 
-    /// The same with shorter rests, for work that somebody waits for.
+    /// Limits each rest to `longest`, for work that somebody is waiting for.
     pub(crate) fn resting_at_most(self, longest: Duration) -> Self {
         Self { longest, ..self }
     }

@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use fairpost_proto::ids::Timestamp;
 
-/// The time by this machine's clock; a clock outside 1970 to 9999 counts as its nearer end.
+/// The system time, clamped to the years 1970 to 9999.
 pub fn now() -> Timestamp {
     match SystemTime::now().duration_since(UNIX_EPOCH) {
         Ok(since) => {

@@ -6,7 +6,7 @@ const DRAINED: &str = "an operator drained this server: it accepts no requests u
     drain --undo NAME`, or a restart";
 const STOPPING: &str = "the server is stopping";
 
-/// Whether this node is drained, and why. Clones are the same.
+/// Whether this node is drained, and why. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub struct DrainState(watch::Sender<Option<&'static str>>);
 

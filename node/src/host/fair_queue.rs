@@ -17,7 +17,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::hash::Hash;
 
-/// How many may work, and how many may be there, whether they work or wait.
+/// The limits per lane, per group and in total.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct QueueLimits {
     pub(crate) lane: RequestLimits,
@@ -28,14 +28,14 @@ pub(crate) struct QueueLimits {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestLimits {
     pub(crate) working: usize,
-    /// How many may work or wait.
+    /// The limit on active and waiting tickets together.
     pub(crate) held: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum QueueFull {
     Lane,
-    /// The place that it comes from.
+    /// The group (the client's source) is full.
     Group,
     All,
 }
@@ -49,7 +49,7 @@ struct Lane {
 #[derive(Debug)]
 struct Group<W> {
     lanes: HashMap<W, Lane>,
-    /// The lanes with a ticket that waits, the next first.
+    /// The lanes with waiting tickets, in round-robin order.
     round: VecDeque<W>,
     waiting: usize,
     working: usize,
@@ -59,7 +59,7 @@ struct Group<W> {
 pub(crate) struct FairQueue<G, W> {
     bounds: QueueLimits,
     groups: HashMap<G, Group<W>>,
-    /// The groups with a ticket that waits, the next first.
+    /// The groups with waiting tickets, in round-robin order.
     round: VecDeque<G>,
     waiting: usize,
     working: usize,
@@ -78,7 +78,7 @@ impl<W: Copy + Eq + Hash> Group<W> {
         self.round.iter().max_by_key(|who| self.waiting_of(who)).copied()
     }
 
-    /// The place in the round of the next lane that may work.
+    /// The position in `round` of the next lane that is below its concurrency limit.
     fn next(&self, bound: usize) -> Option<usize> {
         self.round.iter().position(|who| self.lanes.get(who).is_some_and(|lane| lane.working < bound))
     }
@@ -97,7 +97,7 @@ impl<G: Copy + Eq + Hash, W: Copy + Eq + Hash> FairQueue<G, W> {
         self.working
     }
 
-    /// Queues a ticket. Gives the one that was pushed out for it, if any, and what was full then.
+    /// Queues a ticket. Returns the ticket that was evicted for it, if any, and which limit caused that.
     pub(crate) fn enter(
         &mut self,
         from: G,
@@ -146,7 +146,7 @@ impl<G: Copy + Eq + Hash, W: Copy + Eq + Hash> FairQueue<G, W> {
         Ok(pushed)
     }
 
-    /// Who may begin now, if anybody may.
+    /// Activates and returns the next ticket, if the limits allow one.
     pub(crate) fn next(&mut self) -> Option<u64> {
         if self.working >= self.bounds.all.working {
             return None;
@@ -176,7 +176,7 @@ impl<G: Copy + Eq + Hash, W: Copy + Eq + Hash> FairQueue<G, W> {
         Some(ticket)
     }
 
-    /// One of this lane has done its work.
+    /// Releases an active ticket of this lane.
     pub(crate) fn leave(&mut self, from: G, who: W) {
         let Some(group) = self.groups.get_mut(&from) else { return };
         let Some(lane) = group.lanes.get_mut(&who).filter(|lane| lane.working > 0) else { return };
@@ -186,7 +186,7 @@ impl<G: Copy + Eq + Hash, W: Copy + Eq + Hash> FairQueue<G, W> {
         self.forget(from, who);
     }
 
-    /// A ticket that waited does so no more.
+    /// Cancels a waiting ticket.
     pub(crate) fn abandon(&mut self, from: G, who: W, ticket: u64) {
         let lane = self.groups.get(&from).and_then(|group| group.lanes.get(&who));
         if let Some(place) = lane.and_then(|lane| lane.waiting.iter().position(|other| *other == ticket)) {

@@ -15,7 +15,7 @@ type Answer = oneshot::Sender<Result<(), QueueFull>>;
 struct State<G, W> {
     fair: FairQueue<G, W>,
     next: u64,
-    /// Of all tickets. With a sender it waits, with none it works; who is not in here was pushed out.
+    /// All tickets: waiting ones have a sender, active ones have none, and evicted ones are absent.
     tickets: HashMap<u64, Option<Answer>>,
 }
 
@@ -30,7 +30,7 @@ impl<G: Copy + Eq + Hash, W: Copy + Eq + Hash> State<G, W> {
     }
 }
 
-/// Turns at something that few can do at once.
+/// A concurrency limit with fair queuing.
 pub(crate) struct FairSemaphore<G, W>(Arc<Mutex<State<G, W>>>);
 
 impl<G, W> Clone for FairSemaphore<G, W> {
@@ -44,13 +44,13 @@ impl<G: Copy + Eq + Hash, W: Copy + Eq + Hash> FairSemaphore<G, W> {
         Self(Arc::new(Mutex::new(State { fair: FairQueue::new(bounds), next: 0, tickets: HashMap::new() })))
     }
 
-    /// How many wait, and how many have their turn.
+    /// The numbers of waiting and of active callers.
     pub(crate) fn depth(&self) -> (usize, usize) {
         let state = self.0.lock();
         (state.fair.waiting(), state.fair.working())
     }
 
-    /// Waits for a turn. It lasts until it is dropped.
+    /// Waits for a permit, which is held until it is dropped.
     pub(crate) async fn take(&self, from: G, who: W) -> Result<FairPermit<G, W>, QueueFull> {
         let (answer, answered) = oneshot::channel();
         let turn = {
@@ -75,7 +75,7 @@ impl<G: Copy + Eq + Hash, W: Copy + Eq + Hash> FairSemaphore<G, W> {
     }
 }
 
-/// A turn, or the wait for one.
+/// A permit, or a position in the queue for one.
 pub(crate) struct FairPermit<G: Copy + Eq + Hash, W: Copy + Eq + Hash> {
     turns: FairSemaphore<G, W>,
     from: G,
@@ -95,7 +95,8 @@ impl<G: Copy + Eq + Hash, W: Copy + Eq + Hash> Drop for FairPermit<G, W> {
     }
 }
 
-/// Does this work on a thread for long work. Its turn, or what else it has, lasts as long as the thread works, also when nobody waits any more.
+/// Runs `work` on a blocking thread. `turn` (a permit or any other guard) is held until the work ends, even if the
+/// caller is cancelled.
 pub(crate) async fn off_thread<T: Send + 'static>(
     turn: impl Send + 'static,
     work: impl FnOnce() -> T + Send + 'static,

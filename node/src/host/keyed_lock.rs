@@ -9,7 +9,7 @@ use tokio::sync::OwnedMutexGuard;
 
 type Lock = Arc<tokio::sync::Mutex<()>>;
 
-/// Clones are the same. With each lock stands how many hold it or wait for it.
+/// Each lock is stored with the number of its holders and waiters. Clones share state.
 #[derive(Clone)]
 pub(crate) struct KeyedLock<K>(Arc<Mutex<HashMap<K, (Lock, usize)>>>);
 

@@ -24,10 +24,10 @@ use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
 use crate::host::log_throttle::{LogBurstLimiter, PAUSE};
 
-/// This process's: there is one log.
+/// The filter of the process-wide log.
 static FILTER: OnceLock<LogLevelFilter> = OnceLock::new();
 
-/// The log targets of version 0.1.0-2 that have another name, with that name.
+/// The log targets that were renamed since version 0.1.0-2, as (old, new).
 const RENAMED_MODULES: [(&str, &str); 6] = [
     ("ceremony", "key_ceremony"),
     ("contact", "coordinator"),
@@ -45,7 +45,7 @@ pub enum OutputFormat {
     Json,
 }
 
-/// What is logged, and how to change that.
+/// The current log filter, and a handle to change it.
 pub(crate) struct LogLevelFilter {
     pub(crate) configured: String,
     now: Mutex<String>,
@@ -98,7 +98,7 @@ fn parse(filter: &str) -> Result<EnvFilter, ParseError> {
     EnvFilter::try_new(filter.split(',').map(translate).collect::<Vec<_>>().join(","))
 }
 
-/// Whether it lets more through than a node tells by itself.
+/// Whether the filter enables a level below info.
 fn is_detailed(filter: &EnvFilter) -> bool {
     filter.max_level_hint().is_none_or(|most| most > LevelFilter::INFO)
 }
@@ -119,17 +119,17 @@ impl LogLevelFilter {
     }
 }
 
-/// The filter of this process's log, unless whoever started the node has a log of its own.
+/// The filter of this process's log; `None` if the program that embeds the node has set up its own logging.
 pub(crate) fn filter() -> Option<&'static LogLevelFilter> {
     FILTER.get()
 }
 
-/// A format, but of each place in the program so many lines a minute.
+/// Wraps a formatter, and limits the lines per minute of each call site.
 struct Bounded<F> {
     format: F,
     form: OutputFormat,
     bursts: LogBurstLimiter<Identifier>,
-    /// Whether somebody wants to see all.
+    /// Whether a level below info is enabled, which disables the limit.
     is_detailed: Arc<AtomicBool>,
 }
 

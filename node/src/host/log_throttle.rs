@@ -15,12 +15,12 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// For how long no other line of the same kind is written.
+/// The rate limits' interval.
 pub(crate) const PAUSE: Duration = Duration::from_secs(60);
-/// How many lines of one place in the program are written in that time.
+/// How many lines a call site may write per interval.
 const BURST: u32 = 10;
 
-/// Writes a line at this level if one of this kind is due by this [`LogThrottle`], and else at level debug.
+/// Logs at this level if the [`LogThrottle`] allows a line of this kind, and otherwise at level debug.
 macro_rules! throttled {
     ($throttle:expr, $kind:expr => $level:ident, $($line:tt)+) => {
         match $throttle.due($kind) {
@@ -34,12 +34,13 @@ macro_rules! throttled {
 }
 pub(crate) use throttled;
 
-/// When there was a line of each kind. A kind says whose doing it is, and what: whatever others send, there are few.
+/// When a line of each kind was last written. A kind identifies the culprit and the event; there are only a few kinds,
+/// whatever other members send.
 pub(crate) struct LogThrottle<K>(Mutex<HashMap<K, Last>>);
 
 struct Last {
     written: Instant,
-    /// How many were left out since.
+    /// The number of lines suppressed since then.
     left_out: u64,
 }
 
@@ -50,7 +51,7 @@ impl<K> Default for LogThrottle<K> {
 }
 
 impl<K: Eq + Hash> LogThrottle<K> {
-    /// How many lines of this kind were left out since the last, if another is due.
+    /// If a line of this kind may be written now, returns how many were suppressed since the last one.
     pub(crate) fn due(&self, kind: K) -> Option<u64> {
         self.due_at(kind, Instant::now())
     }
@@ -72,7 +73,7 @@ impl<K: Eq + Hash> LogThrottle<K> {
     }
 }
 
-/// How many lines each place `K` in the program has written lately.
+/// Counts the recent lines of each call site `K`.
 pub(crate) struct LogBurstLimiter<K>(Mutex<HashMap<K, Burst>>);
 
 struct Burst {
@@ -83,9 +84,9 @@ struct Burst {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogDecision {
-    /// How many of the same place were left out before it.
+    /// How many lines of this call site were suppressed before this one.
     pub(crate) left_out: u64,
-    /// Whether those that follow it are left out for now.
+    /// Whether further lines are suppressed for the rest of the interval.
     pub(crate) is_last: bool,
 }
 
@@ -96,7 +97,7 @@ impl<K> Default for LogBurstLimiter<K> {
 }
 
 impl<K: Eq + Hash> LogBurstLimiter<K> {
-    /// Whether this place may write another line now.
+    /// Decides whether this call site may write another line now.
     pub(crate) fn due(&self, place: K, now: Instant) -> Option<LogDecision> {
         let mut all = self.0.lock();
         let burst = all.entry(place).or_insert(Burst { began: now, written: 0, left_out: 0 });

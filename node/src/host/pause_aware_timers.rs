@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-/// A pause of any length counts as one of these.
+/// A pause of any length counts as one tick.
 const TICK: Duration = Duration::from_millis(50);
 
-/// Returns when this process has run for so long.
+/// Sleeps until this process has run for `duration`.
 pub(crate) async fn sleep(duration: Duration) {
     let mut left = duration;
     while !left.is_zero() {

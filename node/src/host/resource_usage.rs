@@ -6,27 +6,27 @@ use std::time::Duration;
 use rustix::fs::statvfs;
 use rustix::time::{ClockId, clock_gettime};
 
-/// With less room than this a node soon stops.
+/// With less free space than this, a node will soon stop.
 const LITTLE: u64 = 1 << 30;
-/// With more than this it does not, however large the disk is.
+/// With more free space than this, it will not, however large the disk is.
 const PLENTY: u64 = 16 << 30;
 
-/// A disk of which so many percent are free is small rather than full.
+/// A disk with at least this percentage free is small rather than full.
 pub const ROOMY: u64 = 33;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FreeSpaceLevel {
     Enough,
-    /// A snapshot needs room for a second ledger, and may not find it.
+    /// There may be no space for the second ledger that a snapshot needs.
     Tight,
     /// It will soon be full.
     Little,
-    /// It is as good as full.
+    /// It is practically full.
     Gone,
 }
 
 impl FreeSpaceLevel {
-    /// On a disk of which so many bytes are free, which are so many percent.
+    /// Classifies a disk by its free space, in bytes and in percent.
     pub const fn of(free: u64, percent: u64) -> Self {
         if free < LITTLE / 4 {
             Self::Gone
@@ -48,7 +48,7 @@ pub fn cpu() -> Duration {
     Duration::new(seconds, u32::try_from(spent.tv_nsec).unwrap_or_default())
 }
 
-/// How many bytes of it are in memory now. Known on Linux only (proc(5), `VmRSS`).
+/// This process's resident set size. Available on Linux only (proc(5), `VmRSS`).
 pub fn resident_bytes() -> Option<u64> {
     resident_in(&std::fs::read_to_string("/proc/self/status").ok()?)
 }
@@ -60,7 +60,7 @@ fn resident_in(status: &str) -> Option<u64> {
     kibibytes.checked_mul(1024)
 }
 
-/// How many bytes an unprivileged process may still write to the disk with this folder, and how large that disk is.
+/// The bytes available to an unprivileged process on this directory's file system, and its total size.
 pub fn disk(folder: &Path) -> Option<(u64, u64)> {
     let stat = statvfs(folder).ok()?;
     Some((stat.f_bavail.checked_mul(stat.f_frsize)?, stat.f_blocks.checked_mul(stat.f_frsize)?))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// About as long as such work takes a member.
 const STEP: Duration = Duration::from_millis(300);
-/// Larger clusters go in so many groups.
+/// Larger clusters are split into this many groups.
 const GROUPS: u16 = 10;
 
 /// How long the member at this index waits first.

@@ -27,14 +27,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tracing::warn;
 
-/// The longest status that is told, in characters.
+/// The maximum length of a status, in characters.
 const SHOWN: usize = 500;
-/// How many signs of life are given in the time in which the manager wants one.
+/// How many keep-alives are sent per watchdog interval.
 const SIGNS: u32 = 3;
-/// How soon what the manager did not take is told again, where it wants no signs of life.
+/// The retry interval for undelivered notifications, if there is no watchdog.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Who has started this process and wants to know of it, if anybody does.
+/// Sends notifications to the service manager, if there is one.
 #[derive(Clone, Default)]
 pub struct SystemdNotifier(Option<Arc<NotifySocket>>);
 
@@ -45,7 +45,7 @@ struct NotifySocket {
     told: Mutex<PendingNotifications>,
 }
 
-/// What the manager is to know, as far as it has not taken it.
+/// The notifications that the service manager has not received yet.
 #[derive(Default)]
 struct PendingNotifications {
     owes_ready: bool,
@@ -55,7 +55,7 @@ struct PendingNotifications {
 }
 
 impl SystemdNotifier {
-    /// The one that the environment names.
+    /// Uses the socket and the watchdog interval from the environment.
     pub fn from_environment() -> Self {
         let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else {
             return Self::default();
@@ -73,7 +73,7 @@ impl SystemdNotifier {
         }
     }
 
-    /// The one that listens at this socket, and wants a sign of life so often.
+    /// Uses this socket and watchdog interval.
     fn at(socket: &OsStr, watchdog: Option<Duration>) -> std::io::Result<Self> {
         let manager = address(socket)?;
         let socket = UnixDatagram::unbound()?;
@@ -81,7 +81,7 @@ impl SystemdNotifier {
         Ok(Self(Some(Arc::new(NotifySocket { socket, manager, watchdog, told: Mutex::default() }))))
     }
 
-    /// The node serves, if only the key ceremony, or evidence.
+    /// Reports that the node is serving, even if only the key ceremony or evidence.
     pub fn ready(&self) {
         let Some(line) = &self.0 else { return };
         line.told.lock().owes_ready = true;
@@ -111,7 +111,7 @@ impl SystemdNotifier {
         }
     }
 
-    /// Gives signs of life for as long as this is polled, if the manager wants any, and tells again what it did not take.
+    /// While polled, feeds the watchdog if there is one, and retries undelivered notifications.
     pub async fn keep_alive(self) {
         let Some(line) = self.0 else { return };
         let every = line.watchdog.map_or(AGAIN, |every| (every / SIGNS).max(Duration::from_millis(1)));
@@ -127,7 +127,7 @@ impl SystemdNotifier {
 }
 
 impl NotifySocket {
-    /// Tells what the manager has not taken yet.
+    /// Sends the pending notifications.
     fn settle(&self) {
         let mut told = self.told.lock();
         if told.stopping {
@@ -141,7 +141,7 @@ impl NotifySocket {
         }
     }
 
-    /// Whether the manager took it.
+    /// Sends a message, and returns whether that succeeded.
     fn tell(&self, message: &str) -> bool {
         self.socket.send_to_addr(message.as_bytes(), &self.manager).is_ok()
     }

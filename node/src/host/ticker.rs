@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The next moment for whoever looks `every` so often: a multiple of it since the first that was asked for in this process.
-/// Whoever is late goes on with the multiples that are still to come.
+/// The next tick of a task with period `every`: a multiple of it after the first call in this process. Missed ticks are
+/// skipped.
 pub fn next(every: Duration) -> Instant {
     static FIRST: OnceLock<Instant> = OnceLock::new();
     after(*FIRST.get_or_init(Instant::now), every, Instant::now())

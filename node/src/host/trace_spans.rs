@@ -44,17 +44,17 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::registry::LookupSpan;
 
-/// The target of all spans. At the usual level of logs they are none of a log's business.
+/// The target of all spans, which keeps them out of the log at the usual log level.
 pub const TARGET: &str = "fairpost_trace";
-/// How many contexts go along with one call.
+/// The maximum number of contexts attached to one call.
 pub const MOST: usize = 8;
 
-/// The metadata that holds a context.
+/// The metadata key of a context.
 const KEY: &str = "traceparent";
-/// How long an export may take, and the last one when the node stops.
+/// The timeout of an export, including the last one at shutdown.
 const EXPORT_TIME: Duration = Duration::from_secs(5);
 
-/// A step of the request that is traced just now; nothing where none is.
+/// Creates a span for a step of the current request, or a disabled span if no request is being traced.
 macro_rules! step {
     ($($what:tt)+) => {
         if tracing::Span::current().is_none() {
@@ -69,7 +69,8 @@ pub(crate) use step;
 pub struct OtlpExporter(SdkTracerProvider);
 
 impl OtlpExporter {
-    /// Has one of so many requests of the node with this name traced, for this collector. Must be called in a Tokio runtime.
+    /// Traces one in `one_in` requests of the node with this name, and exports them to `collector`. Must be called in a
+    /// Tokio runtime.
     pub fn start(node: String, collector: SocketAddr, one_in: u32) -> Result<Self, ExporterBuildError> {
         let exporter = SpanExporter::builder()
             .with_tonic()
@@ -89,7 +90,7 @@ impl OtlpExporter {
         Ok(Self(provider))
     }
 
-    /// What takes the spans, and nothing else.
+    /// A layer that exports the request spans, and nothing else.
     pub fn layer<S>(&self) -> impl Layer<S> + use<S>
     where
         S: Subscriber + for<'span> LookupSpan<'span>,
@@ -114,7 +115,7 @@ impl OtlpExporter {
 pub struct RemoteSpanContext(SpanContext);
 
 impl RemoteSpanContext {
-    /// That of the span we are in, if it is traced.
+    /// The context of the current span, if it is sampled.
     pub fn current() -> Option<Self> {
         let span = Span::current();
         if span.is_none() {
@@ -145,7 +146,7 @@ impl RemoteSpanContext {
     }
 }
 
-/// Has contexts go along with a call.
+/// Attaches trace contexts to a call's metadata.
 pub fn attach(metadata: &mut MetadataMap, parents: impl IntoIterator<Item = RemoteSpanContext>) {
     for parent in parents.into_iter().take(MOST) {
         if let Ok(value) = MetadataValue::try_from(parent.to_text()) {
@@ -154,13 +155,13 @@ pub fn attach(metadata: &mut MetadataMap, parents: impl IntoIterator<Item = Remo
     }
 }
 
-/// The contexts that came along with a member's call. What is malformed is none.
+/// The trace contexts attached to a member's call. Malformed ones are ignored.
 pub fn attached(metadata: &MetadataMap) -> Vec<RemoteSpanContext> {
     let values = metadata.get_all(KEY).iter().take(MOST);
     values.filter_map(|value| RemoteSpanContext::parse(value.to_str().ok()?)).collect()
 }
 
-/// A span for each of these contexts.
+/// Creates a child span for each of these contexts.
 pub fn under(parents: &[RemoteSpanContext], span: impl Fn() -> Span) -> Vec<Span> {
     let each = parents.iter().map(|RemoteSpanContext(context)| {
         let span = span();

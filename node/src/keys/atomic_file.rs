@@ -4,13 +4,13 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Write as _};
 use std::path::Path;
 
-/// Writes a file so that after a crash, or if that fails, it is there whole, as it was or as it is to be; when this returns, as
-/// it is to be. Several processes of one machine may write the same one.
+/// Writes a file atomically and durably: after a crash or a failure it has either the old or the new content, and on
+/// success the new. Several processes on one machine may write the same file.
 pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     write_with(path, |file| file.write_all(bytes))
 }
 
-/// The same for a file that is not in memory as a whole.
+/// Like `write`, but streams the content.
 pub fn write_with(path: &Path, fill: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>) -> io::Result<()> {
     let folder = fairpost_api::files_and_env::directory_of(path);
     let mut name = path.file_name().unwrap_or_default().to_owned();

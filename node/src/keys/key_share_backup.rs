@@ -25,12 +25,12 @@ use zeroize::Zeroizing;
 use super::passphrase::{self, Passphrase};
 
 const TAG: &str = "fairpost/share-copy/v1";
-/// What stands in the first line of the file.
+/// The label in the first line of a backup file.
 pub const LABEL: &str = "FAIRPOST SHARE COPY";
-/// The same of an operator's part of a copy's key.
+/// The label of an operator's part of a backup's key.
 pub const PART_LABEL: &str = "FAIRPOST KEY PART";
 
-/// Why a copy is of no use.
+/// Why a backup cannot be created or opened.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("the key share backup is damaged: {0}")]
@@ -57,15 +57,14 @@ pub enum Error {
     Content,
 }
 
-/// What opens a copy.
+/// The key that decrypts a backup.
 #[derive(Clone, Copy)]
 pub enum BackupKey<'a> {
     Passphrase(&'a Passphrase),
-    /// Those of as many operators as have to agree on a change.
+    /// The key parts of a quorum of operators.
     Parts(&'a [OperatorKeyShare]),
 }
 
-/// A copy, still encrypted.
 pub struct EncryptedKeyShareBackup {
     cluster: ClusterId,
     epoch: u32,
@@ -73,7 +72,8 @@ pub struct EncryptedKeyShareBackup {
 }
 
 impl EncryptedKeyShareBackup {
-    /// Of this identity and this share, in the epoch of this view; without a passphrase, for the view's operators.
+    /// Encrypts this identity key and share for the view's epoch, with the passphrase or, without one, for the view's
+    /// operators.
     ///
     /// # Errors
     ///
@@ -93,18 +93,18 @@ impl EncryptedKeyShareBackup {
         Ok(Self { cluster: view.cluster(), epoch: view.epoch(), encrypted })
     }
 
-    /// Its one encoding.
+    /// The canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.map(4).uint(0).text(TAG).uint(1).bytes(self.cluster.as_bytes());
         writer.uint(2).uint(u64::from(self.epoch)).uint(3).bytes(&self.encrypted).finish()
     }
 
-    /// Parses it.
+    /// Parses a backup without decrypting it.
     ///
     /// # Errors
     ///
-    /// If it is something else.
+    /// If the bytes are not a backup.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
         let mut map = reader.map()?;
@@ -120,7 +120,8 @@ impl EncryptedKeyShareBackup {
         Ok(Self { cluster, epoch, encrypted })
     }
 
-    /// Its escrow, if it is of this view; none if it is under a passphrase.
+    /// Checks that the backup belongs to this view, and returns its escrow, or `None` if it is encrypted with a
+    /// passphrase.
     fn escrow(&self, view: &View) -> Result<Option<Escrow>, Error> {
         if self.cluster != view.cluster() {
             return Err(Error::Cluster { expected: view.cluster(), found: self.cluster });
@@ -133,11 +134,12 @@ impl EncryptedKeyShareBackup {
             .transpose()?)
     }
 
-    /// This operator's part of the copy's key, and the member whose copy it is.
+    /// This operator's part of the backup's key, and the member whose backup it is.
     ///
     /// # Errors
     ///
-    /// If that is no operator, or the copy is under a passphrase, or of another cluster or epoch.
+    /// If the key is not an operator's, or the backup is encrypted with a passphrase or belongs to another cluster or
+    /// epoch.
     pub fn key_part<'v>(
         &self,
         view: &'v View,
@@ -148,11 +150,11 @@ impl EncryptedKeyShareBackup {
         Ok((escrow.part(view, operator)?, member))
     }
 
-    /// The identity and the share of a member of this view.
+    /// Decrypts the identity key and the share, and checks that they belong to a member of this view.
     ///
     /// # Errors
     ///
-    /// If the key is another one, or the copy is of another cluster or epoch.
+    /// If the key is wrong, or the backup belongs to another cluster or epoch.
     pub fn open(&self, view: &View, key: BackupKey<'_>) -> Result<(SigningKey, KeyShare), Error> {
         let secret = match (self.escrow(view)?, key) {
             (None, BackupKey::Passphrase(passphrase)) => passphrase.decrypt(&self.encrypted)?,

@@ -77,7 +77,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the share in its file is damaged. All else is a mistake, which somebody made and can mend.
+    /// Whether the stored share is damaged. Every other error is a mistake that an operator can fix.
     pub const fn is_damage(&self) -> bool {
         matches!(self, Self::Malformed { .. } | Self::Mismatch { .. })
     }
@@ -132,11 +132,11 @@ enum Content {
     Erased,
 }
 
-/// What a process has of the share.
+/// The share's state in memory.
 enum Memory {
     Locked,
     Open(Arc<KeyShare>),
-    /// A credential stays on disk all the same.
+    /// `on_disk` stays false for a systemd credential, which cannot be erased there.
     Erased {
         on_disk: bool,
     },
@@ -155,7 +155,7 @@ impl KeyShareFile {
         Self::write_new(path, view, member, share, None)
     }
 
-    /// The same, encrypted from the first.
+    /// Like `create`, but encrypted from the start.
     pub fn create_encrypted(
         path: &Path,
         view: &View,
@@ -167,7 +167,8 @@ impl KeyShareFile {
         write(path, &text(&Owner::new(view, member), &content, None))
     }
 
-    /// The same for a share that comes from a copy. It is to be dealt on in a resharing, and signs nothing: it is bound to a witness store that is gone.
+    /// Like `create`, for a share restored from a backup. It can be dealt in a resharing but never signs, because it is
+    /// bound to a witness store that does not exist.
     pub fn create_to_deal(path: &Path, view: &View, member: &str, share: &KeyShare) -> Result<(), Error> {
         let mut gone = [0; 16];
         OsRng.fill_bytes(&mut gone);
@@ -187,7 +188,8 @@ impl KeyShareFile {
         write(path, &text(&owner, &Content::Share(share), witness))
     }
 
-    /// Opens the file. A share that is not encrypted is checked against the view's commitment; one that is, when it is unlocked.
+    /// Opens the file. The share is checked against the view's commitment now or, if it is encrypted, when it is
+    /// unlocked.
     pub fn open(path: &Path, view: &View, member: &str) -> Result<Self, Error> {
         let owner = Owner::new(view, member);
         let (content, witness) = read(path, &owner)?;
@@ -199,7 +201,7 @@ impl KeyShareFile {
         Ok(Self { path: path.to_owned(), owner, share: RwLock::new(share), witness })
     }
 
-    /// Encrypts the share in the file; a node that runs keeps it in memory until it is told to forget it.
+    /// Encrypts the share in the file. A running node keeps it in memory until it is told to lock it.
     pub fn encrypt(path: &Path, view: &View, member: &str, passphrase: &Passphrase) -> Result<(), Error> {
         recode(path, &Owner::new(view, member), |content| match content {
             Content::Share(share) => encrypted(path, share, passphrase).map(Content::Encrypted),
@@ -208,7 +210,7 @@ impl KeyShareFile {
         })
     }
 
-    /// Has the share in the file as it is, without a passphrase.
+    /// Decrypts the share in the file, so that it needs no passphrase.
     pub fn decrypt(path: &Path, view: &View, member: &str, passphrase: &Passphrase) -> Result<(), Error> {
         let owner = Owner::new(view, member);
         recode(path, &owner, |content| match content {
@@ -226,14 +228,14 @@ impl KeyShareFile {
         Ok(matches!(content, Content::Encrypted(_)))
     }
 
-    /// Destroys what crashes have left beside the file while it was written: it may be the share in clear. Only whoever has found the
-    /// file whole may call it: beside a damaged one that may be all there is of the share.
+    /// Destroys temporary files left by a crash during a write, which may contain the share in plaintext. Call this
+    /// only after finding the share file intact: if it is damaged, they may be the only copy of the share.
     pub fn sweep(path: &Path) -> Result<(), Error> {
         let _lock = lock(path);
         sweep(path)
     }
 
-    /// Overwrites and removes the file, and what crashes have left beside it.
+    /// Overwrites and removes the file, and any temporary files left by a crash.
     pub fn destroy(path: &Path) -> Result<(), Error> {
         Self::sweep(path)?;
         let destroyed = super::secret_file::destroy(path).and_then(|()| super::secret_file::sync_names(path));
@@ -241,7 +243,8 @@ impl KeyShareFile {
     }
 }
 
-/// Has the share in the file as `recode` makes it. That takes its time, and nobody waits for it: so what has changed meanwhile is read again.
+/// Replaces the file's content with the result of `recode`. That is slow and runs without the lock, so the file is read
+/// again afterwards, and the operation is retried if the share has changed.
 fn recode(
     path: &Path,
     owner: &Owner,
@@ -339,7 +342,7 @@ fn read(path: &Path, owner: &Owner) -> Result<(Content, Option<[u8; 16]>), Error
     Ok((content, witness))
 }
 
-/// The share, if it is one, and this member's.
+/// Parses a share, and checks that it is this member's.
 fn checked(path: &Path, owner: &Owner, bytes: &[u8]) -> Result<KeyShare, Error> {
     let malformed = |problem: String| malformed(path, problem);
     let share: Zeroizing<[u8; 32]> =
@@ -379,7 +382,7 @@ fn write(path: &Path, text: &Text) -> Result<(), Error> {
     write_private(path, &Zeroizing::new(rendered))
 }
 
-/// The beginning of what stands in the file, for an error.
+/// Truncates and sanitizes text from the file for an error message.
 fn shown(text: &str) -> String {
     text.chars().take(80).map(|char| if char.is_control() { '\u{FFFD}' } else { char }).collect()
 }

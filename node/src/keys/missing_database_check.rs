@@ -4,10 +4,10 @@ use super::{Error, KeyShareProvider};
 use crate::config::Config;
 use crate::store::DataDir;
 
-/// That a node whose share has been in use does not begin anew: its data may lie on a disk that is not mounted, and whoever begins
-/// without them has forgotten what it signed, for good.
+/// Checks that a node whose share has been used does not start with an empty data directory. Its disk may just be
+/// unmounted, and starting without the data would permanently lose the record of what it has signed.
 ///
-/// A folder from which somebody has taken a part is no such case: a ledger that was removed comes back.
+/// A directory from which only a part was removed passes: a removed ledger is restored automatically.
 pub fn expect_data(config: &Config, share: &(impl KeyShareProvider + ?Sized)) -> Result<(), Error> {
     let is_bound = share.witness().is_some();
     if is_bound && !DataDir::is_known(&config.data) {

@@ -25,17 +25,17 @@ pub use secret_file::{read_passphrase, read_private, write_private};
 pub(crate) use tls_file::load_credentials;
 pub use tls_file::{TlsError, TlsFile};
 
-/// Whether a member has its share at hand.
+/// Whether a member's key share is available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyShareAvailability {
     Nothing,
-    /// It is encrypted, and was not opened.
+    /// It is encrypted, and has not been unlocked.
     Locked,
-    /// Also where it was erased: nothing is needed of it any more.
+    /// It is unlocked, or it was erased and is no longer needed.
     Open,
 }
 
-/// What a key ceremony leaves with a member.
+/// Access to the key share that a member got from a key ceremony.
 pub trait KeyShareProvider: Send {
     fn commitment(&self) -> &PolynomialCommitment;
     fn held(&self) -> KeyShareAvailability;
@@ -44,24 +44,24 @@ pub trait KeyShareProvider: Send {
         None
     }
     fn share(&self) -> Option<Arc<KeyShare>>;
-    /// Opens the share. Where it is open already, it stays so.
+    /// Unlocks the share. Does nothing if it is already unlocked.
     fn unlock(&self, passphrase: Option<&Passphrase>) -> Result<(), Error>;
-    /// Forgets the share until it is opened again.
+    /// Removes the share from memory until it is unlocked again.
     fn lock(&self);
-    /// Destroys the share for good, in memory and on disk.
+    /// Destroys the share permanently, in memory and on disk.
     fn erase(&self) -> Result<(), Error>;
 
     /// Whether nothing is left of it on disk.
     fn is_erased(&self) -> bool;
 
     fn epoch(&self) -> u32;
-    /// The id of the witness store that the share lives and dies with; none before the share's first use.
+    /// The ID of the witness store to which the share is permanently bound; `None` before the share's first use.
     fn witness(&self) -> Option<[u8; 16]>;
     /// Binds the share to its witness store, durably, before its first use.
     fn bind(&mut self, witness: [u8; 16]) -> Result<(), Error>;
 }
 
-/// What a member has that was left out of the key ceremony, or whose share is damaged.
+/// The provider for a member that was left out of the key ceremony, or whose share is damaged.
 pub struct MissingKeyShare {
     pub commitment: PolynomialCommitment,
     /// What is wrong with its share, if there is one.

@@ -17,7 +17,7 @@ const MAX_WORK: u8 = 18;
 const BOM: &str = "\u{FEFF}";
 const MAX_BYTES: usize = 1024;
 
-/// Why a passphrase is none, or does not open what it should.
+/// Why a passphrase is invalid, or decryption failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error("a passphrase must have 1 to {MAX_BYTES} bytes, but this one has {found}")]
@@ -30,7 +30,7 @@ pub enum Error {
     Damaged(String),
 }
 
-/// A passphrase. It is wiped from memory when it goes.
+/// A passphrase, which is zeroized on drop.
 pub struct Passphrase(SecretString);
 
 impl fmt::Debug for Passphrase {
@@ -40,7 +40,7 @@ impl fmt::Debug for Passphrase {
 }
 
 impl Passphrase {
-    /// From the content of a file or what was typed; one line end at the end does not belong to it.
+    /// Parses a passphrase from a file's content or from typed input. One trailing line ending is stripped.
     pub fn new(content: &[u8]) -> Result<Self, Error> {
         let wide =
             matches!(content, [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..]).then(|| armor::secret_text(content));
@@ -60,7 +60,7 @@ impl Passphrase {
         self.0.expose_secret()
     }
 
-    /// Whether this is what [`Self::encrypt`] gives.
+    /// Whether these bytes look like the output of [`Self::encrypt`].
     pub(crate) fn is_encrypted(bytes: &[u8]) -> bool {
         bytes.starts_with(b"age-encryption.org/")
     }

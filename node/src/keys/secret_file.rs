@@ -25,22 +25,22 @@ use zeroize::Zeroizing;
 use super::{Error, Passphrase};
 use crate::config::credential;
 
-/// How often a file is read again that seems to have been replaced meanwhile. Twice in a row is rare; but a file system may number its
-/// files anew each time that it is asked, and there what was read has to do.
+/// How often to reread a file that seems to have been replaced during the read. Twice in a row is rare, but some file
+/// systems report a new inode number on every query, and there the last read has to suffice.
 const AGAIN: usize = 20;
 
-/// Reads a secret file of text, whatever encoding it was saved in, if nobody but its owner may.
+/// Reads a secret text file in any supported encoding. Fails unless it is private to its owner.
 pub fn read_private(path: &Path) -> Result<Zeroizing<String>, Error> {
     Ok(armor::secret_text(&read_secret(path, MAX_SECRET_BYTES)?))
 }
 
-/// Reads a passphrase from its file, if nobody but its owner may.
+/// Reads a passphrase file. Fails unless it is private to its owner.
 pub fn read_passphrase(path: &Path) -> Result<Passphrase, Error> {
     let bytes = read_secret(path, MAX_SECRET_BYTES)?;
     Passphrase::new(&bytes).map_err(|source| Error::Passphrase { path: path.to_owned(), source })
 }
 
-/// Reads a secret file of at most so many bytes, if nobody but its owner may.
+/// Reads a secret file of at most `most` bytes. Fails unless it is private to its owner.
 pub(crate) fn read_secret(path: &Path, most: u64) -> Result<Zeroizing<Vec<u8>>, Error> {
     let (mut file, mut bytes) = read_once(path, most)?;
     for _ in 0..AGAIN {
@@ -52,7 +52,7 @@ pub(crate) fn read_secret(path: &Path, most: u64) -> Result<Zeroizing<Vec<u8>>, 
     Ok(bytes)
 }
 
-/// The same, from a file that may have been replaced and overwritten meanwhile.
+/// One attempt of `read_secret`. The file may be replaced and overwritten during the read.
 fn read_once(path: &Path, most: u64) -> Result<(File, Zeroizing<Vec<u8>>), Error> {
     let io = |source| Error::Io { path: path.to_owned(), source };
     let metadata = fs::metadata(path).map_err(io)?;
@@ -68,8 +68,8 @@ fn read_once(path: &Path, most: u64) -> Result<(File, Zeroizing<Vec<u8>>), Error
     Ok((file, bytes))
 }
 
-/// Whether this file still has its place. As long as it is open, no other gets its number. Pipes are not replaced, and can be read only
-/// once.
+/// Whether `path` still names this open file, whose inode number cannot be reused while it is open. Always true for
+/// pipes, which are not replaced and can be read only once.
 fn is_at(file: &File, path: &Path) -> std::io::Result<bool> {
     let opened = file.metadata()?;
     if !opened.is_file() {
@@ -79,7 +79,7 @@ fn is_at(file: &File, path: &Path) -> std::io::Result<bool> {
     Ok((opened.dev(), opened.ino()) == (named.dev(), named.ino()))
 }
 
-/// Writes a secret file of text, of mode 0600 and as a whole: after a crash there is the old content or the new, never a part.
+/// Atomically writes a secret text file with mode 0600: after a crash it has the old content or the new, never a part.
 pub fn write_private(path: &Path, content: &str) -> Result<(), Error> {
     if credential::is(path) {
         // It is made anew at each start, so what is written here would be lost.
@@ -92,7 +92,8 @@ pub fn write_private(path: &Path, content: &str) -> Result<(), Error> {
     write_secret(path, &path.with_file_name(fresh), content.as_bytes())
 }
 
-/// The same by way of `fresh`, a name in the same folder that is the caller's own: what is there goes.
+/// Like `write_private`, through the temporary file `fresh`, which must be in the same directory and reserved for the
+/// caller. An existing file there is destroyed.
 pub(crate) fn write_secret(path: &Path, fresh: &Path, content: &[u8]) -> Result<(), Error> {
     let io = |source| Error::Io { path: path.to_owned(), source };
     let placed = lay(path, fresh, content).and_then(|new| {
@@ -120,7 +121,8 @@ pub(crate) fn write_secret(path: &Path, fresh: &Path, content: &[u8]) -> Result<
     overwritten.map_err(io)
 }
 
-/// Writes what is to take the place of `path`. It is locked as long as it is open: what is not, [`sweep`] destroys.
+/// Writes the temporary file that will replace `path`. It stays locked while open, since [`sweep`] destroys unlocked
+/// ones.
 fn lay(path: &Path, fresh: &Path, content: &[u8]) -> std::io::Result<File> {
     // What a crash has left, or somebody has laid there.
     destroy(fresh)?;
@@ -139,12 +141,13 @@ fn lay(path: &Path, fresh: &Path, content: &[u8]) -> std::io::Result<File> {
     Ok(file)
 }
 
-/// Swaps two names, where the file system can: so what is to be overwritten has a name until it is, and can be found after a crash.
+/// Swaps two names if the file system supports it, so that the old file keeps a name until it is overwritten, and can
+/// be found after a crash.
 fn swap(one: &Path, other: &Path) -> bool {
     renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE).is_ok()
 }
 
-/// Has this process and all others change a file one after the other: each holds this from when it reads the file until it has written it.
+/// Serializes changes to a file across threads and processes. Hold the lock from reading the file until it is written.
 pub(super) fn lock(path: &Path) -> Option<File> {
     // The folder's, since the file is another one afterwards.
     let folder = File::open(directory_of(path)).ok()?;
@@ -153,7 +156,7 @@ pub(super) fn lock(path: &Path) -> Option<File> {
     Some(folder)
 }
 
-/// Destroys what crashes have left of [`write_private`] beside this file.
+/// Destroys the temporary files that a crash in [`write_private`] has left for this file.
 pub(super) fn sweep(path: &Path) -> Result<(), Error> {
     let io = |path: &Path, source| Error::Io { path: path.to_owned(), source };
     let entries = match fs::read_dir(directory_of(path)) {
@@ -178,7 +181,8 @@ pub(super) fn sweep(path: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// What the names begin with under which [`write_private`] has the next content, and then the last one until it is overwritten.
+/// The name prefix of the temporary files of [`write_private`], which hold the new content, and then the old until it
+/// is overwritten.
 fn beside(path: &Path) -> OsString {
     let mut name = OsString::from(".");
     name.push(path.file_name().unwrap_or_default());
@@ -186,12 +190,12 @@ fn beside(path: &Path) -> OsString {
     name
 }
 
-/// Returns when the names in the file's folder are on disk.
+/// Syncs the directory that contains this file.
 pub(crate) fn sync_names(path: &Path) -> std::io::Result<()> {
     File::open(directory_of(path))?.sync_all()
 }
 
-/// Removes a secret file, if it is there, and overwrites it before. First the names in its folder must be on disk: if it was swapped with
+/// Overwrites and removes a secret file, if it exists. The directory is synced first: if the file was swapped with
 /// another just before the process was killed, a power cut could still swap them back.
 pub(crate) fn destroy(path: &Path) -> std::io::Result<()> {
     if let Some(file) = alone(path) {
@@ -204,8 +208,8 @@ pub(crate) fn destroy(path: &Path) -> std::io::Result<()> {
     }
 }
 
-/// The file of this name, to be overwritten. What has another name as well is somebody's, and root must not follow a link to write
-/// elsewhere.
+/// Opens this file for overwriting, if it is a regular file with a single link. A file with another name may be in use
+/// there, and root must not follow a symbolic link to write elsewhere.
 fn alone(path: &Path) -> Option<File> {
     let named = fs::symlink_metadata(path).ok().filter(|named| named.is_file() && named.nlink() == 1)?;
     let file = OpenOptions::new().write(true).open(path).ok()?;

@@ -24,7 +24,7 @@ pub enum TlsError {
     Binding { path: PathBuf, name: String, source: tls_binding::Error },
 }
 
-/// The file, and what was read from it last. Clones are the same.
+/// The TLS file, and the credentials last loaded from it. Clones share state.
 #[derive(Clone)]
 pub struct TlsFile(Arc<Inner>);
 
@@ -32,13 +32,13 @@ struct Inner {
     path: PathBuf,
     name: String,
     identity: VerifyingKey,
-    /// What servers and clients of this node show.
+    /// The credentials that this node presents as a TLS server and client.
     shown: Credentials,
     not_after: ArcSwap<Option<Timestamp>>,
 }
 
 impl TlsFile {
-    /// The file of this configuration, from which `shown` was read.
+    /// `shown` are the credentials already loaded from the configured file.
     pub(crate) fn new(config: &Config, identity: VerifyingKey, shown: Credentials) -> Self {
         let not_after = ArcSwap::from_pointee(shown.not_after());
         Self(Arc::new(Inner {
@@ -54,8 +54,8 @@ impl TlsFile {
         **self.0.not_after.load()
     }
 
-    /// Reads the file again, and gives the end of the certificate. New connections, in both directions, show what is there now;
-    /// those that are open stay. If it can't be read, or speaks for somebody else, all stays as it was.
+    /// Reloads the file, and returns the certificate's expiry. New connections in both directions use the new
+    /// credentials; open ones are unaffected. Nothing changes if the file is unreadable or bound to another identity.
     pub fn reload(&self) -> Result<Option<Timestamp>, TlsError> {
         let new = load_credentials(&self.0.path, &self.0.name, &self.0.identity)?;
         let not_after = new.not_after();
@@ -75,7 +75,7 @@ impl TlsFile {
     }
 }
 
-/// The TLS key, which must speak for `identity`: with another one the node would run, and no member talk to it.
+/// Loads the TLS key, which must be bound to `identity`. Otherwise the node would run, but no member would talk to it.
 pub(crate) fn load_credentials(
     path: &Path,
     name: &str,
