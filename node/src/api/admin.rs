@@ -29,7 +29,7 @@ use crate::host::log_output;
 use crate::keys::Passphrase;
 use crate::telemetry::LocalStatus;
 
-/// The longest for which a node leaves the lead to others when it is told to step down.
+/// The maximum time for which a node declines leadership after it is told to step down.
 const REST: Duration = Duration::from_secs(600);
 const LONGEST_FILTER: usize = 1024;
 
@@ -39,7 +39,7 @@ pub struct AdminService {
     pub metrics: crate::telemetry::PrometheusExporter,
     pub index: u16,
     pub admission: Arc<Admission>,
-    /// Held by the thread that opens or closes the share.
+    /// Held by the thread that unlocks or locks the key share.
     pub opening: Arc<Mutex<()>>,
 }
 
@@ -223,8 +223,9 @@ impl Admin for AdminService {
     }
 }
 
-/// Opens or closes the share, on a thread for long work, and one at a time: opening takes memory, and what is closed meanwhile would be open
-/// again. The thread goes on when nobody waits for its answer any more, so it is the thread that has the turn.
+/// Unlocks or locks the key share on a background thread, one operation at a time: unlocking needs memory, and would
+/// undo a concurrent lock. The thread continues even if the caller stops waiting, so it is the thread that holds the
+/// mutex.
 async fn alone<T: Send + 'static>(
     opening: &Arc<Mutex<()>>,
     work: impl FnOnce() -> T + Send + 'static,

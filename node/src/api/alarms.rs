@@ -14,7 +14,7 @@ use crate::telemetry::cluster_health::AlarmKind;
 /// The longest comment, in characters.
 const COMMENT: usize = 200;
 
-/// Keeps in mind that an operator knows of an alarm. No member may say so: it could make its own quiet.
+/// Records an operator's acknowledgement of an alarm. Members may not call this: they could silence their own alarms.
 pub(super) async fn acknowledge(
     gate: &Authenticator,
     own: &LocalStatus,

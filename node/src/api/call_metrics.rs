@@ -112,7 +112,7 @@ pub struct CallMetricsLayer {
 }
 
 impl CallMetricsLayer {
-    /// Knows the methods in these descriptors, each a `google.protobuf.FileDescriptorSet`.
+    /// Registers the methods in these descriptors, each of which is an encoded `google.protobuf.FileDescriptorSet`.
     pub fn new(descriptors: &[&[u8]]) -> Self {
         let mut methods = HashMap::new();
         // They come from this very program.

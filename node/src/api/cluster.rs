@@ -13,7 +13,7 @@ use crate::host::clock;
 
 pub struct ClusterService {
     pub name: String,
-    /// The newest that this node knows.
+    /// The newest trust file that this node knows.
     pub trust: watch::Receiver<Arc<Trust>>,
     pub engines: super::epoch_routing::EpochRoutingTable,
 }

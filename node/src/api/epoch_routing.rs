@@ -34,7 +34,7 @@ use crate::reconfiguration::driver::ReconfigurationDriver;
 use crate::reconfiguration::joining::JoiningServer;
 use crate::telemetry::Gauges;
 
-/// An engine whose epoch has begun.
+/// The services of a running epoch's engine.
 pub struct RunningEpochServices {
     pub port: u16,
     pub gate: Authenticator,
@@ -53,18 +53,18 @@ impl RunningEpochServices {
     }
 }
 
-/// An epoch that has not begun here.
+/// An epoch that has not started on this server yet.
 #[derive(Clone)]
 pub struct PendingEpoch {
     pub port: u16,
     pub gate: Authenticator,
-    /// None for a new member that has not been given its change yet.
+    /// `None` for a new member that has not received its reconfiguration yet.
     pub joining: Option<JoiningServer>,
-    /// Set when what it waits for is on disk.
+    /// Set once the files that the epoch needs in order to start are on disk.
     pub done: watch::Sender<bool>,
 }
 
-/// Clones are the same.
+/// Clones share the same state.
 #[derive(Clone, Default)]
 pub struct EpochRoutingTable(Arc<RwLock<All>>);
 
@@ -116,7 +116,7 @@ impl EpochRoutingTable {
         self.0.read().serving.values().next_back().cloned()
     }
 
-    /// The newest first.
+    /// All running engines, newest first.
     pub fn all(&self) -> Vec<Arc<RunningEpochServices>> {
         self.0.read().serving.values().rev().cloned().collect()
     }

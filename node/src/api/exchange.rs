@@ -41,7 +41,7 @@ use crate::ledger::{DecidedMailRecord, RecordedMailOutcome};
 use crate::signing;
 use crate::store::VerifiedVerdictSignature;
 
-/// A receipt is urgent so long before its deadline, at least: longer than the SDK retries.
+/// The minimum time before its deadline at which a receipt becomes urgent: longer than the SDK retries.
 const URGENT: ids::Span = ids::Span::from_seconds(60);
 
 pub struct ExchangeService {
@@ -52,7 +52,7 @@ pub struct ExchangeService {
     limit: Duration,
 }
 
-/// A request that holds, and its turn at work.
+/// A verified request and its work permit.
 struct Taken {
     admitted: VerifiedRequest,
     /// What to have ordered, if anything was asked for and nothing stands yet.
@@ -82,8 +82,8 @@ impl ExchangeService {
         PostingParts { posting: signed.bytes().to_vec() }
     }
 
-    /// Checks what was signed, and the evidence for `verdict`, if that is still open; then waits for a turn at work.
-    /// It gives up its `permit` if it has to wait for that: else one party's backlog could fill the window.
+    /// Verifies the signed request, and the evidence for `verdict` if the exchange is still undecided, then waits for a
+    /// work permit. Releases `permit` if it has to wait, because one party's backlog could otherwise fill the window.
     async fn admit(
         &self,
         method: Method,
@@ -127,8 +127,8 @@ impl ExchangeService {
         self.admit(method, None, request, &mut None).await
     }
 
-    /// Waits for a place in the window before the request is verified. Returns none if it is verified first, because it
-    /// claims to be urgent, needs no place, or is malformed.
+    /// Waits for a slot in the window before the request is verified. Returns `None` if the request is to be verified
+    /// first, because it claims to be urgent, needs no slot, or is malformed.
     async fn enter_early(
         &self,
         method: Method,
@@ -187,7 +187,7 @@ impl ExchangeService {
         self.contact.collector.has_token(exchange).map_err(error::internal)
     }
 
-    /// The verdict that stands, with its token. Making that takes a place in the window.
+    /// Returns the recorded verdict with its token. Producing the token requires a slot in the window.
     async fn finish(
         &self,
         taken: &Taken,
@@ -251,7 +251,7 @@ impl ExchangeService {
         self.contact.collector.received_bundle(exchange).await.map_err(error::internal)
     }
 
-    /// The verdict that stands, or that comes about because deadline and grace have passed.
+    /// Returns the recorded verdict, or expires the mail if its deadline and grace period have passed.
     async fn standing(
         &self,
         taken: &Taken,
@@ -283,7 +283,7 @@ impl ExchangeService {
         self.contact.ledger.with_evidence(stands).map_err(error::internal)
     }
 
-    /// This node's share, once it may be given, and what it rests on.
+    /// This node's signature share, once it may be released, with the evidence and quorum certificate that justify it.
     async fn share(&self, admitted: &VerifiedRequest, limit: Duration) -> Result<ShareParts, Status> {
         if !self.contact.stands(&admitted.exchange)? {
             self.contact.may_deny(&admitted.exchange)?;

@@ -13,10 +13,11 @@ use tracing::debug;
 use super::coordinator::RequestCoordinator;
 use super::error;
 
-/// How long to wait before an upgrade is handed in again.
+/// How long to wait before an upgrade is resubmitted.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// Has the upgrade ordered until the ledger has it, for as long as the caller waits; gives the cluster's level then.
+/// Submits the upgrade repeatedly until the ledger has applied it or the caller stops waiting. Returns the cluster's
+/// resulting level.
 pub(super) async fn raise(contact: &RequestCoordinator, approved: Vec<u8>) -> Result<FeatureLevel, Status> {
     let (view, ledger) = (&contact.view, &contact.ledger);
     let agreed = ApprovedUpgrade::parse(&approved).and_then(|approved| approved.agreed(view));

@@ -8,10 +8,11 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Bytes;
 
-/// What comes next of a body.
+/// The result of polling a body for its next frame.
 pub(super) type BodyFramePoll = Poll<Option<Result<Frame<Bytes>, Status>>>;
 
-/// This body, each part of which goes through `see`, with whether it was the last. What `see` holds is there as long as the body.
+/// Wraps `body` so that each poll result passes through `see`, with a flag that says whether it was the last. Whatever
+/// `see` captures lives as long as the body.
 pub(super) fn seen(
     body: Body,
     see: impl FnMut(BodyFramePoll, bool) -> BodyFramePoll + Send + Unpin + 'static,

@@ -49,7 +49,7 @@ const REASONS: [&str; 32] = [
     "undecided",
 ];
 
-/// Describes them to the exporter, and has those begin whose labels are known.
+/// Describes the metrics to the exporter, and initializes those whose labels are known to zero.
 pub fn describe() {
     super::call_metrics::describe();
     super::admission::concurrency_limit::describe();
@@ -69,7 +69,7 @@ pub fn describe() {
     describe_gauge!("fairpost_queue_working", "Requests being processed, by queue.");
 }
 
-/// Tells, for ever, how full this node is.
+/// Periodically updates the metrics of connections and queues. Never returns.
 pub async fn sample(
     connections: ConnectionCounts,
     arrivals: InFlightRequestLimiter,

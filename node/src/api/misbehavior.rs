@@ -18,7 +18,8 @@ pub(super) fn member(view: &View, name: &str) -> Result<KeyId, Status> {
     })
 }
 
-/// Whom this node blames: everybody, or only one, with the evidence.
+/// The blame that this node has recorded against all members, or against `only`, in which case the evidence is
+/// included.
 pub(super) fn all(view: &View, blame: &MisbehaviorReporter, only: Option<KeyId>) -> Blames {
     let name =
         |key: KeyId| view.member_by_key(key).map_or_else(String::new, |(_, member)| member.name.clone());

@@ -49,31 +49,31 @@ const MOST: usize = 1024;
 const SIGNED_TOGETHER: usize = 32;
 /// How many calls of one member may be under way.
 const CALLS: usize = 256;
-/// When a member that has too many should call again.
+/// The retry delay for a member with too many concurrent calls.
 const RETRY: Duration = Duration::from_millis(50);
 /// How long a share may be waited for.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
 pub struct PeerService {
     pub gate: Authenticator,
-    /// Whose turn it is to have shares signed, or what else takes a thread its time.
+    /// Queues members fairly for signing shares and other slow work.
     pub admission: Arc<Admission>,
     pub contact: RequestCoordinator,
     pub heads: LogHeaderLookup,
     pub healing: log_reset::LogResetHandle,
     pub calls: Arc<ConcurrencyLimit<u16>>,
-    /// When it is true, streams that stay open end.
+    /// Open streams end when this becomes true.
     pub halted: watch::Receiver<bool>,
 }
 
 impl PeerService {
-    /// A place for each call, within the bound for each member.
+    /// Creates the per-member concurrency limit for calls.
     pub fn places() -> Arc<ConcurrencyLimit<u16>> {
         ConcurrencyLimit::new(CALLS, usize::MAX)
     }
 
-    /// Refuses openings that do not hold: whoever orders one is blamed for it. What parties ask for is signed by them, and
-    /// decided where it stands.
+    /// Rejects invalid justifications for new rounds, because whoever orders one is blamed for it. Parties' commands
+    /// carry the parties' signatures, and are decided at their position in the log.
     async fn check(&self, member: u16, commands: &[Command]) -> Result<(), Status> {
         let openings = commands.iter().filter_map(|command| match command {
             Command::Round(opening) => Some(opening.clone()),
@@ -90,8 +90,9 @@ impl PeerService {
         checked.await?.map_err(|fault| error::bad_field("commands", "invalid", fault.to_string()))
     }
 
-    /// Compares this node's log with another that ends at this position, and lacks the entry with the sequence `lacking`, if any. It counts as
-    /// committed up to there only if the ledger had the last entry and the history there that `stood` names.
+    /// Compares this node's log with a peer's, which ends at `position` and lacks the entry with the sequence
+    /// `lacking`, if any. The peer's log counts as committed up to there only if the ledger, at that point, had the
+    /// last entry and the history digest in `stood`.
     async fn compare(
         &self,
         member: u16,
@@ -383,15 +384,15 @@ fn tell(witness: &SigningHandle, sequences: Vec<u64>) -> Result<VotesAndAcks, si
     Ok((votes, acknowledgements))
 }
 
-/// What there is to give for an exchange.
+/// What this node can return for an exchange.
 enum Ready {
     /// Its token, whatever this node has promised.
     Decided(Verdict, VerifiedVerdictSignature),
     /// A share: it is certified.
     Certified(RecordedMailOutcome),
-    /// Perhaps a share, on a certificate that was handed over, or on the own one.
+    /// Possibly a share, based on a quorum certificate that another member sent, or on this node's own.
     Handed,
-    /// Nothing, in all the time that there was.
+    /// Nothing became available before the timeout.
     Nothing,
 }
 

@@ -43,7 +43,7 @@ use crate::host::shutdown::halted;
 use crate::members::grpc_clients::{self, connect, consensus_client};
 use crate::telemetry::cluster_health::explain;
 
-/// Whose messages were refused, and by which rule.
+/// Throttles the logging of rejected messages, by sender and by violated rule.
 type Refusals = LogThrottle<(
     u64,
     Discriminant<consensus::PeerMessageError>,
@@ -59,7 +59,7 @@ pub struct RaftService {
 }
 
 impl RaftService {
-    /// Hands messages of members for this group to `consensus`, until `halted`.
+    /// Passes members' messages for `group` to `consensus`, until `halted` becomes true.
     pub fn new(
         gate: Authenticator,
         group: ClusterId,
@@ -168,7 +168,7 @@ pub struct RaftTransport {
     members: Arc<[ConsensusClient<Channel>]>,
     /// The connections for snapshots, if they have their own.
     snapshots: Arc<[ConsensusClient<Channel>]>,
-    /// The open line to each member, while nothing is under way on it.
+    /// The idle stream to each member. A stream is removed from the map while it is in use.
     lines: Arc<Mutex<HashMap<u64, PeerStream>>>,
 }
 
@@ -201,7 +201,7 @@ impl PeerStream {
 }
 
 impl RaftTransport {
-    /// The Raft of this group, over these connections by index.
+    /// A transport for the Raft group `group`, over connections that are indexed by member.
     pub fn new(group: ClusterId, members: Vec<ConsensusClient<Channel>>) -> Self {
         let members: Arc<[_]> = members.into();
         Self {
@@ -212,15 +212,15 @@ impl RaftTransport {
         }
     }
 
-    /// The same for one of several epochs that may run at a member's address.
+    /// Addresses calls to `epoch`, since several epochs may run at a member's address.
     #[must_use]
     pub const fn for_epoch(mut self, epoch: u32) -> Self {
         self.group.epoch = Some(epoch);
         self
     }
 
-    /// The same, where snapshots go over connections of their own. What a member has not read of a snapshot, because its disk is slow, takes
-    /// the room that HTTP/2 gives a whole connection: heartbeats would wait for it.
+    /// Sends snapshots over separate connections. Snapshot data that a member with a slow disk has not read yet uses up
+    /// the HTTP/2 connection's flow-control window, which would block heartbeats.
     #[must_use]
     pub fn with_snapshots_over(self, members: Vec<ConsensusClient<Channel>>) -> Self {
         Self { snapshots: members.into(), ..self }
@@ -295,7 +295,7 @@ impl Transport for RaftTransport {
     }
 }
 
-/// Connections to these members, by index, which are opened when they are needed.
+/// Lazily opened connections to these members, in the same order.
 pub fn connections(
     members: &[cluster_view::Member],
     credentials: &Credentials,

@@ -41,13 +41,13 @@ const NOT_YET: &str = "this server's epoch (cluster configuration) has not begun
 const STAGGERED_START_LEAD: Span = Span::from_seconds(10);
 
 pub struct ReconfigurationService {
-    /// Admits whom any engine here admits.
+    /// Accepts every caller that any of this server's engines accepts.
     pub gate: Authenticator,
     pub engines: EpochRoutingTable,
     pub succession: Arc<SharedMemberState>,
     pub history: history_replication::HistoryReplicator,
-    /// Every old member announces the next epoch at once. Those that announce the same trust take turns, so that it is
-    /// verified only once.
+    /// Every old member announces the next epoch at once. Announcements of the same trust file are serialized, so that
+    /// it is verified only once.
     pub(crate) announcements: KeyedLock<Digest>,
 }
 
@@ -58,7 +58,7 @@ impl ReconfigurationService {
         Ok(Arc::clone(&self.engines.of(request).map_err(|_| not_now(&NOT_YET))?.member))
     }
 
-    /// The engine of the epoch that this change ends.
+    /// The engine of the epoch that this reconfiguration ends.
     fn ended_by(&self, change: &ApprovedChange) -> Option<Arc<RunningEpochServices>> {
         self.engines.get(change.change().epoch() - 1)
     }
@@ -83,7 +83,7 @@ impl ReconfigurationService {
             .ok_or_else(|| not_now(&"this server has not received the reconfiguration yet"))
     }
 
-    /// Gives a change to a member that has no epoch yet. Returns whether it joins by that.
+    /// Passes a reconfiguration to a member that has no epoch yet. Returns whether the member will join through it.
     async fn prepare_newcomer(&self, pending: PendingEpoch, change: ApprovedChange) -> Result<bool, Status> {
         let (trust, succession) = (self.history.trust(), Arc::clone(&self.succession));
         off(move || {
@@ -109,14 +109,14 @@ fn not_now(problem: &impl std::fmt::Display) -> Status {
     error::precondition("other_epoch", problem.to_string(), &[])
 }
 
-/// Reads what a request has, and does what takes a thread its time.
+/// Runs slow work, such as parsing a request, on a blocking thread.
 async fn off<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
     spawn_blocking(work).await.map_err(|_| error::unavailable("the server is shutting down"))?
 }
 
-/// The same for the steps of a change, whose cryptography must not delay the requests of parties.
+/// Runs a reconfiguration step in the background, because its cryptography must not delay the requests of parties.
 async fn in_background<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {

@@ -14,10 +14,10 @@ use super::coordinator::RequestCoordinator;
 use super::error;
 use crate::ledger::MailOutcomeLookup as _;
 
-/// How long to wait before a revocation is handed in again.
+/// How long to wait before a revocation is resubmitted.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// Has the revocation ordered until the ledger has it, for as long as the caller waits.
+/// Submits the revocation repeatedly until the ledger has applied it or the caller stops waiting.
 pub(super) async fn revoke(contact: &RequestCoordinator, approved: Vec<u8>) -> Result<(), Status> {
     let (view, ledger) = (&contact.view, &contact.ledger);
     let agreed = ApprovedRevocation::parse(&approved).and_then(|approved| approved.agreed(view));

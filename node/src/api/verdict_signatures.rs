@@ -22,12 +22,12 @@ use crate::signing::signature_replication::ReplicationHandle;
 
 /// How many calls of one member may be under way: it has one for each moment at which it makes tokens.
 const CALLS: usize = 32;
-/// When a member that has too many should call again.
+/// The retry delay for a member with too many concurrent calls.
 const RETRY: Duration = Duration::from_secs(1);
 
 pub struct VerdictSignatureService {
     pub gate: Authenticator,
-    /// Whose turn it is to have a token checked.
+    /// Queues clients fairly for the verification of their tokens.
     pub admission: Arc<Admission>,
     pub view: Arc<View>,
     pub copies: ReplicationHandle,
@@ -35,12 +35,12 @@ pub struct VerdictSignatureService {
 }
 
 impl VerdictSignatureService {
-    /// A place for each call, within the bound for each member.
+    /// Creates the per-member concurrency limit for calls.
     pub fn places() -> Arc<ConcurrencyLimit<u16>> {
         ConcurrencyLimit::new(CALLS, usize::MAX)
     }
 
-    /// Takes a token of somebody who is no member: it is checked at once, in its sender's turn.
+    /// Accepts a single token from a non-member. It is verified within the call, through the fair queue for checks.
     async fn take_one(&self, client: &Client, tokens: &[VerdictToken]) -> Result<(), Status> {
         let [token] = tokens else {
             return Err(too_many(tokens.len(), 1));

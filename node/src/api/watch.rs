@@ -56,17 +56,17 @@ use crate::host::shutdown::halted;
 use crate::ledger::{DecidedMailRecord, EpochHandoverStage, EpochResponsibleForMail};
 use crate::store::VerifiedVerdictSignature;
 
-/// How often undecided is said again.
+/// The keepalive interval, at which "undecided" is repeated.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
-/// How long a verdict that stands may take to be completed before undecided is said first.
+/// How long to wait for the token of an already recorded verdict before "undecided" is sent as the first message.
 const FIRST: Duration = Duration::from_secs(1);
-/// When to come back if there is no place: whoever has one may keep it for minutes.
+/// The retry delay when no permit is available. A watcher may hold its permit for minutes.
 const RETRY: Duration = Duration::from_secs(10);
 /// How long a stream lasts at most: less than the window within which its request was signed.
 const LONGEST: Duration = Duration::from_secs(240);
-/// How much later a stream must be over that its caller keeps from ending.
+/// How long after `LONGEST` the connection of a client that has stopped reading is closed.
 const GRACE: Duration = Duration::from_secs(10);
-/// Of the places that a sender's recipients without a certificate have together, one of them has this part at most.
+/// A recipient without a certificate gets at most `1 / PART` of the permits that one sender's such recipients share.
 const PART: usize = 32;
 
 pub struct WatchStreamLimiter {
@@ -87,7 +87,8 @@ impl WatchStreamLimiter {
         Self { contact, window: admission.window.clone(), places, halted }
     }
 
-    /// Watches the exchange of a request that was admitted, and arrived so: a watcher's place takes that of the request.
+    /// Watches the exchange of an admitted request. A watcher's permit replaces the request's in-flight permit,
+    /// `arrival`.
     pub(super) fn watch(
         &self,
         admitted: VerifiedRequest,
@@ -116,7 +117,7 @@ impl WatchStreamLimiter {
     }
 }
 
-/// Places, of which each party has some at most, and each recipient without a certificate a part of its party's.
+/// The concurrency limits for watches: in total, per party, and per recipient without a certificate.
 struct Seats {
     each: usize,
     part: usize,
@@ -140,7 +141,7 @@ impl Seats {
         Self { each, part, all, places, recipients }
     }
 
-    /// A place for this party, whose request this key has signed, or what is full.
+    /// Acquires a permit for `party`, whose request `signer` has signed. The error says which limit was reached.
     fn take(&self, party: ClientQuotaKey, signer: KeyId) -> Result<Taken, String> {
         let Self { each, part, all, places, recipients } = self;
         let recipient = match party {
@@ -170,11 +171,11 @@ impl Seats {
     }
 }
 
-/// A watcher's place, for as long as this lives, and no longer than a stream may last.
+/// Holds a watcher's permit until it is dropped, but no longer than a stream may last.
 pub(super) struct WatchPermit(AbortHandle);
 
 impl WatchPermit {
-    /// After `longest` the place is free, and the connection cut: its stream may never be asked for anything again.
+    /// After `longest`, releases the permit and closes the connection, because the stream may never be polled again.
     pub(super) fn new(place: impl Send + 'static, connection: Arc<Connection>, longest: Duration) -> Self {
         let ending = tokio::spawn(async move {
             sleep(longest).await;

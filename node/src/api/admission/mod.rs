@@ -12,7 +12,7 @@
 //!    clients have used up theirs, the source with the most requests makes room for one with fewer.
 //! 2. **Start**, for anonymous clients only: a few requests of each source at a time. The next one starts when one of
 //!    them has been parsed and queued at a later stage, and every other source has had a turn.
-//! 3. **Check**, before signatures are verified: one request for each core, and one client on half of the cores at most.
+//! 3. **Check**, before signatures are verified: one request per core, and one client on half of the cores at most.
 //! 4. **Work** on the verdict: a concurrency limit for each party, for each source, and in total.
 //!
 //! Requests that need a verdict or a token also pass the `concurrency_limit`, which sheds load by latency. Under
@@ -77,12 +77,12 @@ const LOOK: Duration = Duration::from_millis(20);
 /// Members sign shares for each other: how many chunks of them may wait.
 const SHARES: RequestLimits = RequestLimits { working: usize::MAX, held: 4096 };
 
-/// Who asks, among those who come from one source.
+/// Identifies a client within one source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum ClientId {
-    /// Somebody over the connection with this number, who has not proven anything yet.
+    /// An unauthenticated client, identified by its connection's number.
     Connection(u64),
-    /// Somebody whose request was found to hold.
+    /// A party whose request has been verified.
     Party(ClientQuotaKey),
 }
 
@@ -124,10 +124,10 @@ fn signer(signed: &[u8]) -> Option<KeyId> {
     Signed::<request::Request>::parse(signed).ok().map(|request| request.signer().leaf_key().key_id())
 }
 
-/// A turn to begin: the next of its source begins when it is dropped.
+/// A permit for the start stage. Dropping it lets the source's next request start.
 pub(crate) type ParsePermit = FairPermit<ClientNetwork, u64>;
 
-/// A turn at work, for as long as it is kept.
+/// A permit for the work stage, released on drop.
 pub(crate) type WorkPermit = FairPermit<ClientNetwork, ClientId>;
 
 pub struct Admission {
@@ -186,7 +186,7 @@ impl Admission {
         })
     }
 
-    /// Waits until a stranger's request may begin.
+    /// Waits until an anonymous request may start.
     pub(crate) async fn begin(&self, client: &Client) -> Result<ParsePermit, Status> {
         let connection = client.connection.as_ref().map_or(u64::MAX, |connection| connection.number());
         let turn = tokio::time::timeout(BEGIN, self.begins.take(client.source, connection));
@@ -196,7 +196,7 @@ impl Admission {
         }
     }
 
-    /// Does `check`, which verifies what `signed` and its company claim, when it is the client's turn.
+    /// Runs `check`, which verifies `signed` and the messages sent with it, once the fair queue admits the client.
     pub(crate) async fn check<T: Send + 'static>(
         &self,
         client: &Client,
@@ -213,7 +213,8 @@ impl Admission {
             .map_err(|_| error::unavailable("the server is shutting down; try another server"))?
     }
 
-    /// Waits for the turn at work of whoever's request it is that this client has sent, and that was found to hold.
+    /// Waits for a work permit for the party `who`, whose request `client` has sent. The request must already be
+    /// verified.
     pub(crate) async fn work(&self, client: &Client, who: ClientId) -> Result<WorkPermit, Status> {
         if let (Some(connection), ClientId::Party(ClientQuotaKey::Certified(key))) = (&client.connection, who)
         {
@@ -225,7 +226,7 @@ impl Admission {
         }
     }
 
-    /// Does `sign`, or what else takes its time, for a member, when it is the member's turn.
+    /// Runs `sign`, or other slow work for a member, on a background thread once the fair queue admits the member.
     pub(crate) async fn share<T: Send + 'static>(
         &self,
         member: u16,
@@ -240,7 +241,7 @@ impl Admission {
             .map_err(|_| error::unavailable("the server is shutting down; try another server"))
     }
 
-    /// The answer to what does not fit: at once, or, for who was told to wait and did not, when it should have come.
+    /// Rejects a request whose queue is full: immediately, or, if the client ignored its retry delay, after that delay.
     async fn refuse(&self, client: &Client, who: Option<ClientId>, full: QueueFull) -> Status {
         // While it is held back it takes nobody's place.
         if let Some(arrival) = &client.arrival {
@@ -260,7 +261,7 @@ impl Admission {
         self.overloaded(client, who, what).await
     }
 
-    /// The answer to what does not fit, when it is time for it.
+    /// Returns the overload error, after holding it back if the client ignored its retry delay.
     pub(crate) async fn overloaded(&self, client: &Client, who: Option<ClientId>, what: &str) -> Status {
         let refusal = self.refusals.lock().refuse(client.source, who, (self.clock)());
         if !refusal.hold.is_zero() {
@@ -273,7 +274,7 @@ impl Admission {
         error::overloaded(what, refusal.retry)
     }
 
-    /// Returns when no request of a party waits or is served.
+    /// Waits until no party's request is queued or in progress.
     pub(crate) async fn finish(&self) {
         // On its way from one gate to the next a request is at neither: one look could miss it.
         let mut idle = 0;
@@ -283,7 +284,7 @@ impl Admission {
         }
     }
 
-    /// How many requests of parties wait or are served.
+    /// The number of parties' requests that are queued or in progress.
     pub(crate) fn under_way(&self) -> usize {
         [self.begins.depth(), self.window.depth(), self.checks.depth(), self.work.depth()]
             .iter()
@@ -291,7 +292,7 @@ impl Admission {
             .sum()
     }
 
-    /// How many wait at each gate, and how many are through.
+    /// The numbers of queued and of admitted requests at each stage.
     pub(crate) fn depths(&self) -> [(&'static str, (usize, usize)); 6] {
         [
             ("begins", self.begins.depth()),

@@ -6,8 +6,8 @@
 //!
 //! - Its rejection is held back until the delay has passed, and the rejections of one source are sent `STEP` apart. So
 //!   rejecting can't become the server's main work.
-//! - The source's penalty (*haste*) grows by `STEP`, and decays by a second each second. It is added to the retry delays
-//!   for that source.
+//! - The source's penalty (*haste*) grows by `STEP`, and decays by a second each second. It is added to the retry
+//!   delays for that source.
 //!
 //! Admitted requests are never slowed. Many clients behind one connection look hasty although each of them waits, and
 //! serving them more slowly would cause more rejections.
@@ -25,7 +25,7 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::time::{Duration, Instant};
 
-/// When who is refused, and is not hasty, should ask again.
+/// The retry delay for a rejected client that is not hasty.
 pub(super) const RETRY: Duration = Duration::from_millis(200);
 /// How much a hasty request adds to its source's haste.
 const STEP: Duration = Duration::from_millis(5);
@@ -35,11 +35,11 @@ const MOST: Duration = Duration::from_secs(4);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RejectionDelays {
     pub(crate) hold: Duration,
-    /// The time that it names.
+    /// The retry delay that the rejection announces.
     pub(crate) retry: Duration,
 }
 
-/// Remembers refusals of clients `W`, who come from sources `S`.
+/// Tracks rejections of clients `W` from sources `S`.
 #[derive(Debug)]
 pub(crate) struct RejectedClients<S, W> {
     most: usize,
@@ -50,7 +50,7 @@ pub(crate) struct RejectedClients<S, W> {
 }
 
 impl<S: Copy + Eq + Hash, W: Eq + Hash> RejectedClients<S, W> {
-    /// Remembers at most so many clients, and so many sources.
+    /// Tracks at most `most` clients and `most` sources.
     pub(crate) fn new(most: usize) -> Self {
         Self { most, told: HashMap::new(), haste: HashMap::new() }
     }

@@ -21,7 +21,7 @@ use crate::host::shutdown::halted;
 use crate::ledger::AppliedEntryRecord;
 use crate::signing::vote_tally::Tally;
 
-/// How many bytes are read and sent together, about: at most a record more.
+/// The approximate size of a chunk in bytes. A chunk exceeds it by at most one record.
 pub(in crate::api) const PIECE: usize = 256 * 1024;
 
 /// Far less than clients wait for a piece.
@@ -31,20 +31,21 @@ pub(super) struct EvidenceLogExport {
     source: AuditDataSources,
     /// The header, until it was sent.
     header: Option<Header>,
-    /// Sequence of the entry to go on with.
+    /// The sequence of the next entry.
     next: u64,
     until: u64,
-    /// The entry whose leaves' records come, and the place of the next one.
+    /// The entry whose leaves are being exported, and the index of the next leaf.
     entry: Option<(Arc<Tally>, usize)>,
 }
 
-/// A log that is read piece by piece.
+/// A log that is read in chunks.
 pub(in crate::api) trait LogChunkReader: Send + 'static {
-    /// The next piece; empty at the end.
+    /// Returns the next chunk, which is empty at the end.
     fn piece(&mut self) -> Result<Vec<u8>, Status>;
 }
 
-/// The first and the last entry that are asked for, of a log that ends with `last` and has these sizes.
+/// The first and last requested entry of a log that ends at `last`. `size_at` returns the number of leaves up to an
+/// entry.
 pub(super) fn span(
     asked: &ExportEvidenceRequest,
     last: u64,
@@ -134,7 +135,7 @@ impl EvidenceLogExport {
         }
     }
 
-    /// What is kept of the leaf at `place`.
+    /// The encoded record of the leaf at index `place`.
     fn kept(&self, tally: &Tally, place: usize) -> Result<Vec<u8>, Status> {
         let AppliedEntryRecord { log_size, leaves, .. } = tally.block();
         let kept = kept_of(&self.source.ledger, tally, place).map_err(internal)?.ok_or_else(replaced)?;
@@ -142,7 +143,7 @@ impl EvidenceLogExport {
     }
 }
 
-/// The pieces of an export, each read when it is asked for; its place is free at the end.
+/// Streams an export, reading each chunk on demand. The permit is released when the stream ends.
 pub(in crate::api) fn stream(
     export: impl LogChunkReader,
     place: ConcurrencyPermit<KeyId>,
@@ -174,7 +175,7 @@ pub(in crate::api) fn stream(
     .boxed()
 }
 
-/// The same pieces, with rests between them while the cluster makes new verdicts.
+/// Throttles a stream by pausing between chunks while the cluster is producing new verdicts.
 pub(super) fn paced<T: Send + 'static>(
     pieces: BoxStream<'static, T>,
     pace: BackgroundThrottle,

@@ -40,7 +40,7 @@ pub(super) fn details(
     Ok(details)
 }
 
-/// What the signed statements say, as long as they are here.
+/// Fills in `details` from the parties' signed statements, unless those have been deleted.
 pub(super) fn describe(
     details: &mut ExchangeDetails,
     nro: &[u8],
@@ -62,7 +62,7 @@ pub(super) fn describe(
     }
 }
 
-/// One round; and whether all is here that a share takes.
+/// Describes one round, and returns whether all conditions for releasing a signature share are met.
 fn round(source: &AuditDataSources, exchange: &DecidedMailRecord) -> Result<(ExchangeRound, bool), Status> {
     let block = source.ledger.block(exchange.sequence).map_err(internal)?.ok_or_else(replaced)?;
     let (leaf, place) = (exchange.leaf, exchange.place as usize);

@@ -19,7 +19,7 @@ const MOST: u32 = 1000;
 const LOOKED_AT: usize = 8192;
 
 pub(super) struct ListQuery {
-    /// Sequence of the entry, and place of the leaf, to go on with.
+    /// The entry's sequence and the leaf's index at which to resume.
     from: Option<(u64, u32)>,
     limit: usize,
     undecided: bool,

@@ -46,7 +46,7 @@ const CALLS: (usize, usize) = (8, 16);
 const EXPORTS: (usize, usize) = (2, 4);
 /// For how long tokens are checked before an export.
 const CHECKING: Duration = Duration::from_secs(10);
-/// When to come back if there is no place.
+/// The retry delay when the concurrency limit is reached.
 const RETRY: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
@@ -172,7 +172,7 @@ fn search(
     Ok(details)
 }
 
-/// The ledger is not the one any more that an answer began with.
+/// The error for a ledger that was replaced while a response was being built.
 fn replaced() -> Status {
     error::unavailable(
         "a snapshot replaced this server's ledger (state machine) during the request: start again",

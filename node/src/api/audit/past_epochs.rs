@@ -23,12 +23,12 @@ pub(in crate::api) struct PastEpochLogExport {
     /// The next entry, and the last one.
     next: u64,
     until: u64,
-    /// The entry that was sent last, and the place of its next leaf.
+    /// The entry that was sent last, and the index of its next leaf.
     current: Option<(Entry, usize)>,
 }
 
 impl PastEpochLogExport {
-    /// Whether the history has a log of this epoch to give.
+    /// Whether the history has an exportable log of this epoch.
     pub(super) fn is_available(history: &history_replication::HistoryReplicator, epoch: u32) -> bool {
         let state = history.state(epoch);
         state.origin.is_some() && state.completeness != EpochImportStatus::Unfinished
@@ -91,7 +91,7 @@ fn failure(history: &history_replication::HistoryReplicator, error: store::Error
     internal(error)
 }
 
-/// The exchange, if a past epoch has a verdict on it here.
+/// The details of an exchange, if this server has a verdict on it from a past epoch.
 pub(super) fn details(
     history: &history_replication::HistoryReplicator,
     id: &ExchangeId,

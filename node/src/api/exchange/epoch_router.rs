@@ -6,7 +6,7 @@
 //! |---|---|
 //! | belongs to the newest epoch that runs here | that engine |
 //! | has its verdict in this member's history | the history |
-//! | passed to that engine by [state transfer](crate::reconfiguration::state_transfer) from the previous epoch | that engine |
+//! | was inherited by that engine through [state transfer](crate::reconfiguration::state_transfer) | that engine |
 //! | belongs to an earlier epoch that still runs here | that engine |
 //! | belongs to any other epoch | another member (`request_forwarding`) |
 //!
@@ -48,7 +48,7 @@ pub struct RequestRouter {
     pub engines: EpochRoutingTable,
     pub history: history_replication::HistoryReplicator,
     pub admission: Arc<Admission>,
-    /// How long a request may take whose caller sets no deadline, or a later one.
+    /// The timeout of a request whose caller sets no deadline, or a later one.
     pub limit: Duration,
 }
 

@@ -32,7 +32,7 @@ const FROM_EPOCH: &str = "fairpost-from-epoch";
 
 pub(super) type Client = ExchangeClient<Channel>;
 
-/// Whose the exchange is, seen from an engine.
+/// Whether the exchange belongs to an earlier or a later epoch than an engine's.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum TargetEpoch {
     Earlier,
@@ -81,7 +81,8 @@ impl RequestForwarder {
         Ok(Self { peers, from, tally: ResponseTally::new(trust, epochs), otherwise })
     }
 
-    /// Asks the other members of an engine that has denied the verdict. None if its own denial is enough.
+    /// Creates a forwarder that asks the epoch's other members to confirm an engine's denial of the verdict. Returns
+    /// `None` if the engine's own denial is sufficient.
     pub(super) fn confirming(
         history: &history_replication::HistoryReplicator,
         engine: &RunningEpochServices,
@@ -104,8 +105,8 @@ impl RequestForwarder {
         Self { otherwise, ..self }
     }
 
-    /// Asks one member after the other until one has an answer, for at most `limit`. After an unproven answer it asks
-    /// all the others at once, so that a hung member delays nothing.
+    /// Asks one member after another until one has an answer, for at most `limit`. After an unverifiable answer it asks
+    /// all the others concurrently, so that a hung member causes no delay.
     pub(super) async fn ask<T, F>(
         self,
         request: PartyRequest,

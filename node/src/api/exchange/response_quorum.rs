@@ -36,7 +36,7 @@ impl ForwardedResponse for ProofParts {}
 /// A watch does not end with "undecided": a lagging member sends the verdict when it has caught up.
 impl ForwardedResponse for Streaming<Outcome> {}
 
-/// What a client compares of an answer that it cannot verify.
+/// The part of an unverifiable answer that a client compares across servers.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum ComparableResponse {
     Undecided,

@@ -12,7 +12,7 @@ pub(super) const FLOOR: usize = 4;
 const INITIAL: usize = 64;
 /// The target latency at least and at most. The SDK waits 5 s for one server.
 const TARGETS: (Duration, Duration) = (Duration::from_millis(750), Duration::from_millis(2500));
-/// The target is so many times the latency without load.
+/// The target latency as a multiple of the latency without load.
 const TOLERANCE: u32 = 3;
 /// By what factor the window grows in one period at most.
 const MAX_GROWTH: f64 = 1.5;
@@ -67,7 +67,7 @@ impl AdaptiveLimit {
         self.recent.div_f64(self.size as f64).max(Duration::from_micros(1))
     }
 
-    /// A verdict took so long.
+    /// Records the latency of one verdict.
     pub(super) fn record(&mut self, latency: Duration) {
         let (target, period) = (self.target(), &mut self.period);
         period.samples += 1;
@@ -80,7 +80,8 @@ impl AdaptiveLimit {
         }
     }
 
-    /// So many requests are in progress now, the oldest for so long.
+    /// Records the number of requests in progress and the age of the oldest, and resizes the window if a period has
+    /// ended.
     pub(super) fn observe(&mut self, in_progress: usize, oldest: Duration, now: Instant) {
         self.period.peak = self.period.peak.max(in_progress);
         let target = self.target();

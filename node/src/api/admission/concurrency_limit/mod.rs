@@ -38,7 +38,7 @@ use crate::api::error;
 /// How long a request waits in the queue at most: longer than an election takes.
 const LONGEST_WAIT: Duration = Duration::from_secs(2);
 
-/// A place in the window, or the retry delay.
+/// An admission number, or the retry delay.
 type Answer = Result<u64, Duration>;
 
 struct State {
@@ -48,25 +48,25 @@ struct State {
 
 struct Inner {
     state: Mutex<State>,
-    /// Keyed, so that nobody can make a request that takes another's seniority.
+    /// Keyed, so that nobody can craft a request that inherits another's seniority.
     keys: RandomState,
     admitted: Counter,
     shed: Counter,
     rejected: Counter,
 }
 
-/// Clones are the same.
+/// Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct ConcurrencyWindow(Arc<Inner>);
 
-/// A place in the window, until it is dropped.
+/// A slot in the window, released on drop.
 pub(crate) struct AdmissionPermit {
     window: ConcurrencyWindow,
     number: u64,
     has_verdict: bool,
 }
 
-/// A place in the queue, until it is dropped.
+/// A queued request, removed from the queue on drop.
 struct Queued<'a> {
     window: &'a ConcurrencyWindow,
     ticket: u64,
@@ -102,13 +102,13 @@ impl ConcurrencyWindow {
         Self(Arc::new(Inner { state, keys: RandomState::new(), admitted, shed, rejected }))
     }
 
-    /// A place, if one is free and nobody waits.
+    /// Returns a permit if a slot is free and no request is queued.
     pub(crate) fn try_enter(&self, source: ClientNetwork) -> Option<AdmissionPermit> {
         let number = self.0.state.lock().queue.try_admit(source, Instant::now())?;
         Some(self.permit(number))
     }
 
-    /// Waits for a place. `what` is the same for a request and its retries.
+    /// Waits for a slot. `what` must be the same for a request and its retries.
     pub(crate) async fn enter(
         &self,
         source: ClientNetwork,
@@ -152,7 +152,7 @@ impl ConcurrencyWindow {
         Some(self.reject(retry))
     }
 
-    /// How long a verdict has recently taken.
+    /// The recent mean latency of a verdict.
     pub(crate) fn latency(&self) -> Duration {
         self.0.state.lock().queue.size.latency()
     }
@@ -161,13 +161,13 @@ impl ConcurrencyWindow {
         self.0.state.lock().queue.is_full()
     }
 
-    /// The answer to a request that nobody needs while the node is overloaded. It is to return later than the others.
+    /// Rejects a non-essential request while the node is overloaded, with a longer retry delay than other requests get.
     pub(crate) fn shed(&self) -> Status {
         let retry = self.0.state.lock().queue.retry(Instant::now());
         self.reject(retry.mul_f64(3.0 * jitter())).into()
     }
 
-    /// How many wait, and how many are in progress.
+    /// The numbers of queued requests and of requests in progress.
     pub(crate) fn depth(&self) -> (usize, usize) {
         self.0.state.lock().queue.depth()
     }
@@ -198,7 +198,7 @@ impl ConcurrencyWindow {
 }
 
 impl AdmissionPermit {
-    /// The request has brought a new verdict about: its latency counts.
+    /// Releases the slot of a request that produced a new verdict, so that its latency is recorded.
     pub(crate) fn complete(mut self) {
         self.has_verdict = true;
     }

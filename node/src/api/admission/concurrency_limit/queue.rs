@@ -1,4 +1,4 @@
-//! Who is admitted, who waits, and who is shed and for how long. Pure: the time is passed in.
+//! Decides which requests are admitted, queued or shed, and their retry delays. Pure: the time is passed in.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -13,12 +13,12 @@ use super::adaptive_limit::{AdaptiveLimit, FLOOR};
 const QUEUE_TIME: Duration = Duration::from_millis(500);
 /// The shortest and the longest retry delay. The SDK gives a call 30 s.
 pub(super) const RETRY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(15));
-/// So many shed requests are told to return for each one that is served: a client tries all members.
+/// How many shed requests are scheduled to retry for each one that is served, because a client tries all members.
 const RETURNS: u32 = 4;
 /// How many shed requests are remembered, and for how long after they were due.
 const REMEMBERED: (usize, Duration) = (1 << 15, Duration::from_secs(120));
 
-/// What is known of a request that asks for admission.
+/// A request that awaits admission.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AdmissionRequest<S> {
     pub(super) source: S,
@@ -42,7 +42,7 @@ struct Shed {
     due: Instant,
 }
 
-/// Of one source, so many are in progress, and so many wait.
+/// The numbers of one source's requests that are in progress and queued.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct Load {
     in_progress: usize,
@@ -74,7 +74,7 @@ impl<S: Copy + Eq + Hash> AdmissionQueue<S> {
         }
     }
 
-    /// How many wait, and how many are in progress.
+    /// The numbers of queued requests and of requests in progress.
     pub(super) fn depth(&self) -> (usize, usize) {
         (self.waiting.len(), self.in_progress.len())
     }
@@ -83,7 +83,7 @@ impl<S: Copy + Eq + Hash> AdmissionQueue<S> {
         self.in_progress.len() >= self.size.get() || !self.waiting.is_empty()
     }
 
-    /// Admits a request if that keeps nobody waiting. Returns the number for [`Self::finish`].
+    /// Admits a request if a slot is free and none is queued. Returns the number for [`Self::finish`].
     pub(super) fn try_admit(&mut self, source: S, now: Instant) -> Option<u64> {
         self.observe(now);
         (!self.is_full()).then(|| self.admit(source, now))
@@ -105,7 +105,7 @@ impl<S: Copy + Eq + Hash> AdmissionQueue<S> {
         (ticket, last.map(|waiter| waiter.ticket))
     }
 
-    /// Whether the next request that is pushed would have one shed.
+    /// Whether the queue is full, so that the next push would shed a request.
     pub(super) fn overflows(&self) -> bool {
         self.waiting.len() >= self.room()
     }
@@ -145,8 +145,8 @@ impl<S: Copy + Eq + Hash> AdmissionQueue<S> {
         Some((ticket, self.admit(request.source, now)))
     }
 
-    /// Takes a request out of the queue, and remembers how long it has tried. Returns when it should retry: `jitter`
-    /// times as late as its turn among those that were shed.
+    /// Removes a request from the queue, and remembers the time of its first attempt. Returns its retry delay: the time
+    /// until its scheduled retry among the shed requests, multiplied by `jitter`.
     pub(super) fn shed(&mut self, ticket: u64, jitter: f64, now: Instant) -> Option<Duration> {
         let waiter = self.remove(ticket)?;
         Some(self.remember_shed(&waiter, jitter, now))
@@ -179,7 +179,7 @@ impl<S: Copy + Eq + Hash> AdmissionQueue<S> {
         self.last_due.saturating_duration_since(now).max(RETRY.0)
     }
 
-    /// A request is no longer in progress. `has_verdict` says whether it has brought a new one about.
+    /// Releases a request's slot. `has_verdict` says whether the request produced a new verdict.
     pub(super) fn finish(&mut self, number: u64, has_verdict: bool, now: Instant) {
         self.observe(now);
         let Some((source, began)) = self.in_progress.remove(&number) else { return };

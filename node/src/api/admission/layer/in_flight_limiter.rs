@@ -1,4 +1,4 @@
-//! Who has a place, and who gives it up for whom.
+//! Concurrency limits for in-flight requests, and the eviction of anonymous requests when those limits are reached.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -16,21 +16,21 @@ use crate::api::auth::Authenticator;
 use crate::api::watch::WatchPermit;
 use crate::config::Limits;
 
-/// How many requests of one member or operator may be under way.
+/// The maximum number of in-flight requests of one member or operator.
 pub(super) const KNOWN: usize = 1024;
 /// How many requests of one member or operator are read at a time, streams included: a message may have 16 MiB.
 pub(super) const READ: usize = 16;
-/// What anybody may call whose answer has no end: it has places of its own, so many for each source, and in all.
+/// Public calls whose response streams never end. They have separate concurrency limits, per source and in total.
 pub(super) const ENDLESS: [&str; 2] = ["/grpc.health.v1.Health/Watch", "/grpc.reflection."];
 pub(super) const ENDLESS_PLACES: (usize, usize) = (16, 256);
-/// How many bytes of answers one member or operator may leave untaken: twice what the largest has.
+/// How many response bytes one member or operator may leave unread: twice the size of the largest response.
 pub(super) const UNTAKEN: usize = 2 * limits::CONSENSUS;
-/// How many requests are kept in mind before it is looked which are over.
+/// The list of tracked requests is pruned of finished ones only once it is at least this long.
 pub(super) const NOTED: usize = 64;
-/// How much longer a request may take than a service gives it: the service's own answer says more.
+/// Added to the request timeout, so that the service's own, more informative error is returned first.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
 
-/// Bounds what is under way, for each source and in all, apart for members and operators.
+/// Limits in-flight requests per source and in total, with separate limits for members and operators.
 #[derive(Clone)]
 pub struct InFlightRequestLimiter(pub(super) Arc<LimiterState>);
 
@@ -41,21 +41,21 @@ pub(super) struct LimiterState {
     endless: Arc<ConcurrencyLimit<ClientNetwork>>,
     known: Arc<ConcurrencyLimit<KeyId>>,
     allowances: Mutex<HashMap<KeyId, PerPeerMemoryLimit>>,
-    /// Strangers' requests, in order; and at how many those that are over are forgotten.
+    /// Anonymous requests in order of arrival, and the length at which finished ones are next pruned.
     pub(super) noted: Mutex<(VecDeque<Weak<InFlightRequest>>, usize)>,
     pub(super) limit: Duration,
 }
 
-/// What one member or operator may have of the memory.
+/// The memory budget of one member or operator.
 #[derive(Clone)]
 pub(super) struct PerPeerMemoryLimit {
     pub(super) reading: Arc<Semaphore>,
-    /// Bytes of answers that have not gone out yet.
+    /// Permits for response bytes that have not been sent yet.
     pub(super) untaken: Arc<Semaphore>,
 }
 
 impl InFlightRequestLimiter {
-    /// The gate with these bounds. Twice what the gates behind it take: there it is known who should give way.
+    /// Admits twice as many requests as the later stages do, because those know better which client should be rejected.
     pub fn new(admission: Arc<Admission>, gate: Authenticator, limits: &Limits) -> Self {
         let (each, all) = (limits.requests_per_source, limits.concurrent_requests);
         Self(Arc::new(LimiterState {
@@ -70,14 +70,14 @@ impl InFlightRequestLimiter {
         }))
     }
 
-    /// How many requests are under way: of strangers, and of members and operators.
+    /// The numbers of in-flight requests from anonymous clients, and from members and operators.
     pub(crate) fn under_way(&self) -> (usize, usize) {
         (self.0.strangers.taken(), self.0.known.taken())
     }
 }
 
 impl LimiterState {
-    /// A place for a request, and what its sender may have, if it is no stranger.
+    /// Acquires a slot for a request, if one is available. Also returns the memory budget of a member or operator.
     pub(super) fn arrive(
         &self,
         info: &ConnectInfo,
@@ -103,8 +103,8 @@ impl LimiterState {
         (arrival, None)
     }
 
-    /// Has requests give way that have taken too long: only this source's, if others have room. And if all places are taken still, the oldest
-    /// of whichever source has most, if that is more than this one has.
+    /// Evicts overdue requests: only those of `source`, unless the total limit is reached. If all slots are still in
+    /// use, also evicts the oldest request of the busiest source, provided that it has more requests than `source`.
     fn make_room(&self, source: ClientNetwork) {
         let (noted, _) = &*self.noted.lock();
         let oldest_first = || noted.iter().filter_map(Weak::upgrade);
@@ -121,7 +121,7 @@ impl LimiterState {
         }
     }
 
-    /// Keeps a stranger's request in mind, in case that it must give way.
+    /// Tracks an anonymous request, so that it can be evicted.
     fn note(&self, arrival: &InFlightRequestPermit) {
         let (noted, most) = &mut *self.noted.lock();
         if noted.len() >= *most {
@@ -152,7 +152,7 @@ pub(super) enum MemoryInUse {
     Watching(#[expect(dead_code, reason = "kept until the answer has gone out")] WatchPermit),
 }
 
-/// A request that has arrived, and its place: free when all of its answer has gone out, or the service gives it up.
+/// An in-flight request's slot. It is released when the whole response has been sent, or earlier by the service.
 #[derive(Clone)]
 pub(crate) struct InFlightRequestPermit(pub(super) Arc<InFlightRequest>);
 
@@ -160,7 +160,7 @@ pub(super) struct InFlightRequest {
     since: Instant,
     pub(super) connection: Arc<Connection>,
     taken: Mutex<Option<MemoryInUse>>,
-    /// Set when its answer begins, or when it must make room before that: whichever comes first.
+    /// Set when the response starts or the request is evicted, whichever comes first.
     pub(super) settled: SetOnce<()>,
 }
 
@@ -178,7 +178,8 @@ impl InFlightRequestPermit {
         self.0.taken.lock().take();
     }
 
-    /// Takes a watcher's place instead. It is free after `longest` also if the answer has not gone out, and the connection cut.
+    /// Exchanges the slot for a watcher's. After `longest`, that slot is released even if the response has not been
+    /// sent, and the connection is closed.
     pub(crate) fn watch(&self, place: impl Send + 'static, longest: Duration) {
         let seat = WatchPermit::new(place, Arc::clone(&self.0.connection), longest);
         *self.0.taken.lock() = Some(MemoryInUse::Watching(seat));
@@ -186,12 +187,13 @@ impl InFlightRequestPermit {
 }
 
 impl InFlightRequest {
-    /// Whether it has a place, of this source's.
+    /// Whether this request holds one of `source`'s slots.
     fn is_of(&self, source: ClientNetwork) -> bool {
         matches!(&*self.taken.lock(), Some(MemoryInUse::Stranger(place)) if place.key() == source)
     }
 
-    /// Gives a stranger's place up, if it still has one. Once its answer has begun, that ends the connection: nothing else takes an answer back.
+    /// Evicts an anonymous request, if it still holds a slot. If its response has started, this closes the connection,
+    /// which is the only way to abort a response.
     fn give_way(&self) {
         let place = self.taken.lock().take_if(|taken| matches!(taken, MemoryInUse::Stranger(_)));
         if place.is_some() && self.settled.set(()).is_err() {

@@ -4,9 +4,9 @@
 //! only a few messages of each member are read at a time. Unread responses can't either: a request keeps its slot until
 //! its whole response is sent, and a member that leaves too many bytes unread is disconnected.
 //!
-//! Nobody can lock others out. When the slots of anonymous clients run out, connections that have held one for twice the
-//! request timeout are closed. The source with the most slots also gives one up: a request of it is rejected, or, if
-//! the response has started, its connection is closed.
+//! Nobody can lock others out. When the slots of anonymous clients run out, connections that have held one for twice
+//! the request timeout are closed. The source with the most slots also gives one up: one of its requests is rejected,
+//! or, if the response has started, its connection is closed.
 
 mod in_flight_limiter;
 #[cfg(test)]
@@ -164,7 +164,7 @@ fn answer(status: Status, under_way: InFlightRequestGuard) -> http::Response<Bod
     status.into_http::<Body>().map(|body| sent(body, None, under_way))
 }
 
-/// An answer, with what its request holds until it has gone out: nothing if it is a refusal.
+/// Wraps a response body so that it holds the request's resources until it is sent. A rejection has no `leaving`.
 fn sent(body: Body, leaving: Option<Arc<Leaving>>, under_way: InFlightRequestGuard) -> Body {
     seen(body, move |part, _| {
         let _under_way = &under_way;
@@ -173,7 +173,7 @@ fn sent(body: Body, leaving: Option<Arc<Leaving>>, under_way: InFlightRequestGua
     })
 }
 
-/// Gives a request's place up when the last part of its answer has gone out.
+/// Releases a request's slot when the last frame of its response has been sent.
 struct Leaving {
     arrival: InFlightRequestPermit,
     /// For how many bytes more there is room, if it is a member's or an operator's.
@@ -181,7 +181,8 @@ struct Leaving {
 }
 
 impl Leaving {
-    /// The same bytes, which keep the place for as long as they are there. HTTP/2 takes an answer before the other side does.
+    /// Wraps `bytes` so that they hold the slot until they are dropped: HTTP/2 buffers a response before the peer reads
+    /// it.
     fn with(self: &Arc<Self>, bytes: Bytes) -> Bytes {
         let room = self.untaken.as_ref().and_then(|untaken| {
             let size = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
