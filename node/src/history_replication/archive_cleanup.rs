@@ -59,7 +59,7 @@ impl HistoryReplicator {
         Ok(())
     }
 
-    /// Does one step towards the limit on linked ledgers. Returns whether more are needed.
+    /// Takes one step to bring the number of linked ledgers within its limit. Returns whether more steps are needed.
     pub(super) async fn shrink_linked_ledgers(&self) -> Result<bool, Error> {
         let Some(store) = self.store() else { return Ok(false) };
         // Pending mails wait for a handover, so it goes first.

@@ -39,7 +39,7 @@ pub struct RunningEpochStores {
     pub files: EpochFilePaths,
 }
 
-/// The entry as an evidence log has it.
+/// Converts a tally to an entry of the evidence log.
 pub(crate) fn entry_of(tally: &Tally) -> Entry {
     let AppliedEntryRecord { sequence, time, log_size, log_root, leaves, .. } = tally.block().clone();
     let votes = tally
@@ -50,7 +50,7 @@ pub(crate) fn entry_of(tally: &Tally) -> Entry {
     Entry { sequence, time, log_size, log_root, leaves, votes }
 }
 
-/// What the ledger keeps of the leaf at `place`; none if another ledger has taken its place.
+/// The ledger's record of the leaf at index `place`, or `None` if the ledger has been replaced.
 pub(crate) fn kept_of(
     ledger: &Ledger,
     tally: &Tally,
@@ -66,7 +66,8 @@ impl RunningEpochStores {
         self.files.is_settled() || self.files.is_retired()
     }
 
-    /// A ledger that lacks entries on which this member has voted was lost, and has not come back.
+    /// Whether the ledger is complete. One that lacks entries on which this member has voted was lost and is not
+    /// restored yet.
     pub(super) fn has_whole_ledger(&self) -> bool {
         !self.witness.has_lost_store() && self.witness.voted().is_ok_and(|voted| voted <= self.ledger.last())
     }
@@ -110,7 +111,7 @@ impl RunningEpochStores {
         Ok(entries)
     }
 
-    /// Verdicts of branches that this member's log lacks, for which others have handed it the quorum certificate.
+    /// Verdicts from forks that this member's log lacks, for which other members have sent it the quorum certificate.
     fn handed_over(&self) -> Result<Vec<VerdictRecord>, Error> {
         let mut records = Vec::new();
         for id in self.witness.bundled_exchanges()? {
@@ -177,7 +178,7 @@ impl HistoryReplicator {
         Ok(())
     }
 
-    /// Opens the archive of 0.1.0-2 in this data directory, of this epoch's engine, unless it is imported already.
+    /// Opens the archive of version 0.1.0-2 in `data`, the data directory of `epoch`, unless it is already imported.
     pub fn add_archive(&self, data: &Path, epoch: u32) {
         let add = || {
             let Some(archive) = LegacyArchive::open(data, &self.0.options.memory)? else { return Ok(()) };

@@ -34,7 +34,7 @@ fn invalid(problem: impl ToString) -> Error {
     Error::Invalid(problem.to_string())
 }
 
-/// One epoch from one member.
+/// The download of one epoch from one member.
 pub(super) struct PastEpochDownload<'a> {
     pub(super) history: &'a HistoryReplicator,
     pub(super) store: store::PastEpochStore,
@@ -80,7 +80,7 @@ impl PastEpochDownload<'_> {
         HistoryClient::new(self.peer.streams.clone()).max_decoding_message_size(limits::RECORDS)
     }
 
-    /// Fetches the entries behind this one, or all if the logs differ. Returns behind which entry it has fetched.
+    /// Fetches the entries after `after`, or all if the logs differ. Returns the sequence after which it has fetched.
     async fn log_from(&self, after: u64) -> Result<u64, Error> {
         if self.log(after.min(self.offer.sequence)).await? {
             return Ok(after);
@@ -224,7 +224,7 @@ struct Batch {
 }
 
 impl Batches {
-    /// The next record, for a batch that has so many bytes already.
+    /// Reads the next record, and adds its size to the batch's `bytes`.
     async fn record(&mut self, bytes: &mut usize) -> Result<Vec<u8>, Error> {
         let record = self
             .records

@@ -8,8 +8,8 @@ use fairpost_proto::trust::Trust;
 
 use crate::store::{ArchivedEpochMetadata, EpochImportStatus};
 
-/// For each of these members, whether it holds the epoch. A copy with fewer verdicts than more than `faults` others
-/// have is still catching up, and no single member can make the others look so.
+/// For each of these members, whether it holds the epoch. A copy counts as still catching up if more than `faults`
+/// others have more verdicts, so no single member can make the others appear to lag.
 pub fn holders(holdings: &[&Holding], faults: usize) -> impl Iterator<Item = bool> {
     let is_archived = |holding: &Holding| holding.state() == HoldingState::Archived;
     holdings.iter().map(move |holding| {
@@ -33,7 +33,7 @@ pub(super) fn expects_more<'a>(
     ahead.map(|(member, _)| member).collect::<BTreeSet<_>>().len() > faults
 }
 
-/// Whether a log of this size reaches as far as the next view says that the epoch had come.
+/// Whether a log of this size is complete, according to the size that the next view records for the epoch.
 pub fn completeness(trust: &Trust, epoch: u32, log_size: u64) -> EpochImportStatus {
     let next = trust.view_of(epoch.saturating_add(1)).and_then(|next| next.previous());
     if next.is_none_or(|next| log_size >= next.log_size) {
@@ -43,8 +43,8 @@ pub fn completeness(trust: &Trust, epoch: u32, log_size: u64) -> EpochImportStat
     }
 }
 
-/// The entries behind which to fetch missing tokens and votes, latest first. They are usually missing at the end, and
-/// a single leaf that never got any, such as that of a superseded round, must not cause a fetch of all that follows.
+/// The entries after which to fetch missing tokens and votes, latest first. They are usually missing at the end, and a
+/// single leaf that never got any, such as that of a superseded round, must not cause a fetch of all that follows.
 pub(super) fn starting_points(own: &ArchivedEpochMetadata) -> impl Iterator<Item = u64> {
     let distances = std::iter::successors(Some(256_u64), |distance| distance.checked_mul(16));
     let later = distances.map(|distance| own.sequence.saturating_sub(distance));
@@ -54,17 +54,17 @@ pub(super) fn starting_points(own: &ArchivedEpochMetadata) -> impl Iterator<Item
 /// A member to fetch from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct DownloadSource {
-    /// Its place among the offers.
+    /// Its index among the offers.
     pub(super) place: usize,
-    /// What this member has once it has everything from there.
+    /// This member's import status once it has fetched everything from this source.
     pub(super) completeness: EpochImportStatus,
-    /// Whether its entries may extend the own log.
+    /// Whether its entries may extend the local log.
     pub(super) may_append: bool,
-    /// Whether its log takes the place of the own one if the two differ.
+    /// Whether its log replaces the local one if the two differ.
     pub(super) may_replace: bool,
 }
 
-/// The offers that have more of the epoch than `own`, the best first. Each offer is of another member.
+/// The offers that have more of the epoch than `own`, best first. Each offer must come from a different member.
 pub(super) fn sources(
     trust: &Trust,
     own: &ArchivedEpochMetadata,

@@ -89,7 +89,7 @@ pub struct Options {
     pub newest: watch::Sender<Arc<Trust>>,
 }
 
-/// This member's history. Clones are the same.
+/// This member's history of past epochs. Clones share the same state.
 #[derive(Clone)]
 pub struct HistoryReplicator(Arc<Inner>);
 
@@ -120,7 +120,8 @@ struct Progress {
 }
 
 impl HistoryReplicator {
-    /// Opens the store if there is one. Damage is no reason not to start: the others have the same.
+    /// Opens the store if there is one. Damage does not prevent the start, because the other members have the same
+    /// data.
     pub fn open(options: Options) -> Result<Self, Error> {
         let (data, memory) = (&options.data, &options.memory);
         if data.join(DAMAGE_MARKER).exists() {
@@ -150,7 +151,7 @@ impl HistoryReplicator {
         })))
     }
 
-    /// The newest trust that this member knows.
+    /// The newest trust file that this member knows.
     pub fn trust(&self) -> Arc<Trust> {
         Arc::clone(&self.0.options.newest.borrow())
     }
@@ -172,7 +173,7 @@ impl HistoryReplicator {
         self.store().map(|store| store.state(epoch)).unwrap_or_default()
     }
 
-    /// An engine has started.
+    /// Registers an engine that has started.
     pub fn add_engine(&self, local: RunningEpochStores) {
         self.0.local.send_modify(|all| drop(all.insert(local.view.epoch(), Arc::new(local))));
     }
@@ -232,7 +233,8 @@ impl HistoryReplicator {
         (!self.0.is_damaged.load(Ordering::Relaxed)).then_some(verdicts)
     }
 
-    /// Whether the last epoch before this one is yet to be archived here, or more of any is to come from other members.
+    /// Whether the epoch just before `epoch` is not archived here yet, or other members have more verdicts of any
+    /// earlier one.
     pub fn is_catching_up(&self, epoch: u32) -> bool {
         (0..epoch).any(|earlier| {
             let own = self.holding(earlier);
@@ -254,12 +256,12 @@ impl HistoryReplicator {
         fetch_plan::expects_more(verdicts, holdings, faults)
     }
 
-    /// Whether this epoch runs here, and has inherited everything by closings.
+    /// Whether this epoch runs here, and its state transfer from the previous epoch is complete.
     pub fn has_complete_closings(&self, epoch: u32) -> bool {
         self.engine(epoch).is_some_and(|local| local.hand_over.has_complete_closings())
     }
 
-    /// Whoever reads the store reports its errors here.
+    /// Marks the store as damaged if `error` shows corruption in it. Every reader of the store reports its errors here.
     pub fn note_failure(&self, error: &store::Error) {
         let own = store::PastEpochStore::path(&self.0.options.data);
         if matches!(error, store::Error::Corrupt { path, .. } if path.starts_with(&own))
@@ -270,7 +272,7 @@ impl HistoryReplicator {
         }
     }
 
-    /// What this member tells others of its history.
+    /// The summary of its history that this member reports to others.
     pub fn holdings(&self) -> Holdings {
         let newest_epoch = self.trust().view().epoch();
         let has_taken_over = self.current_engine().is_some_and(|current| current.hand_over.has_taken_over());
@@ -330,7 +332,7 @@ impl HistoryReplicator {
         (0..before).filter(is_missing).collect()
     }
 
-    /// The other members, and former ones that may hold something, as they answered last.
+    /// The other members, and former ones that may still have data, with their latest answers.
     pub fn peers(&self) -> Vec<Peer> {
         self.0.peers.borrow().clone()
     }
@@ -371,7 +373,7 @@ impl HistoryReplicator {
             .any(|next| next.is_agreed && !next.is_share_erased)
     }
 
-    /// Notes that this member's share of the epoch is gone.
+    /// Records that this member's key share of the epoch has been erased.
     pub fn note_erased(&self, epoch: u32) -> Result<(), store::Error> {
         let trust = self.trust();
         let own = trust.view_of(epoch).and_then(|view| view.member_by_key(self.0.options.key));

@@ -81,7 +81,7 @@ impl HistoryReplicator {
         }
     }
 
-    /// Brings the list of whom to ask up to date, and keeps the connections that it has.
+    /// Updates the list of members to poll, reusing existing connections.
     pub(super) fn list_peers(&self) {
         let trust = self.trust();
         let (newest, is_member) = (trust.view().epoch(), self.current_engine().is_some());
@@ -112,7 +112,7 @@ impl HistoryReplicator {
         });
     }
 
-    /// Asks everybody once. Returns whether anybody has said something new.
+    /// Polls every peer once. Returns whether any answer has changed.
     pub(super) async fn poll_peers(&self) -> bool {
         self.list_peers();
         let before = self.peers();
@@ -133,7 +133,8 @@ impl HistoryReplicator {
         has_news
     }
 
-    /// Records who has erased its share of this view's epoch: by its own word, or that of more than `f` members.
+    /// Records which members have erased their key share of this view's epoch, as reported by the member itself or by
+    /// more than `f` members.
     pub(super) fn record_erasures(&self, view: &View) -> Result<(), store::Error> {
         let (epoch, peers, faults) = (view.epoch(), self.peers(), self.trust().view().quorum().f());
         let erased = (0_u16..).zip(view.members()).filter(|(index, member)| {

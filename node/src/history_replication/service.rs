@@ -23,7 +23,7 @@ const POLL_LATEST: Duration = Duration::from_secs(5);
 /// The first and the longest pause before a copy or a fetch is repeated.
 const BACKOFF_FIRST: Duration = Duration::from_secs(1);
 const BACKOFF_LONGEST: Duration = Duration::from_secs(600);
-/// Imports leave so much of the disk to the current epoch, or a quarter of a small one.
+/// Imports leave this much free disk space for the current epoch, or a quarter of a small disk.
 const SPARE_BYTES: u64 = 512 << 20;
 const RETENTION_EVERY: Duration = Duration::from_secs(1);
 /// Dropped statements leave the files within this fraction of the retention period.

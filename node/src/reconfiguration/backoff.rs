@@ -16,7 +16,7 @@ const RAREST: Duration = Duration::from_secs(30);
 /// How long to wait before a disk that has failed is tried again.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// Pauses between looks: each is a tenth of the time so far.
+/// Pauses between polls. Each pause is a tenth of the time elapsed so far.
 pub(super) struct Backoff(Instant);
 
 impl Backoff {
@@ -37,14 +37,14 @@ impl Backoff {
     }
 }
 
-/// Waits until this time is over, by a clock that may be set meanwhile.
+/// Waits until `time` has passed by the wall clock, which may be adjusted meanwhile.
 pub(super) async fn until(time: Timestamp) {
     while let Some(left) = time.millis().checked_sub(clock::now().millis()) {
         sleep(Duration::from_millis(left + 1).min(AGAIN)).await;
     }
 }
 
-/// Does work for a thread until it is done.
+/// Runs `work` on a blocking thread, and retries until it succeeds.
 pub(super) async fn persist<T: Send + 'static, E: Display + Send + 'static>(
     what: &str,
     work: impl FnOnce() -> Result<T, E> + Clone + Send + 'static,

@@ -15,7 +15,7 @@ use super::gradual_file_deletion;
 use crate::keys::atomic_file;
 
 pub(super) const EPOCHS: &str = "epochs";
-/// An epoch's directory counts only while it has this file.
+/// An epoch's directory is in use only while it contains this file.
 pub const CONFIG: &str = "fairpostd.toml";
 /// The ports of retired epochs, which old trust files name.
 const FORMER_PORTS: &str = "former-ports";
@@ -55,8 +55,8 @@ pub fn has_databases(data: &Path) -> bool {
     databases(data).next().is_some()
 }
 
-/// Deletes the databases in an epoch's `data` directory. Their large files go to the [trash](gradual_file_deletion) in
-/// the member's `first`.
+/// Deletes the databases in an epoch's `data` directory. Their large files are moved to the
+/// [trash](gradual_file_deletion) in `first`, the member's first data directory.
 pub fn delete_databases(data: &Path, first: &Path) -> io::Result<()> {
     databases(data).try_for_each(|path| {
         gradual_file_deletion::take_large_files(&path, first);
@@ -64,7 +64,7 @@ pub fn delete_databases(data: &Path, first: &Path) -> io::Result<()> {
     })
 }
 
-/// Removes the directories of epochs up to this one that neither count nor contain one that does.
+/// Removes the directories of epochs up to and including `until` that are not in use and contain none that is.
 pub fn prune(data: &Path, until: u32) -> io::Result<()> {
     for (_, directory) in directories(data).filter(|(epoch, _)| *epoch <= until) {
         let inner = directory.join("data");

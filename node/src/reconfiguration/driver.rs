@@ -46,10 +46,10 @@ const ANSWER: Duration = Duration::from_secs(5);
 /// How long to wait before servers are asked again, at first and at most.
 const RETRY: Duration = Duration::from_secs(1);
 const RARELY: Duration = Duration::from_secs(60);
-/// How long whoever asked for the signature has to finish the change. The next epoch starts much later than that.
+/// How long the requester of the signature has to finish the reconfiguration. The next epoch starts much later.
 const HEAD_START: Duration = Duration::from_secs(2);
 
-/// Why a change does not go on.
+/// Why a reconfiguration cannot proceed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
@@ -68,14 +68,14 @@ pub enum Error {
     Background(#[from] std::io::Error),
 }
 
-/// A server of the epoch that runs.
+/// Drives reconfigurations on behalf of one running epoch's engine.
 pub struct ReconfigurationDriver {
     pub index: u16,
     pub ending: NextConfigSigner,
     pub hand_over: EpochHandover,
     pub credentials: Credentials,
     pub successor: NextEpochPreparer,
-    /// This epoch's trust, and the next one's once that has its view.
+    /// This epoch's trust file, replaced by the next epoch's once its view is signed.
     pub newest: watch::Sender<Arc<Trust>>,
     pub halted: watch::Receiver<bool>,
 }
@@ -92,11 +92,11 @@ impl From<ConfigSignatureShare> for EndEpochResponse {
 }
 
 impl ReconfigurationDriver {
-    /// Goes on with the change that was under way when this server stopped.
+    /// Resumes the reconfiguration that was in progress when this server stopped.
     ///
     /// # Errors
     ///
-    /// If what it knows can't be read.
+    /// If the epoch's files can't be read.
     pub fn resume(self: &Arc<Self>) -> Result<(), Error> {
         let files = &self.ending.files;
         if let Some(next) = files.next(&self.ending.trust)? {
@@ -111,7 +111,8 @@ impl ReconfigurationDriver {
         self.ending.ledger.level(self.ending.trust.view())
     }
 
-    /// What this member has claimed at the end of that epoch: this server's, or the one before, whose server may have retired.
+    /// This member's claims at the end of `epoch`, which is either this engine's epoch or the previous one, whose
+    /// engine may have retired.
     pub fn claims(&self, epoch: u32) -> Option<Arc<VoteIndexFile>> {
         let NextConfigSigner { trust, ledger, witness, identity, .. } = &self.ending;
         match (trust.view().epoch().checked_sub(epoch)?, ledger.tenure().stage()) {
@@ -125,7 +126,7 @@ impl ReconfigurationDriver {
         }
     }
 
-    /// Has the others sign what this server has signed, until the next epoch is known here.
+    /// Asks the other members to sign the view that this server has signed, until the next epoch is known here.
     pub async fn finish(self: Arc<Self>) {
         let (mut newest, mut stop) = (self.newest.subscribe(), self.halted.clone());
         let others = match servers(self.ending.trust.view(), Some(self.index), &self.credentials) {
@@ -196,7 +197,7 @@ impl ReconfigurationDriver {
         Ok(agreed.await??)
     }
 
-    /// Adopts the next epoch that somebody has announced, and repeats the announcement in this member's turn.
+    /// Adopts an announced next epoch, and repeats the announcement after this member's staggered delay.
     ///
     /// # Errors
     ///
@@ -239,7 +240,8 @@ impl ReconfigurationDriver {
         Ok(true)
     }
 
-    /// Has the next server be that of the change which this one has signed: another change may have been prepared since.
+    /// Prepares the next epoch for the reconfiguration that this server signed, because another may have been prepared
+    /// since.
     fn prepare_signed(&self) -> Result<(), Error> {
         if let Some(asked) = self.ending.files.asked()? {
             let change = ApprovedChange::parse(&asked.change).map_err(next_epoch::Error::from)?;
@@ -287,7 +289,7 @@ impl ReconfigurationDriver {
     }
 }
 
-/// Tells the tenure when its epoch ends: by the view that this server has `signed`, and by the one that is agreed.
+/// Sets the epoch's end time in `tenure`, from the view that this server has `signed` and from the agreed `next` view.
 pub fn end_epoch(
     tenure: &EpochTimeRange,
     signed: Option<&epoch_files::SignedNextConfig>,
@@ -313,7 +315,7 @@ pub(super) fn timed<T>(message: T) -> Request<T> {
     request
 }
 
-/// The servers of this view, but for one, with their places.
+/// Clients for the members of this view except `without`, with their indexes.
 fn servers(
     view: &View,
     without: Option<u16>,

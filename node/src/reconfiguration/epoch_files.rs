@@ -18,7 +18,7 @@ use crate::keys::atomic_file;
 use crate::ledger::VoteIndexFile;
 use crate::ledger::voted_mail_index::SortedIds;
 
-/// Why one of its files is not used.
+/// Why an epoch file cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("{path}: {source}")]
@@ -27,60 +27,61 @@ pub enum Error {
     Damaged { path: PathBuf, problem: String },
 }
 
-/// The next view that a server has signed, and when it begins.
+/// The next view as signed by this server, and its start time.
 #[derive(Clone)]
 pub struct SignedNextConfig {
     pub view: View,
     pub from: Timestamp,
 }
 
-/// A view that has its token, and when it begins.
+/// A view with the cluster's threshold signature, and its start time.
 #[derive(Clone)]
 pub struct ClusterSignedConfig {
     pub trust: Trust,
-    /// What says when: the words of a quorum, or after a loss the approved change.
+    /// The proof of the start time: a quorum's signatures, or, after a disaster recovery, the approved reconfiguration.
     pub starts: Vec<u8>,
     pub from: Timestamp,
 }
 
 impl ClusterSignedConfig {
-    /// The newest view of this trust, if this says when it begins.
+    /// Pairs the newest view of `trust` with the start time that `starts` proves.
     ///
     /// # Errors
     ///
-    /// If there is none before, or what says it does not hold.
+    /// If the view has no predecessor, or `starts` does not verify.
     pub fn new(trust: Trust, starts: Vec<u8>) -> Result<Self, epoch::Error> {
         let from = epoch::begins(&trust, &starts)?;
         Ok(Self { trust, starts, from })
     }
 
-    /// When the last exchange of the epoch before can expire.
+    /// The latest time at which an exchange of the previous epoch can expire.
     pub fn last_deadline_before(&self) -> Timestamp {
         epoch::last_deadline(self.trust.view(), self.from)
     }
 
-    /// Whether the epoch before hands over by closings.
+    /// Whether the previous epoch hands over by state transfer (closings) instead of claims.
     pub fn has_closings(&self) -> bool {
         self.trust.view().level() >= FeatureLevel::FOURTH && !self.is_after_loss()
     }
 
-    /// Whether the servers of the epoch before are lost.
+    /// Whether this epoch results from a disaster recovery, in which the previous epoch's servers were lost.
     pub fn is_after_loss(&self) -> bool {
         epoch::is_after_loss(&self.starts)
     }
 }
 
-/// The trust as it was in the epoch of the server with this data folder: it goes on by that, also if it was given a newer trust file.
+/// Truncates `trust` to the epoch of the data directory `data`. A server keeps running that epoch even if it was given
+/// a newer trust file.
 ///
 /// # Errors
 ///
-/// If its files can't be read.
+/// If the epoch's files can't be read.
 pub fn at_own_epoch(data: &Path, trust: Trust) -> Result<Trust, Error> {
     let own = EpochFilePaths::new(data).own(&trust)?.map_or(0, |own| own.trust.view().epoch());
     Ok(trust.at(own).unwrap_or(trust))
 }
 
-/// The files.
+/// Reads and writes the files that record an epoch's reconfiguration state.
 #[derive(Clone, Debug)]
 pub struct EpochFilePaths {
     cancelled: PathBuf,
@@ -100,7 +101,6 @@ pub struct EpochFilePaths {
 }
 
 impl EpochFilePaths {
-    /// In this data folder.
     pub fn new(data: &Path) -> Self {
         let file = |name| data.join(name);
         Self {
@@ -121,12 +121,12 @@ impl EpochFilePaths {
         }
     }
 
-    /// Whether this change was cancelled here.
+    /// Whether this reconfiguration was cancelled on this server.
     pub fn is_cancelled(&self, change: Digest) -> Result<bool, Error> {
         Ok(self.cancelled()?.contains(&change))
     }
 
-    /// Keeps, synced, that this change is cancelled here.
+    /// Durably records that this reconfiguration was cancelled on this server.
     pub fn cancel(&self, change: Digest) -> Result<(), Error> {
         let mut all = self.cancelled()?;
         all.insert(change);
@@ -142,7 +142,7 @@ impl EpochFilePaths {
         digests.ok_or_else(damaged)
     }
 
-    /// By which request this server signs, or has signed, the next view.
+    /// The request for which this server is signing, or has signed, the next view.
     pub fn asked(&self) -> Result<Option<EndEpochRequest>, Error> {
         let Some(bytes) = bytes(&self.asked)? else { return Ok(None) };
         let damaged = |error: prost::DecodeError| Error::Damaged {
@@ -152,7 +152,7 @@ impl EpochFilePaths {
         EndEpochRequest::decode(&bytes[..]).map(Some).map_err(damaged)
     }
 
-    /// Keeps, synced, by which request this server is about to sign.
+    /// Durably records the request for which this server is about to sign.
     pub fn put_asked(&self, request: &EndEpochRequest) -> Result<(), Error> {
         put(&self.asked, &request.encode_to_vec())
     }
@@ -167,12 +167,13 @@ impl EpochFilePaths {
         Ok(Some(SignedNextConfig { view, from }))
     }
 
-    /// Keeps, synced, which view this server signs.
+    /// Durably records the view that this server is signing.
     pub fn put_successor(&self, successor: &SignedNextConfig) -> Result<(), Error> {
         write(&self.ends, successor.view.bytes(), &successor.from.millis().to_be_bytes())
     }
 
-    /// This server's share of the token over the next view, which it is asked for also after its key share is erased.
+    /// This server's signature share on the next view. It is stored because it may be requested after the key share is
+    /// erased.
     pub fn signature(&self) -> Result<Option<SignatureShare>, Error> {
         let damaged = |problem: String| Error::Damaged { path: self.signature.clone(), problem };
         bytes(&self.signature)?
@@ -184,12 +185,12 @@ impl EpochFilePaths {
         put(&self.signature, &share.to_bytes())
     }
 
-    /// This server's claims, once it has closed.
+    /// This server's claims, once it has closed the epoch.
     pub fn claims(&self) -> Result<Option<VoteIndexFile>, Error> {
         claims(&self.claims)
     }
 
-    /// Keeps, synced, what this server claims.
+    /// Durably stores this server's claims.
     pub fn put_claims(&self, since: Timestamp, exchanges: SortedIds<'_>) -> Result<VoteIndexFile, Error> {
         let written =
             atomic_file::write_with(&self.claims, |file| VoteIndexFile::write(file, since, exchanges));
@@ -198,17 +199,17 @@ impl EpochFilePaths {
             .map_err(|source| Error::Io { path: self.claims.clone(), source })
     }
 
-    /// Where the claims are kept of the member at this place of the view before.
+    /// The path for the claims of the member with this index in the previous view.
     pub fn path_of_claims_before(&self, member: u16) -> PathBuf {
         self.claims.with_file_name(format!("claims-before-{member}"))
     }
 
-    /// Those claims, once they are fetched.
+    /// The claims of a member of the previous view, once they have been fetched.
     pub fn claims_before(&self, member: u16) -> Result<Option<VoteIndexFile>, Error> {
         claims(&self.path_of_claims_before(member))
     }
 
-    /// Whether this server gives no vote and no share in this epoch any more.
+    /// Whether this server has stopped voting and giving signature shares in this epoch.
     pub fn is_frozen(&self) -> bool {
         self.frozen.exists()
     }
@@ -226,7 +227,7 @@ impl EpochFilePaths {
         put(&self.settled, b"")
     }
 
-    /// The epoch after this one, once it has begun. The views that `known` has are not verified again.
+    /// The next epoch, once its view is signed. Views that are in `known` are not verified again.
     pub fn next(&self, known: &Trust) -> Result<Option<ClusterSignedConfig>, Error> {
         begun(&self.next, |bytes| Trust::parse_after(bytes, known))
     }
@@ -235,7 +236,7 @@ impl EpochFilePaths {
         write(&self.next, &next.trust.to_bytes(), &next.starts)
     }
 
-    /// How this server's own epoch has begun; none if it is the first. `known` is as for [`Self::next`].
+    /// This epoch's signed view and start time, or `None` for the first epoch. `known` is as for [`Self::next`].
     pub fn own(&self, known: &Trust) -> Result<Option<ClusterSignedConfig>, Error> {
         begun(&self.begins, |bytes| Trust::parse_after(bytes, known))
     }
@@ -249,7 +250,7 @@ impl EpochFilePaths {
         write(&self.begins, &own.trust.to_bytes(), &own.starts)
     }
 
-    /// Whether the history store has had a copy of this epoch's ledger.
+    /// Whether this epoch's ledger has ever been copied to the history store.
     pub fn is_copied(&self) -> bool {
         self.copied.exists()
     }
@@ -258,7 +259,7 @@ impl EpochFilePaths {
         put(&self.copied, b"")
     }
 
-    /// Whether this epoch has retired here: by itself, or by `node retire` of version 0.1.0-2.
+    /// Whether this epoch has retired on this server: automatically, or by `node retire` of version 0.1.0-2.
     pub fn is_retired(&self) -> bool {
         self.archived.exists() || self.retired.exists()
     }
@@ -267,13 +268,14 @@ impl EpochFilePaths {
         self.archived.exists()
     }
 
-    /// Keeps, synced, that this epoch's databases are to be deleted.
+    /// Durably records that this epoch's databases are to be deleted.
     pub fn put_archived(&self) -> Result<(), Error> {
         put(&self.archived, b"")
     }
 
-    /// Whether this epoch needs an engine. What version 0.1.0-2 has retired does until its ledger is copied, since its
-    /// archive lacks the log, and tokens without a quorum certificate. Its manual had owners remove the databases.
+    /// Whether this epoch needs an engine. An epoch retired by version 0.1.0-2 does until its ledger is copied, because
+    /// that version's archive lacks the log and the tokens without a quorum certificate. The databases may be gone,
+    /// however: that version's manual told owners to remove them.
     pub fn needs_engine(&self) -> bool {
         let has_databases =
             || self.copied.with_file_name(crate::store::DatabaseKind::Witness.name()).exists();
@@ -284,7 +286,7 @@ impl EpochFilePaths {
         }
     }
 
-    /// Whether an owner has retired the epoch before this one, which then may never hand anything over.
+    /// Whether the server's owner has retired the previous epoch manually, so that its handover may never happen.
     pub fn is_before_retired(&self) -> bool {
         self.before_retired.exists()
     }

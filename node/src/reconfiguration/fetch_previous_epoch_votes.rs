@@ -35,11 +35,11 @@ use crate::keys::secret_file::sync_names;
 use crate::ledger::{EpochTimeRange, VoteIndexFile};
 use crate::members::grpc_clients::connect;
 
-/// How many bytes of a member's claims come with one call.
+/// How many bytes of a member's claims one call returns.
 pub const PIECE: u64 = 1 << 20;
 /// How long an answer is waited for, whatever becomes of the connection.
 const ANSWER: Duration = Duration::from_secs(10);
-/// How long a member is left alone whose claims were none, or could not be kept.
+/// The retry delay after a member's claims were malformed or could not be stored.
 const REST: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
@@ -67,7 +67,7 @@ pub(super) struct PreviousEpochVoteFetcher<'a> {
 }
 
 impl PreviousEpochVoteFetcher<'_> {
-    /// Fetches until the claims of all members are here: one more than a quorum outweighs what a liar claims.
+    /// Fetches the claims of all members, because one more than a quorum outweighs a Byzantine member's claims.
     pub(super) async fn run(&self) {
         let members = || (0..).zip(self.before.members());
         let held = members().filter_map(|(place, _)| Some((place, self.tenure.claims_before(place)?.size())));

@@ -40,9 +40,10 @@ use crate::store::{self, Ledger};
 
 /// How long a server waits for the leader to stop, beyond the skew. By then no honest server has anything ordered.
 const LEADER_TIME: Duration = Duration::from_secs(20);
-/// How long exchanges in flight get to finish before this server freezes. The others take a later round in the next epoch.
+/// How long in-flight exchanges may take to finish before this server freezes. The rest need a later round in the next
+/// epoch.
 const DRAIN: Duration = Duration::from_secs(1);
-/// The tokens of so many last entries are waited for.
+/// How many of the log's last entries must have their tokens before draining is complete.
 const DRAINED_ENTRIES: u64 = 16;
 /// How long a member may take to say how it is.
 const ANSWER: Duration = Duration::from_secs(2);
@@ -67,19 +68,19 @@ pub struct Options {
     pub witness: signing::SigningHandle,
     pub copies: signature_replication::ReplicationHandle,
     pub history: history_replication::HistoryReplicator,
-    /// If the epoch before hands over by closings.
+    /// Present if the previous epoch hands over by state transfer.
     pub inheritance: Option<Arc<StateImporter>>,
     pub consensus: consensus::RaftHandle,
     pub sequencer: sequencer::SequencerHandle,
     pub peers: Arc<MemberClients>,
     pub credentials: Credentials,
-    /// How this epoch has begun; none if it is the first.
+    /// This epoch's signed view and start time, or `None` for the first epoch.
     pub begun: Option<ClusterSignedConfig>,
-    /// The newest trust that this server knows.
+    /// The newest trust file that this server knows.
     pub newest: watch::Receiver<Arc<Trust>>,
 }
 
-/// This server's part at both ends of its epoch. Clones are the same.
+/// This server's part in the handovers at the start and the end of its epoch. Clones share the same state.
 #[derive(Clone)]
 pub struct EpochHandover {
     own: Arc<Options>,
@@ -99,7 +100,7 @@ impl EpochHandover {
         Self { own: Arc::new(options), is_settled, closer, is_frozen }
     }
 
-    /// What comes after this epoch, and how far this server is with it.
+    /// The next epoch's start time, and this server's progress in the handover to it.
     pub fn next_epoch(&self) -> Option<NextEpoch> {
         let tenure = self.own.ledger.tenure();
         tenure.ends().map(|end| NextEpoch {
@@ -122,7 +123,8 @@ impl EpochHandover {
         Some(fairpost_proto::epoch::last_deadline(self.own.trust.view(), end.with))
     }
 
-    /// The same of the epoch before, unless its members are lost.
+    /// When the last exchange of the previous epoch expires. `None` if there is no such epoch, or its members were
+    /// lost.
     pub fn last_deadline_before(&self) -> Option<Timestamp> {
         self.own
             .begun
@@ -131,19 +133,19 @@ impl EpochHandover {
             .map(ClusterSignedConfig::last_deadline_before)
     }
 
-    /// Whether nothing is to be expected from the epoch before: it is lost, was retired by hand, or its last
-    /// deadline has passed.
+    /// Whether nothing more is expected from the previous epoch: it was lost or manually retired, or its last deadline
+    /// has passed.
     pub fn has_given_up_before(&self) -> bool {
         self.last_deadline_before().is_none_or(|deadline| deadline < self.own.ledger.state().time)
             || self.own.files.is_before_retired()
     }
 
-    /// Whether this epoch needs nothing more from the one before to decide what that has left.
+    /// Whether this epoch needs nothing more from the previous one to decide the exchanges that it left open.
     pub fn has_taken_over(&self) -> bool {
         self.own.ledger.tenure().has_taken_over() || self.has_given_up_before()
     }
 
-    /// Whether this epoch has inherited everything by closings, and the history that goes with them is whole.
+    /// Whether the state transfer into this epoch is complete, and the history on which it relies is intact.
     pub fn has_complete_closings(&self) -> bool {
         self.own.inheritance.as_ref().is_some_and(|inheritance| inheritance.complete_since().is_some())
     }
@@ -178,7 +180,8 @@ impl EpochHandover {
         }
     }
 
-    /// What answers the next epoch's members, once this server has frozen. It waits for that if it is imminent.
+    /// Returns the exporter that answers the next epoch's members, once this server has frozen. Waits if the freeze is
+    /// imminent.
     pub async fn closer(&self) -> Result<&StateExporter, Status> {
         let Options { ledger, witness, .. } = &*self.own;
         let will_freeze = witness.may_sign() && ledger.tenure().ends().is_some_and(|end| end.is_agreed);
@@ -204,7 +207,7 @@ impl EpochHandover {
         }
     }
 
-    /// Waits until the next epoch has its view, and gives the trust that ends with it.
+    /// Waits until the next epoch's view is signed, and returns the trust file that ends with it.
     async fn next(&self) -> Arc<Trust> {
         let (own, mut newest) = (self.own.trust.view().epoch(), self.own.newest.clone());
         let next = newest.wait_for(|newest| newest.view().epoch() > own).await.map(|next| Arc::clone(&next));

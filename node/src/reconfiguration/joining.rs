@@ -76,14 +76,14 @@ pub enum Error {
     Io { path: PathBuf, source: std::io::Error },
 }
 
-/// What is still to come before a server is a member.
+/// What a server must still wait for before it is a member.
 #[expect(clippy::large_enum_variant, reason = "there is one, at the start")]
 pub enum JoinStage {
-    /// Nothing.
+    /// The server is already a member.
     Nothing,
-    /// A change of the cluster with this trust, which an operator will bring.
+    /// An operator has yet to deliver a reconfiguration of the cluster with this trust file.
     Change(Trust),
-    /// The epoch to which this change of it leads.
+    /// The epoch that this reconfiguration leads to has yet to begin.
     Epoch(Trust, ApprovedChange),
 }
 
@@ -94,11 +94,11 @@ impl JoinStage {
     }
 }
 
-/// What is still to come before the server with this configuration is a member.
+/// Determines what the server with this configuration must still wait for before it is a member.
 ///
 /// # Errors
 ///
-/// If its change was not agreed to, or a file is not there.
+/// If its reconfiguration is not approved, or a file is missing.
 pub fn due(config: &Config) -> Result<JoinStage, Error> {
     let Some(ClusterJoinFiles { change: own, trust: before, .. }) = &config.joins else {
         return Ok(JoinStage::Nothing);
@@ -127,26 +127,27 @@ pub fn due(config: &Config) -> Result<JoinStage, Error> {
     Ok(JoinStage::Epoch(trust, approved))
 }
 
-/// The change by which the epoch with this configuration begins, or has begun.
+/// The digest of the reconfiguration that starts, or started, the epoch with this configuration.
 pub fn change_of(config: &Config) -> Option<Digest> {
     let mut files = [config.joins.as_ref()?.change.clone(), brought(config)].into_iter();
     let text = armor::text(&files.find_map(|path| std::fs::read(path).ok())?);
     Some(ApprovedChange::parse(&armor::decode(armor::CHANGE, &text).ok()?).ok()?.change().digest())
 }
 
-/// Beside such a change: the trust from before it, which may be newer than the one that the member was created with.
+/// The trust file from before a reconfiguration that an operator has delivered, stored in the same directory. It may be
+/// newer than the one that the member was created with.
 const FETCHED_TRUST: &str = "before.trust";
 
-/// Where a change is kept that an operator has brought.
+/// The path at which a reconfiguration delivered by an operator is stored.
 fn brought(config: &Config) -> PathBuf {
     config.data.join("cluster.change")
 }
 
-/// Keeps the change by which the server with this configuration and identity joins.
+/// Stores the reconfiguration through which the server with this configuration and identity joins.
 ///
 /// # Errors
 ///
-/// If the operators have not approved it, it is not for this server, or the disk fails.
+/// If the operators have not approved it, it does not include this server, or the disk fails.
 pub fn take_change(
     config: &Config,
     identity: &SigningKey,
@@ -178,7 +179,7 @@ fn read_trust(path: &Path) -> Result<Trust, Error> {
     Trust::parse(&bytes).map_err(|error| wrong(error.to_string()))
 }
 
-/// A server that joins. Clones are the same.
+/// A server that is joining the next epoch. Clones share the same state.
 #[derive(Clone)]
 pub struct JoiningServer(Arc<Inner>);
 
@@ -194,22 +195,22 @@ struct Inner {
     kept: Mutex<Option<MemberSecrets>>,
     /// The transcript of the last step, and its replay.
     replayed: Mutex<Option<(ResharingTranscript, Resharing)>>,
-    /// When an operator last worked on the change here.
+    /// When an operator last advanced the reconfiguration on this server.
     last_step: Mutex<Timestamp>,
 }
 
-/// What a member says next, or why it can't go on.
+/// A member's next resharing messages, or why it cannot continue.
 pub struct KeyResharingReply {
     pub messages: Vec<Vec<u8>>,
     pub lost: Option<String>,
 }
 
 impl JoiningServer {
-    /// By this configuration, for this change of the cluster.
+    /// Prepares the server to join through the reconfiguration `change`.
     ///
     /// # Errors
     ///
-    /// If the share of before, or what was kept, can't be read.
+    /// If the previous key share or the saved resharing state can't be read.
     pub fn new(
         config: &Config,
         trust: Trust,
@@ -250,11 +251,12 @@ impl JoiningServer {
         Ok(joining)
     }
 
-    /// Opens the share of before, if it is encrypted. The new one, and what is kept of the resharing, are encrypted with the same passphrase.
+    /// Unlocks the previous key share, if it is encrypted. The new share and the saved resharing state are encrypted
+    /// with the same passphrase.
     ///
     /// # Errors
     ///
-    /// If the passphrase is another one.
+    /// If the passphrase is wrong.
     pub fn open(&self, passphrase: Passphrase) -> Result<(), Error> {
         if let Some(share) = &self.0.share {
             share.unlock(Some(&passphrase))?;
@@ -272,12 +274,12 @@ impl JoiningServer {
         self.0.passphrase.lock().is_none() && (is_locked || self.0.file.is_encrypted())
     }
 
-    /// What opens the new share in its file, if anything does.
+    /// Removes and returns the passphrase of the new key share's file, if there is one.
     pub fn take_passphrase(&self) -> Option<Passphrase> {
         self.0.passphrase.lock().take()
     }
 
-    /// The change as operators are told of it; none once it can't be applied any more.
+    /// The reconfiguration as reported to operators, or `None` once it has expired.
     pub fn pending(&self) -> Option<PendingChange> {
         let change = self.0.change.change();
         (clock::now().seconds() <= change.until().seconds()).then(|| PendingChange {
@@ -290,12 +292,13 @@ impl JoiningServer {
         &self.0.change
     }
 
-    /// Whether this server joins by this change.
+    /// Whether this server joins through this reconfiguration.
     pub fn is_of(&self, change: &ApprovedChange) -> bool {
         self.0.change.change().digest() == change.change().digest()
     }
 
-    /// Has this server join by another change from its next start on, unless its owner has chosen one; whether it does.
+    /// Makes this server join through another reconfiguration from its next start on, unless its owner has chosen one.
+    /// Returns whether it will.
     ///
     /// # Errors
     ///
@@ -309,11 +312,12 @@ impl JoiningServer {
         Ok(!is_chosen)
     }
 
-    /// What this member has to add to the log of the resharing. What it must not forget is on disk before.
+    /// Returns this member's next messages for the resharing's log. State that must survive a crash is written to disk
+    /// first.
     ///
     /// # Errors
     ///
-    /// If the log does not hold, or the disk fails.
+    /// If the log is invalid, or the disk fails.
     pub fn reshare(&self, transcript: &[u8]) -> Result<KeyResharingReply, Error> {
         let transcript = ResharingTranscript::parse(transcript)?;
         if transcript.change().change().digest() != self.0.change.change().digest() {
@@ -358,11 +362,11 @@ impl JoiningServer {
         Ok(resharing)
     }
 
-    /// After a loss: this server's part of the token over the next view, which nobody else can give.
+    /// For a disaster recovery: signs the next view with this server's new key share, since no old member can sign it.
     ///
     /// # Errors
     ///
-    /// If the change is after no loss, or this server has none of these new shares.
+    /// If the reconfiguration is not a disaster recovery, or this server has none of these new shares.
     pub fn sign_after_loss(&self, shares: &NewShares) -> Result<(View, SignatureShare), Error> {
         let (trust, change) = (&self.0.trust, self.0.change.change());
         if change.loss().is_none() {
@@ -379,7 +383,7 @@ impl JoiningServer {
     ///
     /// # Errors
     ///
-    /// If this is not the epoch that the change leads to, or the disk fails.
+    /// If this is not the epoch that the reconfiguration leads to, or the disk fails.
     pub fn begin(&self, begun: &ClusterSignedConfig) -> Result<(), Error> {
         let (config, view) = (&self.0.config, begun.trust.view());
         let expected = self.0.change.change().epoch();
@@ -434,7 +438,8 @@ impl JoiningServer {
         Ok(())
     }
 
-    /// The share of before goes if it came from a copy: then it lies beside the trust file of before. Else it is the one of the server that still runs.
+    /// Destroys the previous key share if it is a copy, which is the case if it is in the same directory as the
+    /// previous trust file. Otherwise it belongs to the engine that is still running.
     fn destroy_copied_share(&self) -> Result<(), Error> {
         let Some(ClusterJoinFiles { trust, share: Some(share), .. }) = &self.0.config.joins else {
             return Ok(());

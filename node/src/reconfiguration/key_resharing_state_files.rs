@@ -14,13 +14,13 @@ use crate::key_ceremony::{Error, state_file};
 
 const PREFIX: &str = "resharing-";
 
-/// The file of this change in a data folder.
+/// The state file of this reconfiguration in the directory `data`.
 pub(super) fn of(data: &Path, change: Digest) -> state_file::StateFile {
     let name = hex::encode(change.as_bytes().get(..8).unwrap_or_default());
     state_file::StateFile::new(data.join(format!("{PREFIX}{name}")))
 }
 
-/// Those of all changes.
+/// The state files of all reconfigurations.
 pub(super) fn all(data: &Path) -> Result<Vec<state_file::StateFile>, Error> {
     let paths = || {
         let mut paths = BTreeSet::new();
@@ -37,7 +37,7 @@ pub(super) fn all(data: &Path) -> Result<Vec<state_file::StateFile>, Error> {
     Ok(paths.into_iter().map(state_file::StateFile::new).collect())
 }
 
-/// Destroys them all.
+/// Destroys the state files of all reconfigurations.
 ///
 /// # Errors
 ///

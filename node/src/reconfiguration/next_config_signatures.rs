@@ -12,7 +12,7 @@ use fairpost_proto::trust::{self, Trust};
 
 use super::epoch_files::ClusterSignedConfig;
 
-/// Why that is no word, or nothing comes of them.
+/// Why a member's signature is invalid, or the signatures cannot be combined.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
@@ -27,7 +27,7 @@ pub enum Error {
     Start(#[from] epoch::Error),
 }
 
-/// What one of them has signed.
+/// One old member's signatures on the next view and its start time.
 pub struct ConfigSignature {
     member: u16,
     view: View,
@@ -36,11 +36,11 @@ pub struct ConfigSignature {
 }
 
 impl ConfigSignature {
-    /// What this member of the view has answered, if its share holds.
+    /// Parses the response of a member of the view `before`, and verifies its signature share.
     ///
     /// # Errors
     ///
-    /// If it is something else.
+    /// If the response is malformed, or the share does not verify.
     pub fn read(before: &View, member: u16, said: &EndEpochResponse) -> Result<Self, Error> {
         let view = View::parse_view(&said.view, before.cluster())?;
         let share = SignatureShare::parse(&said.share)?;
@@ -50,11 +50,11 @@ impl ConfigSignature {
     }
 }
 
-/// The next epoch, by what a quorum says alike; none as long as too few do.
+/// Combines the signatures of a quorum that agrees on the view and its start time. Returns `None` while too few agree.
 ///
 /// # Errors
 ///
-/// If what they say does not follow.
+/// If the result is not a valid successor of the newest view in `trust`.
 pub fn agreed(trust: &Trust, words: &[ConfigSignature]) -> Result<Option<ClusterSignedConfig>, Error> {
     let needed = trust.view().quorum().q();
     let mut alike: BTreeMap<(Digest, Timestamp), Vec<&ConfigSignature>> = BTreeMap::new();

@@ -49,7 +49,7 @@ const CHANGE: &str = "cluster.change";
 const TRUST: &str = "cluster.trust";
 const DERIVED: &str = "# Derived at each start from the member's configuration: edit that one.";
 
-/// Why the next epoch is not prepared.
+/// Why the next epoch cannot be prepared.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(
@@ -80,7 +80,7 @@ pub struct SharedMemberState {
     pub changed: Notify,
     /// The ports at which this process listens.
     pub ports: Mutex<BTreeSet<u16>>,
-    /// The epoch that waits for its shares, if there is one.
+    /// The pending epoch that is waiting for its key share, if there is one.
     pub joining: Mutex<Option<JoiningServer>>,
     writing: Mutex<()>,
 }
@@ -91,7 +91,7 @@ impl SharedMemberState {
         Self { config, identity, changed, ports, joining, writing }
     }
 
-    /// The change that is under way here.
+    /// The reconfiguration that is pending on this server.
     pub fn pending_change(&self) -> Option<PendingChange> {
         self.joining.lock().as_ref().and_then(JoiningServer::pending)
     }
@@ -117,8 +117,8 @@ impl SharedMemberState {
         Ok(SocketAddr::new(listen.ip(), listen.port().wrapping_add(port(member)?).wrapping_sub(first)))
     }
 
-    /// The configuration of the epoch in this directory; `share_before` is the share of the epoch before it. The copy
-    /// in the directory, which commands read, is brought up to date.
+    /// Derives the configuration of the epoch in `directory`, and updates the copy there that commands read.
+    /// `share_before` is the path of the previous epoch's key share.
     pub fn config_of(&self, directory: &Path, trust: &Trust, share_before: &Path) -> Result<Config, Error> {
         let _writing = self.writing.lock();
         let (_, member) =
@@ -176,7 +176,7 @@ impl SharedMemberState {
     }
 }
 
-/// The epoch after that of one engine.
+/// Prepares the epoch that follows one engine's.
 #[derive(Clone)]
 pub struct NextEpochPreparer {
     pub succession: Arc<SharedMemberState>,
@@ -194,7 +194,7 @@ impl NextEpochPreparer {
         if level < FeatureLevel::THIRD || is_used { nested } else { self.succession.config.data.join(name) }
     }
 
-    /// This member's card for the next epoch. It stays the same until a change takes it up.
+    /// This member's card for the next epoch. It stays the same until a reconfiguration uses it.
     ///
     /// # Errors
     ///
@@ -246,11 +246,11 @@ impl NextEpochPreparer {
         self.trust.view().member_by_key(key).map(|(_, member)| member).ok_or(Error::NoMember)
     }
 
-    /// Creates the directory for this change, if that has this member's card; returns whether it has.
+    /// Creates the next epoch's directory if the reconfiguration includes this member's card. Returns whether it does.
     ///
     /// # Errors
     ///
-    /// If the change is not approved, another one has led to the next epoch here, or the disk fails.
+    /// If the reconfiguration is not approved, another one has already led to the next epoch here, or the disk fails.
     pub fn prepare(&self, approved: &ApprovedChange, level: FeatureLevel) -> Result<bool, Error> {
         let change = approved.agreed(&self.trust)?;
         // The proposer may have seen the level before this member has.
@@ -286,7 +286,8 @@ impl NextEpochPreparer {
         Ok(true)
     }
 
-    /// Withdraws the directory of this change, unless its epoch has begun. What must not be forgotten stays.
+    /// Deactivates the directory of this reconfiguration, unless its epoch has begun. State that may still be needed is
+    /// kept.
     ///
     /// # Errors
     ///
@@ -339,7 +340,7 @@ fn read_card(directory: &Path) -> Result<Option<(Vec<u8>, cluster_view::Member)>
     Ok(Some((card, member)))
 }
 
-/// Whether the directory is prepared for this change.
+/// Whether the directory is prepared for this reconfiguration.
 fn is_of(directory: &Path, change: Digest) -> Result<bool, Error> {
     let known =
         read(&directory.join(CHANGE), armor::CHANGE)?.and_then(|known| ApprovedChange::parse(&known).ok());

@@ -22,7 +22,7 @@ use crate::store::{self, Ledger};
 /// How often the ledger is looked at for new ones, at most.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Hands on each revocation that the ledger has or gets, for as long as it is polled.
+/// Forwards each current and future revocation in the ledger, for as long as it is polled.
 pub(super) async fn forward_revocations(ledger: &Ledger, next: &View, own: KeyId, credentials: &Credentials) {
     let server = next.member_by_key(own).and_then(|(_, member)| connect(member, credentials).ok());
     let Some(mut server) = server.map(|server| AdminClient::new(for_epoch(server, next.epoch()))) else {
@@ -54,7 +54,7 @@ pub(super) async fn forward_revocations(ledger: &Ledger, next: &View, own: KeyId
     }
 }
 
-/// Whether the ledger of the next epoch has every revocation of this one that counts there.
+/// Whether the next epoch's ledger has every revocation of this epoch that is valid under the next view.
 pub(crate) fn are_forwarded(
     ledger: &Ledger,
     next: &View,

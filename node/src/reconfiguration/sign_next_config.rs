@@ -40,7 +40,7 @@ const LATEST: Span = Span::from_seconds(3600);
 /// How much later than necessary a start is proposed, so that the others can sign it in time.
 const MARGIN: Span = Span::from_seconds(20);
 
-/// Why it does not end so.
+/// Why this server does not sign the next view.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("{problem}")]
@@ -66,7 +66,8 @@ pub enum Error {
     Witness(#[from] signing::Error),
 }
 
-/// Whether all that a server has voted for by now, at this time of its clock, was created before this.
+/// Whether the start time `from` is safely later than the creation of every mail that a server can have voted for when
+/// its clock reads `now`.
 pub fn is_in_time(from: Timestamp, now: Timestamp, skew: Span) -> bool {
     from >= earliest(now, skew)
 }
@@ -114,14 +115,14 @@ impl SigningRequest {
     }
 }
 
-/// This server's part in it.
+/// This server's signatures on the next view and its start time.
 pub struct ConfigSignatureShare {
     pub view: View,
     pub share: SignatureShare,
     pub start: Signed<EpochStart>,
-    /// By what it was asked when it gave its word.
+    /// The request for which it first signed, with the start time that it has signed now.
     pub asked: EndEpochRequest,
-    /// Whether it gives its word for the first time.
+    /// Whether it has just signed for the first time.
     pub is_new: bool,
 }
 
@@ -131,20 +132,23 @@ pub struct NextConfigSigner {
     pub witness: signing::SigningHandle,
     pub ledger: Ledger,
     pub files: EpochFilePaths,
-    /// Held while it is written which view comes next.
+    /// Held while the choice of the next view is written to disk.
     pub writing: Mutex<()>,
 }
 
 impl NextConfigSigner {
-    /// Signs the next view, once and for all; gives the same view again if it has signed one before, whatever is asked for.
+    /// Signs the next view, irrevocably. If this server has already signed one, returns that view whatever is
+    /// requested.
     ///
-    /// From then on this server votes for nothing that is created after the next epoch has begun. All that it has voted for by now was created
-    /// earlier: no entry is more than the skew ahead of its clock, and no mail more than that ahead of its entry. A server that was away while the
-    /// others signed looks whether it has voted for anything later.
+    /// From then on this server votes for no mail that is created after the next epoch has begun. Everything that it
+    /// has voted for so far was created earlier: no entry is more than the skew ahead of its clock, and no mail more
+    /// than the skew ahead of its entry. A server that was offline while the others signed checks whether it has voted
+    /// for anything later.
     ///
     /// # Errors
     ///
-    /// If the change was not agreed to, comes at a wrong time, or the disk fails. Then nothing was signed.
+    /// If the reconfiguration is not approved, its timing is out of range, or the disk fails. In that case nothing was
+    /// signed.
     pub fn end(
         &self,
         request: &EndEpochRequest,
@@ -173,10 +177,10 @@ impl NextConfigSigner {
         Ok(ConfigSignatureShare { view: successor.view, share, start, asked, is_new })
     }
 
-    /// The view that this server has signed, with the start that is asked for if it may sign that too.
+    /// The view that this server has signed, with the requested start time if it may sign that too.
     ///
-    /// Otherwise a change would hang if a member that had voted since the first start was needed for the quorum.
-    /// Claims need one border, so this takes level 4.
+    /// Otherwise a reconfiguration would hang if the quorum needed a member that had voted since the first start time.
+    /// Claims need a single boundary between epochs, so this requires level 4.
     fn move_start(
         &self,
         signed: SignedNextConfig,
@@ -201,7 +205,8 @@ impl NextConfigSigner {
         Ok(moved)
     }
 
-    /// Has this server never end its epoch by this change. Gives whether that is too late: it has signed the next view.
+    /// Ensures that this server never ends its epoch through this reconfiguration. Returns `true` if it is too late,
+    /// because the server has already signed the next view.
     ///
     /// # Errors
     ///
@@ -260,7 +265,8 @@ impl NextConfigSigner {
         })
     }
 
-    /// From now on this server votes for nothing that is created later than `from`. It has not done so before either, or there is an error.
+    /// Stops this server from voting for mails created after `found`. Fails if it may already have done so, or if
+    /// `found` is too far in the future.
     fn stop_voting(&self, found: Timestamp) -> Result<(), Error> {
         let (tenure, skew, now) = (self.ledger.tenure(), self.trust.view().parameters().skew, clock::now());
         let (from, until) = (earliest(now, skew), now.plus(LATEST));

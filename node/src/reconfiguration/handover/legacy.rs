@@ -44,7 +44,8 @@ use crate::signing::store::MailIndex;
 use crate::store::IdPage;
 
 impl EpochHandover {
-    /// Fetches the claims of the epoch before, and never ends. Who has closed goes on by those that it had then.
+    /// Fetches the previous epoch's claims, and never returns. A server that has closed its epoch keeps using the
+    /// claims that it had then.
     pub(super) async fn take_over(&self) {
         let Options { trust, files, ledger, credentials, begun, .. } = &*self.own;
         let (own, tenure) = (trust.view(), ledger.tenure());
@@ -121,8 +122,8 @@ impl EpochHandover {
         self.erase_share().await;
     }
 
-    /// Waits for the tokens of all that this server claims. [`signing::signature_replication`] gets those that
-    /// are missing.
+    /// Waits for the tokens of all exchanges that this server claims. [`signing::signature_replication`] fetches the
+    /// missing ones.
     async fn settle(&self) {
         let (claims, own) = (self.own.ledger.tenure().closed().await, self.clone());
         let mut lacking = persist("checking which mails still lack a threshold signature", move || {
@@ -163,7 +164,8 @@ impl EpochHandover {
         Ok(lacking)
     }
 
-    /// Waits until a quorum of this epoch has said something that stays true: this server by `own`, the others by their status.
+    /// Waits until a quorum of this epoch meets a condition that stays true once met. `own` tests this server, and
+    /// `says` the status of each other member.
     async fn quorum_says(&self, own: impl Fn() -> bool, says: impl Fn(&NodeStatus) -> bool) {
         let (quorum, own, says) = (self.own.trust.view().quorum(), &own, &says);
         let each = (0..).take(quorum.n()).map(|member: u16| async move {

@@ -23,13 +23,13 @@ use crate::store::{IdPage, Ledger};
 /// The most prefixes in a request that are looked at.
 const PREFIXES: usize = 64;
 
-/// A member that has frozen. Clones are the same.
+/// Exports a frozen member's state to the next epoch. Clones share the same state.
 #[derive(Clone)]
 pub struct StateExporter {
     ledger: Ledger,
     witness: signing::SigningHandle,
     history: history_replication::HistoryReplicator,
-    /// If its own epoch has begun by closings.
+    /// Present if this member's own epoch began by state transfer.
     inheritance: Option<Arc<StateImporter>>,
     outside: Arc<Mutex<Option<Arc<Outside>>>>,
 }
@@ -89,7 +89,8 @@ impl StateExporter {
         Self { ledger, witness, history, inheritance, outside: Arc::default() }
     }
 
-    /// This member's closing of an exchange. `has_given_up`: the epoch before its own is not expected to answer.
+    /// This member's closing (final report) for an exchange. `has_given_up` says that the previous epoch is no longer
+    /// expected to answer.
     pub async fn closing(
         &self,
         exchange: ExchangeId,
@@ -141,7 +142,8 @@ impl StateExporter {
         }))
     }
 
-    /// Keeps what [`Self::list`] needs up to date, for as long as it is polled. Nothing may be inherited any more.
+    /// Keeps the index that [`Self::list`] needs up to date, for as long as it is polled. The import from the previous
+    /// epoch must have ended.
     pub async fn prepare_list(&self) {
         let (mut changed, pauses) = (self.ledger.watch(), Backoff::new());
         loop {

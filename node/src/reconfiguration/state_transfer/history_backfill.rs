@@ -26,14 +26,15 @@ use crate::store::{IdPage, PastEpochStore};
 
 /// How many exchanges of one list are inherited at a time.
 const AT_ONCE: usize = 8;
-/// No more is inherited while so many verdicts await their quorum certificate, for at most so long each time: every
-/// inherited certificate takes a later round, and an epoch may leave many if it was still making their tokens.
+/// Importing pauses while more than this many verdicts await their quorum certificate, for at most this long each time:
+/// every inherited certificate requires a later round, and an epoch may leave many if it was still producing their
+/// tokens.
 const BACKLOG: (usize, Duration) = (64, Duration::from_secs(5));
 /// Less than the time after which a server closes an idle connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
 
 impl StateImporter {
-    /// Returns once the old members are needed no longer.
+    /// Runs the backfill, and returns once the old members are no longer needed.
     pub async fn complete(self: &Arc<Self>) {
         tokio::select! {
             () = backoff::until(self.begins) => {}
@@ -190,7 +191,7 @@ impl StateImporter {
     }
 }
 
-/// The archived log, and ever shorter prefixes of it: an old member's ledger may end earlier, or in a branch.
+/// The archived log, and exponentially shorter prefixes of it: an old member's ledger may end earlier, or in a fork.
 fn prefixes(store: &PastEpochStore, epoch: u32) -> Result<Vec<LogPrefix>, Error> {
     let last = store.state(epoch).sequence;
     let sequences = (0..u64::BITS).map_while(|doublings| last.checked_sub((1 << doublings) - 1));

@@ -46,15 +46,15 @@ const AT_ONCE: usize = 64;
 /// How many exchanges that bring nothing are remembered. Others are asked about again.
 const REMEMBERED: usize = 16 * 1024;
 
-/// What this member knows of the exchanges of the epoch before.
+/// Imports and stores the state of the previous epoch's exchanges.
 pub struct StateImporter {
     /// Ends with this member's own view.
     trust: Arc<Trust>,
     pub(super) before: View,
     pub(super) begins: Timestamp,
-    /// By their places in the view before.
+    /// Connections to the previous view's members, by index.
     pub(super) members: Vec<Channel>,
-    /// This member's place there, if it had one.
+    /// This member's index in the previous view, if it was a member.
     pub(super) own: Option<usize>,
     pub(super) witness: signing::SigningHandle,
     pub(super) store: Store,
@@ -70,7 +70,7 @@ pub struct StateImporter {
 /// The answers of a quorum.
 struct Answers {
     all: Vec<GetClosingResponse>,
-    /// The place of this member's own among them.
+    /// The index of this member's own answer in `all`.
     own: Option<usize>,
 }
 
@@ -84,7 +84,8 @@ enum Finding {
 }
 
 impl StateImporter {
-    /// For the member with this key, whose epoch is the last of `trust` and `begins` then. None in the first epoch.
+    /// Creates the importer for the member with `key`, whose epoch is the last of `trust` and starts at `begins`.
+    /// Returns `None` in the first epoch.
     pub fn open(
         (trust, begins): (&Arc<Trust>, Timestamp),
         (key, credentials): (KeyId, &Credentials),
@@ -120,22 +121,21 @@ impl StateImporter {
         self.trust.view().epoch()
     }
 
-    /// The [`PreviousEpochMailState::since`] of all exchanges, once everything is inherited. That rests on the history,
-    /// so it does
-    /// not count while this has fewer verdicts than it had then.
+    /// The [`PreviousEpochMailState::since`] of all exchanges, once the import is complete. Completeness relies on the
+    /// history, so this is `None` while the history has fewer verdicts than it had at completion.
     pub fn complete_since(&self) -> Option<Timestamp> {
         let (since, verdicts) = *self.completion.get()?;
         (self.history.verdicts_before(self.epoch())? >= verdicts).then_some(since)
     }
 
-    /// What an exchange brings that has no token in the history; none if the old members have to be asked.
+    /// The inherited state of an exchange that has no token in the history, or `None` if the old members must be asked.
     pub(super) fn known(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Error> {
         // In this order: whatever is stored was stored before the completion.
         let since = self.complete_since().or_else(|| self.empty.lock().get(exchange).copied());
         Ok(self.store.inherited(exchange)?.or(since.map(PreviousEpochMailState::nothing)))
     }
 
-    /// Has the token of this exchange in the history afterwards, or else [knows](Self::known) it.
+    /// Imports an exchange: afterwards either the history has its token, or its state is [known](Self::known).
     pub(super) async fn inherit(self: &Arc<Self>, exchange: ExchangeId) -> Result<(), Error> {
         let _asking = self.asking.lock(exchange).await;
         if self.history.has(&exchange)? || self.known(&exchange)?.is_some() {
@@ -355,7 +355,7 @@ pub(super) async fn answered<T>(
     answer.map(Response::into_inner)
 }
 
-/// Whether the member runs, and will answer later.
+/// Whether the error indicates that the member is running and will answer later.
 pub(super) fn is_transient(status: &Status) -> bool {
     matches!(status.code(), Code::Aborted | Code::DeadlineExceeded | Code::ResourceExhausted)
 }

@@ -16,14 +16,15 @@ pub struct ReportedMailState {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MergedMailState {
-    /// The place of the closing with the highest certificate.
+    /// The index of the closing with the highest quorum certificate.
     pub highest: Option<usize>,
     pub receipt: Option<Timestamp>,
     pub is_blocked: bool,
     pub since: Timestamp,
 }
 
-/// A certificate proves itself, so one is enough. All else is somebody's word, and takes more than `faults` members.
+/// A quorum certificate is self-verifying, so one is enough. Everything else is unproven, and counts only if more than
+/// `faults` members report it.
 pub fn combine(closings: &[ReportedMailState], faults: usize) -> MergedMailState {
     let certified = closings.iter().zip(0..).filter_map(|(closing, place)| Some((closing.certified?, place)));
     let mut receipts: Vec<Timestamp> = closings.iter().filter_map(|closing| closing.receipt).collect();
