@@ -21,15 +21,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::consensus::LogRetention;
 
-/// What the names of environment variables for a node's configuration begin with. The commands have prefixes of their
-/// own, so that a variable for one is never taken for the other's.
+/// The prefix of the environment variables that configure a node. The command-line tools have their own prefixes, so
+/// that a variable for one program is never mistaken for another's.
 pub const ENVIRONMENT: &str = "FAIRPOSTD_";
 /// Variables with that prefix that stand for flags of `fairpostd`, not for configuration.
 const OWN: &[&str] = &["config", "log", "log_format"];
 /// The largest file that is read at all.
 const MAX_BYTES: u64 = 64 * 1024;
-/// The fewest requests that a connection must bear. A member's votes come over a stream that stays open, and beside it many of its calls are under
-/// way at once when there is much to do: for shares, and with commands. If they waited for each other, nothing would be decided in time.
+/// The minimum of `requests_per_connection`. A member's votes use a long-lived stream, and under load many of its calls
+/// for shares and with commands run concurrently with it. If they queued behind each other, nothing would be decided in
+/// time.
 const LEAST_REQUESTS: u32 = 32;
 /// How many characters of what figment says are shown.
 const SHOWN: usize = 600;
@@ -38,7 +39,7 @@ const SHOWN: usize = 600;
 pub enum Error {
     #[error("there is no configuration at {0}; `fairpostctl init` creates one")]
     Missing(PathBuf),
-    /// It can't be reached, which says nothing of whether there is one.
+    /// The path is inaccessible, so it is unknown whether the file exists.
     #[error("the configuration {path} can't be read: {source}")]
     Unreached { path: PathBuf, source: io::Error },
     #[error("cannot load the configuration file {path}: {}", shown(.source))]
@@ -47,7 +48,7 @@ pub enum Error {
     Conflict { path: PathBuf, problem: String },
 }
 
-/// What figment says, which draws a picture of the line: not the whole of a long one, and nothing that steers a terminal.
+/// Formats figment's error, which quotes the offending line: truncated, and without terminal control characters.
 fn shown(error: &figment::Error) -> String {
     let clean = |char: char| if char.is_control() && char != '\n' { '\u{FFFD}' } else { char };
     let text = error.to_string();
@@ -83,25 +84,25 @@ pub struct Config {
     pub name: String,
     /// Where it serves gRPC: address and port.
     pub listen: SocketAddr,
-    /// Where the member's retired servers listened: clients with old trust files are served there as well.
+    /// The addresses of the member's retired servers. Clients with old trust files are served there as well.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_listen: Vec<SocketAddr>,
-    /// Where it serves metrics, probes and the status page over plain HTTP; none: nowhere.
+    /// Where it serves metrics, probes and the status page over plain HTTP. `None` disables this listener.
     #[serde(default)]
     pub metrics_listen: Option<SocketAddr>,
     /// Allows a `metrics_listen` other than loopback. Written only if set, because older versions refuse the key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub metrics_remote: bool,
-    /// The folder for its databases.
+    /// The directory for its databases.
     #[serde(default = "default_data")]
     pub data: PathBuf,
     /// The cluster's genesis and views.
     #[serde(default = "default_trust")]
     pub trust: PathBuf,
-    /// The approved proposal from which the cluster is to be made, as long as there is none.
+    /// The approved proposal from which the cluster is created, if it does not exist yet.
     #[serde(default = "default_proposal")]
     pub proposal: PathBuf,
-    /// This node's identity key: Ed25519, PKCS#8, PEM, mode 0600. As the two below it may be a [`credential`].
+    /// This node's identity key: Ed25519, PKCS#8, PEM, mode 0600. Like `tls` and `share`, it may be a [`credential`].
     #[serde(default = "default_identity")]
     pub identity: PathBuf,
     /// This node's TLS key and certificate, PEM, mode 0600.
@@ -110,8 +111,8 @@ pub struct Config {
     /// This node's share of the cluster's key, mode 0600.
     #[serde(default = "default_share")]
     pub share: PathBuf,
-    /// A file with the passphrase of the share, mode 0600: with it the share is opened at the start. None: an encrypted share stays
-    /// closed until an operator opens it.
+    /// A file with the key share's passphrase, mode 0600, which unlocks the share at start-up. Without it, an encrypted
+    /// share stays locked until an operator unlocks it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub passphrase: Option<PathBuf>,
     #[serde(default)]
@@ -124,31 +125,31 @@ pub struct Config {
     pub limits: Limits,
     #[serde(default)]
     pub telemetry: Telemetry,
-    /// How it joins a cluster that has a key already; none: it is in the first epoch.
+    /// The files for joining an existing cluster. `None` for a member of the first epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub joins: Option<ClusterJoinFiles>,
 }
 
-/// The files by which a server joins in a change of the cluster ([`crate::reconfiguration`]).
+/// The files with which a server joins the cluster in a reconfiguration ([`crate::reconfiguration`]).
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterJoinFiles {
-    /// The approved change.
+    /// The approved reconfiguration.
     pub change: PathBuf,
-    /// The cluster's trust file from before the change.
+    /// The cluster's trust file from before the reconfiguration.
     pub trust: PathBuf,
-    /// The share that this member has from before, if it was one.
+    /// This server's previous key share, if it was already a member.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub share: Option<PathBuf>,
 }
 
-/// Where spans of requests go: see [`crate::host::trace_spans`].
+/// The export of request traces: see [`crate::host::trace_spans`].
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields, default)]
 pub struct Telemetry {
-    /// Where a collector takes OTLP over gRPC; none: no spans are made. A loopback address, like that of metrics.
+    /// The address of an OTLP/gRPC collector, which must be a loopback address. `None` disables tracing.
     pub otlp: Option<SocketAddr>,
-    /// Of so many requests one is traced.
+    /// The sampling rate: one in this many requests is traced.
     pub trace_one_in: u32,
 }
 
@@ -164,7 +165,7 @@ impl Default for Telemetry {
 pub struct RaftLogConfig {
     /// The log is purged when it has more bytes than this.
     pub keep_bytes: u64,
-    /// Entries are purged when they are older than so many minutes.
+    /// Entries are purged when they are older than this many minutes.
     pub keep_minutes: u64,
 }
 
@@ -176,31 +177,33 @@ impl Default for RaftLogConfig {
 }
 
 impl RaftLogConfig {
-    /// As the consensus layer has it.
+    /// Converts these settings to the consensus layer's type.
     pub fn keep(&self) -> LogRetention {
         let time = Duration::from_secs(self.keep_minutes.saturating_mul(60));
         LogRetention { bytes: self.keep_bytes, time }
     }
 }
 
-/// How much room a node keeps for itself on the disk with its data, so that it goes on giving proofs when that is full: see [`crate::disk_space`].
+/// The space that a node reserves on its data disk, so that it can keep serving proofs when the disk is full: see
+/// [`crate::disk_space`].
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields, default)]
 pub struct DiskConfig {
-    /// So many bytes; 0: none. With less than half of that free beside it no new exchange is taken. None: a sixteenth of the disk, at least 48
-    /// and at most 256 MiB, but a quarter of a small disk.
+    /// The size of the reserve, or 0 for none. New exchanges are rejected while the free space outside the reserve is
+    /// less than half of this. The default is a sixteenth of the disk, between 48 and 256 MiB, but at most a quarter of
+    /// a small disk.
     pub reserve_bytes: Option<u64>,
 }
 
-/// How patient Raft is. All nodes of a cluster should have the same values.
+/// Raft's timeouts. All nodes of a cluster should have the same values.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields, default)]
 pub struct Raft {
     /// Milliseconds between a leader's heartbeats.
     pub heartbeat_millis: u64,
-    /// The shortest silence, in milliseconds, after which a follower stands for election.
+    /// The minimum election timeout, in milliseconds.
     pub election_min_millis: u64,
-    /// The longest.
+    /// The maximum election timeout, in milliseconds.
     pub election_max_millis: u64,
 }
 
@@ -210,21 +213,21 @@ impl Default for Raft {
     }
 }
 
-/// What a request may cost.
+/// Resource limits for requests and connections.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields, default)]
 pub struct Limits {
-    /// How long, in milliseconds, a request may take when its caller sets no deadline.
+    /// The timeout, in milliseconds, of a request whose caller sets no deadline, or a later one.
     pub request_millis: u64,
     /// How many requests of parties are held at once, whether they wait or are served.
     pub concurrent_requests: usize,
     /// How many of them may come from one source: an IPv4 address, or an IPv6 network of 64 bits.
     pub requests_per_source: usize,
-    /// How many of them may be of one party, or of one connection over which nobody has proven to be anybody.
+    /// How many of them may come from one party, or from one connection that has not sent a valid signature yet.
     pub requests_per_party: usize,
     /// How many of a party's requests are served at once; the others wait.
     pub working_per_party: usize,
-    /// How many requests may be under way on one connection, also on a member's: 32 at least.
+    /// How many requests may be in flight on one connection, including a member's. At least 32.
     pub requests_per_connection: u32,
     /// How many connections there may be in all, members' and operators' not counted.
     pub connections: usize,
@@ -234,13 +237,14 @@ pub struct Limits {
     pub handshakes: usize,
     /// How long, in milliseconds, a TLS handshake may take.
     pub handshake_millis: u64,
-    /// How long, in milliseconds, a new connection may be without a request; members' and operators' may for ever.
+    /// How long, in milliseconds, a new connection may wait before its first request. Members and operators are exempt.
     pub first_request_millis: u64,
-    /// The same for one that has had requests.
+    /// How long, in milliseconds, a connection may be idle after a request. Members and operators are exempt.
     pub idle_millis: u64,
     /// How many streams may watch exchanges at once.
     pub watchers: usize,
-    /// How many of them may be of one party; of a sender's recipients without a certificate, who are one, each has a 32nd part.
+    /// How many of them one party may have. A sender's recipients without a certificate count as one party, and each of
+    /// them gets at most 1/32 of this limit.
     pub watchers_per_party: usize,
     /// How many commands are ordered in one entry.
     pub batch: usize,
@@ -336,13 +340,13 @@ pub fn warn_of_ignored_variables() {
 }
 
 impl Config {
-    /// Reads the configuration at `path`; its paths come back resolved.
+    /// Reads the configuration at `path`, and resolves its relative paths and credentials.
     pub fn load(path: &Path) -> Result<Self, Error> {
         Self::read(path, credential::resolve)
     }
 
-    /// The same for a command that looks at the node from outside: a [`credential`] is where root finds it while the node runs, and need
-    /// not be there.
+    /// Like `load`, for a command that runs outside the node's systemd unit. A [`credential`] resolves to the path at
+    /// which root finds it while the node runs, and need not exist.
     pub fn load_from_outside(path: &Path) -> Result<Self, Error> {
         Self::read(path, credential::resolve_from_outside)
     }

@@ -60,8 +60,8 @@ enum LogFormat {
     Json,
 }
 
-/// How many tasks a thread runs before it looks at sockets and timers again. With tokio's 61, whoever keeps a node busy with
-/// many small tasks keeps what others send from being seen.
+/// How many tasks a thread runs before it polls sockets and timers again. With tokio's default of 61, a client that
+/// keeps a node busy with many small tasks delays the I/O of all others.
 const TASKS: u32 = 7;
 
 fn main() -> ExitCode {
@@ -136,7 +136,7 @@ fn same_command(program: impl AsRef<OsStr>) -> std::process::Command {
     command
 }
 
-/// Runs the same program anew, in this process: with nothing left in memory. It comes back only if that fails.
+/// Re-executes the program in this process, which discards all state in memory. Returns only on failure.
 fn start_again() -> std::io::Error {
     // Also where the file was replaced meanwhile.
     same_command("/proc/self/exe").exec()
@@ -176,8 +176,8 @@ fn start(config: PathBuf, logs: LogLayer, manager: &SystemdNotifier) -> anyhow::
     Ok(end(runtime, stopped, stop)?)
 }
 
-/// Ends the node's runtime, which waits for what its threads still read and write. Meanwhile nobody hears signals: one that has come is heard by the
-/// next runtime, and then `stop` is done.
+/// Shuts down the node's runtime, which waits for its threads' pending I/O. Signals are not handled meanwhile, so a
+/// second runtime picks up any that have arrived, which completes `stop`.
 fn end(
     runtime: Runtime,
     stopped: server::StopReason,

@@ -47,17 +47,18 @@ const RAFT_STOPPED: &str = "consensus has stopped on this server, and the server
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopReason {
     Asked,
-    /// It must go back to an earlier entry, which it does when it starts again: at once, [unless](StopReason::unless)
-    /// it was asked to stop.
+    /// The log must be truncated, which happens at the next start. The node restarts at once,
+    /// [unless](StopReason::unless) it was asked to stop.
     TruncateFork,
-    /// Its disk was full. It starts again at once, in the room that it had in reserve, or that there is now.
+    /// Its disk was full. It restarts at once, using its reserved space or space that has been freed since.
     DiskWasFull,
     /// Its history store is damaged. It starts again at once with an empty one, and fetches the content.
     ReplaceHistory,
 }
 
 impl StopReason {
-    /// The same, or that it was asked to stop if `stop` is done by now: that may come to be while the node ends for another reason.
+    /// Returns `Asked` if `stop` has completed, and otherwise `self`: a stop may be requested while the node is already
+    /// stopping for another reason.
     pub async fn unless(self, stop: impl Future<Output = ()>) -> Self {
         tokio::select! {
             biased;
@@ -67,9 +68,9 @@ impl StopReason {
     }
 }
 
-/// Runs a node until `stop` is done, it must start again, or a part of it fails.
+/// Runs a node until `stop` completes, the node must restart, or one of its components fails.
 ///
-/// Boxed, so that all of it is compiled here, and not once more in each program that calls it.
+/// Boxed, so that it is compiled only in this crate, and not again in each program that calls it.
 pub fn run(
     config: Config,
     manager: SystemdNotifier,
@@ -112,7 +113,7 @@ async fn serve(
     Box::pin(Supervisor::new(host).run(stop)).await
 }
 
-/// Describes all metrics, and gives those that have one their first value.
+/// Describes all metrics, and sets the initial values of those that have one.
 fn describe_metrics() {
     store::metrics::describe();
     consensus::metrics::describe();

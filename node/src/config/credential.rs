@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 
 /// What such a path begins with.
 pub const PREFIX: &str = "credential:";
-/// Where the service manager says in which folder they are.
+/// The environment variable in which the service manager names the credentials directory.
 const FOLDER: &str = "CREDENTIALS_DIRECTORY";
-/// Where systemd has a folder with the credentials of each unit that runs.
+/// The directory in which systemd has a subdirectory with the credentials of each running unit.
 const UNITS: &str = "/run/credentials";
 
-/// Where the file is that `key` of the configuration names as `path`, which is relative to `folder` if it is relative.
+/// Resolves `path`, the value of the configuration's `key`, to a credential's file or relative to `folder`.
 pub(super) fn resolve(key: &str, path: &Path, folder: &Path) -> Result<PathBuf, String> {
     let Some(name) = name(key, path)? else { return Ok(folder.join(path)) };
     let Some(credentials) = credentials() else {
@@ -35,7 +35,8 @@ pub(super) fn resolve(key: &str, path: &Path, folder: &Path) -> Result<PathBuf, 
     Ok(file)
 }
 
-/// The same for a process that the service manager has not started: where the file is while the node's unit runs.
+/// Like `resolve`, for a process that the service manager has not started. A credential resolves to its location while
+/// the node's unit runs.
 pub(super) fn resolve_from_outside(key: &str, path: &Path, folder: &Path) -> Result<PathBuf, String> {
     let Some(name) = name(key, path)? else { return Ok(folder.join(path)) };
     let of_unit = || {
@@ -62,8 +63,9 @@ pub fn is(file: &Path) -> bool {
     file.starts_with(UNITS) || credentials().is_some_and(|credentials| file.parent() == Some(&credentials))
 }
 
-/// Whether nobody but this process's user, and root, may read this file, which is a credential. Where systemd lets that user
-/// in by an access control list, the mode's bits for the group show the list's mask: nobody is in that group but root.
+/// Whether this file is a credential that only root and this process's user may read. If systemd grants that user
+/// access through an ACL, the mode's group bits show the ACL's mask. They are harmless, because only root is in that
+/// group.
 pub(crate) fn is_private(file: &Path, metadata: &std::fs::Metadata) -> bool {
     is(file) && metadata.permissions().mode() & 0o037 == 0 && (metadata.uid(), metadata.gid()) == (0, 0)
 }

@@ -21,8 +21,8 @@ use crate::config::Config;
 use crate::keys::{KeyShareFile, atomic_file, read_passphrase};
 use crate::store::DatabaseKind;
 
-/// Writes it all, and gives the trust. Fails if the ceremony of this state is not finished, or another cluster's trust file is in
-/// the way.
+/// Writes all files, and returns the trust file's content. Fails if the ceremony in `state` is not finished, or another
+/// cluster's trust file already exists.
 pub fn finish(
     config: &Config,
     paths: &CeremonyFilePaths,
@@ -66,8 +66,8 @@ pub fn finish(
     Ok(trust)
 }
 
-/// What follows from a transcript, as far as a crash has left it undone: the trust file is there, and what was kept is
-/// not. Where there is no transcript, it does nothing.
+/// Completes the steps after the transcript that a crash may have interrupted: writes the trust file, and destroys the
+/// state file. Does nothing if there is no transcript.
 pub fn complete(config: &Config, paths: &CeremonyFilePaths) -> Result<(), Error> {
     if !paths.transcript.exists() {
         return Ok(());

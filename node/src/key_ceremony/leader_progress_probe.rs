@@ -33,15 +33,15 @@ use super::leader_timeout::{self, LONGEST, RETRY, measure};
 use super::service::MessageProposer;
 use super::state_machine::KeyCeremonyStateMachine;
 
-/// How many trials may be under way for each that asks.
+/// The maximum number of concurrent probes per requester.
 const EACH: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LeaderCheckRequester {
     Own,
-    /// What operators gave this node.
+    /// A message that operators submitted to this node.
     Operators,
-    /// What this member asks to try.
+    /// A probe that this member requested.
     Member(u16),
 }
 
@@ -62,7 +62,7 @@ impl LeaderProbes {
         self.places.taken()
     }
 
-    /// Begins a trial of a message if it counts, unless there is one, or no place for it.
+    /// Starts a probe with a message, if it is valid, not already being probed, and within the requester's limit.
     pub(super) fn begin(&self, orderer: &MessageProposer, account: LeaderCheckRequester, bytes: Vec<u8>) {
         let Some(place) = self.places.take(account) else { return };
         let key = (Digest::of(&bytes), account.is_member());

@@ -12,12 +12,12 @@ use crate::host::pause_aware_timers;
 /// How long to wait at first before suspicions are passed on again, and at most.
 const REPEAT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(32));
 
-/// After how many times the patience a trial ends whatever came of it.
+/// A probe ends after this many progress timeouts, whatever its result.
 pub(crate) const LONGEST: u32 = 4;
-/// How long to wait before what is tried is handed in again.
+/// How long to wait before a probe's message is resubmitted.
 pub(crate) const RETRY: Duration = Duration::from_millis(200);
 
-/// The trials of this node: so many for each that asks, and one about each thing. Clones are the same.
+/// Limits this node's leader probes: `EACH` per requester, and one per subject. Clones share the same state.
 #[derive(Clone)]
 pub struct LeaderCheckLimiter<Who, What, const EACH: usize> {
     pub(crate) places: Arc<ConcurrencyLimit<Who>>,
@@ -35,7 +35,8 @@ impl<Who: Copy + Eq + Hash, What: Copy + Eq + Hash, const EACH: usize> Default
     }
 }
 
-/// Suspects each leader that is followed for as long as the patience, of which the present one has had some. For ever.
+/// Suspects every leader that stays in office for a whole progress timeout while this runs. `waited` counts towards the
+/// current leader's timeout. Runs until it is dropped or Raft stops.
 pub(crate) async fn measure(consensus: &consensus::RaftHandle, waited: Duration) {
     let mut leader = consensus.watch_leader();
     let mut waited = waited;
@@ -54,7 +55,8 @@ pub(crate) async fn measure(consensus: &consensus::RaftHandle, waited: Duration)
     }
 }
 
-/// Passes suspicions on to the other members as this node hears of them, and again, ever more seldom: some may have missed them.
+/// Forwards suspicions to the other members as this node learns of them, and repeats them with exponential backoff,
+/// because some members may have missed them.
 pub(crate) async fn pass_on<T: Future<Output = ()>>(
     consensus: consensus::RaftHandle,
     tell: impl Fn(Vec<Vec<u8>>) -> T,

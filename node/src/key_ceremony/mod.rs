@@ -49,7 +49,7 @@ use fairpost_proto::key_ceremony::{self, Kind, Transcript, TranscriptError};
 use crate::config::{Config, credential};
 use crate::keys;
 
-/// Why this node's ceremony can't go on. What hinders only an attempt is in its progress.
+/// Why this node's ceremony cannot continue. Problems that affect only one attempt are reported in its progress.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("{path}: {source}")]
@@ -66,27 +66,26 @@ pub enum Error {
     Broken(String),
 }
 
-/// Where a node's ceremony lies in its data folder.
+/// The paths of the key ceremony's files in a node's data directory.
 #[derive(Clone, Debug)]
 pub struct CeremonyFilePaths {
     pub log: PathBuf,
-    /// What the member must not forget during an attempt.
+    /// The member's secret state, which must survive restarts during an attempt.
     pub kept: PathBuf,
-    /// What is left at the end; as soon as it is there, the ceremony is over.
+    /// The ceremony's final transcript. Once this file exists, the ceremony is over.
     pub transcript: PathBuf,
     folder: PathBuf,
 }
 
 impl CeremonyFilePaths {
-    /// In the data folder of this configuration.
     pub fn new(config: &Config) -> Self {
         let folder = config.data.join("ceremony");
         let file = |name| folder.join(name);
         Self { log: file("log"), kept: file("kept"), transcript: file("transcript"), folder }
     }
 
-    /// Whether the node with this configuration has a ceremony before it: it has begun one and not finished it, or has no
-    /// trust or share and a proposal to make them from.
+    /// Whether the node must run a key ceremony: it has an unfinished one, or it has a proposal but lacks its trust
+    /// file or key share.
     pub fn is_due(&self, config: &Config) -> bool {
         if config.joins.is_some() {
             return false;
@@ -95,7 +94,7 @@ impl CeremonyFilePaths {
         !self.transcript.exists() && (self.folder.exists() || (!made && config.proposal.exists()))
     }
 
-    /// Whether this member has shown in the ceremony that its share works, as the transcript says: then it had one.
+    /// Whether the transcript shows that this member proved that its key share works, which means that it had one.
     pub fn had_share(&self, member: KeyId) -> bool {
         let transcript = std::fs::read(&self.transcript).ok();
         let transcript = transcript.and_then(|bytes| Transcript::parse(&bytes).ok());
@@ -105,7 +104,7 @@ impl CeremonyFilePaths {
         })
     }
 
-    /// Whether the node with this configuration serves without a share: the key was made without it, or the file is lost.
+    /// Whether the node serves without a key share: the key was generated without it, or the file is lost.
     pub fn is_without_share(&self, config: &Config) -> bool {
         // A credential is there for the node alone, and only while it runs.
         (self.transcript.exists() || config.joins.is_some())
@@ -114,7 +113,7 @@ impl CeremonyFilePaths {
     }
 }
 
-/// Reads an approved proposal, as operators pass it around: armored.
+/// Reads an approved proposal in the armored form that operators exchange.
 pub fn read_proposal(
     path: &std::path::Path,
 ) -> Result<fairpost_proto::proposal_approval::ApprovedProposal, String> {

@@ -43,13 +43,13 @@ pub struct Options {
     pub kept: state_file::StateFile,
     pub orderer: MessageProposer,
     pub peers: Arc<Peers>,
-    /// Where it is said why this member can't go on, if it can't.
+    /// Publishes the reason why this member cannot continue, if there is one.
     pub lost: watch::Sender<Option<String>>,
 }
 
 pub struct CeremonyResult {
     pub state: State,
-    /// What was kept, with the share if this member has one.
+    /// The member's secret state, including its key share if it has one.
     pub kept: Option<MemberSecrets>,
 }
 
@@ -147,8 +147,8 @@ async fn send(orderer: MessageProposer, digest: Digest, message: Vec<u8>) -> Dig
     digest
 }
 
-/// Asks the others in turn whether they have finished without this node, and takes the first transcript that holds. Nobody waits for one
-/// that does not come to its end.
+/// Polls the other members in turn to learn whether they have finished without this node, and adopts the first valid
+/// transcript. A transcript that never ends does not block the others.
 async fn catch_up<T>(
     log: &KeyCeremonyStateMachine,
     others: &[u16],
@@ -205,8 +205,8 @@ where
     }
 }
 
-/// The ceremony of a transcript, if it is one of this node's proposal, and whole. In which attempt this node is does not matter: a
-/// proposal gets one key at most.
+/// Verifies that a transcript is complete and for this node's proposal, and returns its ceremony. This node's current
+/// attempt does not matter: a proposal gets at most one key.
 fn checked(own: &State, transcript: Transcript) -> Result<(Ceremony, Transcript), String> {
     let (expected, found) = (own.ceremony.proposal().digest(), transcript.proposal().proposal().digest());
     if expected != found {

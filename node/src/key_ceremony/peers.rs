@@ -26,13 +26,13 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Prepares a connection to each, for the one at `index`.
+    /// Prepares a connection to each member. `index` is this node's own.
     pub fn new(proposal: &Proposal, index: u16, credentials: &Credentials) -> Result<Self, Error> {
         let client = |member| connect(member, credentials).map(CeremonyClient::new);
         Ok(Self { index, members: proposal.members().iter().map(client).collect::<Result<_, _>>()? })
     }
 
-    /// The transcript that a member has, if it has finished. Nothing in it is checked.
+    /// Fetches a member's transcript, if it has finished. The transcript is not verified.
     pub async fn transcript(&self, member: u16) -> Result<Option<Transcript>, String> {
         let mut client = self.client(member)?;
         let asked = client.get_progress(timed(TIMEOUT, GetProgressRequest {}));

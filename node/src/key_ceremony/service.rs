@@ -1,4 +1,4 @@
-//! The service of the ceremony: for members and operators of the proposal.
+//! The key ceremony's gRPC service, for the members and operators of the proposal.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -28,33 +28,33 @@ use crate::host::fair_semaphore::{FairSemaphore, off_thread};
 use crate::members::auth::Authenticator;
 use crate::members::error::GrpcResult;
 
-/// How many messages may wait to be read on one account.
+/// How many messages of one requester may be queued for parsing.
 const WAITING: usize = 64;
 
-/// Has messages ordered: here if this node leads, else by the one that does. Clones are the same.
+/// Proposes messages to Raft: directly if this node leads, otherwise through the leader. Clones share the same state.
 #[derive(Clone)]
 pub struct MessageProposer {
     pub consensus: consensus::RaftHandle,
     pub log: KeyCeremonyStateMachine,
     pub peers: Arc<dyn PeerTransport>,
     pub(crate) trials: LeaderProbes,
-    /// Whose messages are read: of each account one at a time, since that takes a thread its time, and there may come any number.
+    /// Parses one message per requester at a time, because parsing is slow and a requester may send any number.
     reading: FairSemaphore<LeaderCheckRequester, ()>,
     /// The most bytes that a message has.
     most: usize,
 }
 
 pub trait PeerTransport: Send + Sync + 'static {
-    /// Has a member order a message, which it does only if it leads. Gives why the message does not count, or nothing; the error says
-    /// why it was not ordered.
+    /// Asks a member to order a message, which it does only if it leads. Returns why the message was rejected, or an
+    /// empty string. The error says why it was not ordered.
     fn submit(&self, member: u16, message: Vec<u8>) -> BoxFuture<'static, Result<String, String>>;
 
-    /// Tells all others of suspicions, and of a message that waits, if it is not empty. Who gives no answer is not told.
+    /// Sends suspicions to all other members, with a message to probe unless that is empty. Unresponsive members are
+    /// skipped.
     fn suspect(&self, suspicions: Vec<Vec<u8>>, message: Vec<u8>) -> BoxFuture<'static, ()>;
 }
 
 impl MessageProposer {
-    /// This node's part in the log, the log's state, and the way to the others.
     pub fn new(
         consensus: consensus::RaftHandle,
         log: KeyCeremonyStateMachine,
@@ -74,7 +74,7 @@ impl MessageProposer {
         }
     }
 
-    /// Does what takes its time with a message, when it is this account's turn. Fails if too many wait on it.
+    /// Runs slow work on a message once the fair queue admits `account`. Fails if that has too many messages queued.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
         account: LeaderCheckRequester,
@@ -85,12 +85,12 @@ impl MessageProposer {
         off_thread(turn, read).await.map_err(|error| error.to_string())
     }
 
-    /// Sees to it that a message that counts is ordered, whoever leads.
+    /// Starts a leader probe, which resubmits a valid message until it is ordered, even across leader changes.
     pub fn order_with_retry(&self, account: LeaderCheckRequester, message: Vec<u8>) {
         self.trials.begin(self, account, message);
     }
 
-    /// Takes suspicions, and a message that a member would have tried, if it is not empty.
+    /// Receives a member's suspicions, and starts a probe with `message` unless that is empty.
     pub fn hear(
         &self,
         member: u16,
@@ -111,9 +111,9 @@ impl MessageProposer {
         .await;
     }
 
-    /// Has a message ordered, on whose account it came, and gives why it does not count; nothing if it does, or if it is in the
-    /// log already. What was `passed_on` once is not passed on again. The error says why it was not ordered, for now: nobody
-    /// leads, or who does gave no answer.
+    /// Submits a message from the requester `account` for ordering. Returns why it was rejected, or an empty string if
+    /// it was accepted or is already in the log. A message that was `passed_on` is not forwarded again. The error says
+    /// why it has not been ordered yet: there is no leader, or the leader did not answer.
     pub async fn submit(
         &self,
         account: LeaderCheckRequester,
@@ -172,7 +172,7 @@ pub struct CeremonyService {
 }
 
 impl CeremonyService {
-    /// The service of the node with this name, for those whom the gate lets in.
+    /// Creates the service of the node `name`, for the callers that `gate` accepts.
     pub fn new(gate: Authenticator, name: String, stage: CeremonyStage) -> Self {
         let transcripts = TranscriptServer::new(match &stage {
             CeremonyStage::Running { orderer, .. } => TranscriptSource::Log(orderer.log.clone()),

@@ -35,7 +35,7 @@ impl StateFile {
         self.get_with(None)
     }
 
-    /// The same where it may be encrypted with this passphrase.
+    /// Reads the state, decrypting it with `passphrase` if it is encrypted.
     pub fn get_with(&self, passphrase: Option<&Passphrase>) -> Result<Option<MemberSecrets>, Error> {
         if !self.0.exists() {
             return Ok(None);
@@ -51,12 +51,12 @@ impl StateFile {
         read_secret(&self.0, MAX_BYTES).is_ok_and(|bytes| Passphrase::is_encrypted(&bytes))
     }
 
-    /// Keeps this, synced, in the place of what was there, which stays if that fails.
+    /// Durably replaces the state. If that fails, the previous state remains.
     pub fn put(&self, kept: &MemberSecrets) -> Result<(), Error> {
         self.put_with(kept, None)
     }
 
-    /// The same, encrypted if there is a passphrase.
+    /// Like `put`, but encrypts the state if there is a passphrase.
     pub fn put_with(&self, kept: &MemberSecrets, passphrase: Option<&Passphrase>) -> Result<(), Error> {
         let mut bytes: Zeroizing<Vec<u8>> = kept.to_bytes();
         if let Some(passphrase) = passphrase {
@@ -75,7 +75,8 @@ impl StateFile {
         erased.map_err(|source| Error::Io { path: self.0.clone(), source })
     }
 
-    /// Gives it the name of what a crash leaves. What is half overwritten could not be read.
+    /// Renames the file to its temporary path before it is overwritten, because a half-overwritten state would be
+    /// unreadable.
     fn set_aside(&self) -> io::Result<()> {
         destroy(&self.fresh())?;
         match fs::rename(&self.0, self.fresh()) {
@@ -84,7 +85,8 @@ impl StateFile {
         }
     }
 
-    /// Where the next content is written first, and the last one is destroyed; what a crash leaves there goes with the next of either.
+    /// The temporary path at which new content is written, and old content is destroyed. The next write or erasure
+    /// removes whatever a crash has left there.
     fn fresh(&self) -> PathBuf {
         self.0.with_extension("new")
     }

@@ -18,11 +18,11 @@ use crate::consensus::state_machine_trait::{
     SnapshotSource, SnapshotStager, StagedSnapshot,
 };
 
-/// The state, and what it came from.
+/// The ceremony's state, and the messages that produced it.
 #[derive(Clone)]
 pub struct State {
     pub ceremony: Ceremony,
-    /// The messages that count.
+    /// The accepted messages.
     pub transcript: Transcript,
 }
 
@@ -32,12 +32,12 @@ struct Inner {
     changes: watch::Sender<u64>,
 }
 
-/// The machine. Clones are the same.
+/// Clones share the same state.
 #[derive(Clone)]
 pub struct KeyCeremonyStateMachine(Arc<Inner>);
 
 impl KeyCeremonyStateMachine {
-    /// Before the first message, for a proposal that was agreed to.
+    /// The initial state for an approved proposal.
     pub fn new(proposal: &Proposal, approved: ApprovedProposal) -> Self {
         let state =
             State { ceremony: Ceremony::new(proposal.clone()), transcript: Transcript::new(approved) };
@@ -54,7 +54,7 @@ impl KeyCeremonyStateMachine {
         self.0.state.lock().ceremony.clone()
     }
 
-    /// The transcript's bytes, as far as it goes.
+    /// The encoded transcript so far.
     pub fn transcript(&self) -> Vec<u8> {
         self.0.state.lock().transcript.to_bytes()
     }
@@ -63,13 +63,13 @@ impl KeyCeremonyStateMachine {
         self.0.changes.subscribe()
     }
 
-    /// What would come of this message if it were the next.
+    /// Checks whether this message would be accepted if it were applied next.
     pub fn judge(&self, message: &Message) -> Result<(), MessageRejection> {
         self.ceremony().apply(message)
     }
 
-    /// Takes the place of what the log gave: this transcript has the end that is missing here. What the log still brings
-    /// changes nothing then.
+    /// Replaces the state with that of a complete transcript, whose end the local log lacks. Log entries that arrive
+    /// later have no effect.
     pub fn adopt(&self, ceremony: Ceremony, transcript: Transcript) {
         *self.0.state.lock() = State { ceremony, transcript };
         self.changed();

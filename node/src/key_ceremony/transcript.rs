@@ -24,20 +24,20 @@ use tonic::Status;
 use super::state_machine::KeyCeremonyStateMachine;
 use crate::members::error;
 
-/// A part of a transcript has so many bytes.
+/// The size of one chunk of a transcript, in bytes.
 const PART: usize = 1 << 20;
 /// How many calls of one operator or member may be under way.
 const EACH: usize = 2;
 /// How many of all together, where each has a transcript in memory.
 const IN_MEMORY: usize = 4;
-/// When to come back if there is no place.
+/// The retry delay when the concurrency limit is reached.
 const RETRY: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(super) enum TranscriptSource {
-    /// The ceremony goes on.
+    /// The ceremony is still running.
     Log(KeyCeremonyStateMachine),
-    /// It is over.
+    /// The ceremony is over.
     File(PathBuf),
 }
 
@@ -64,7 +64,7 @@ impl TranscriptServer {
         Self { source, places: ConcurrencyLimit::new(EACH, all) }
     }
 
-    /// The parts, for this caller.
+    /// Streams the transcript in chunks, within the caller's concurrency limit.
     pub(super) async fn give(
         &self,
         caller: KeyId,

@@ -21,9 +21,9 @@ pub(super) struct Databases {
     pub(super) witness: store::Database,
     pub(super) witness_writer: store::WriterHandle,
     pub(super) folder: Arc<DataDir>,
-    /// What the node takes in, by how much room there is.
+    /// Decides which writes the node accepts, based on the free disk space.
     pub(super) space: disk_space::DiskSpaceHandle,
-    /// Whether a write has failed because there was none.
+    /// Whether a write has failed because the disk was full.
     pub(super) full: Arc<AtomicBool>,
     threads: Vec<std::thread::JoinHandle<Result<(), store::Error>>>,
 }

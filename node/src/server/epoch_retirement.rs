@@ -30,7 +30,7 @@ use crate::reconfiguration::{
 use crate::store::DataDir;
 
 impl Supervisor {
-    /// Notes the shares that `node retire` of version 0.1.0-2 has destroyed.
+    /// Records the key shares that `node retire` of version 0.1.0-2 has destroyed.
     pub(super) fn note_destroyed_shares(&self) -> Result<(), Error> {
         for SupervisedEpoch { epoch, config, .. } in self.slots.values() {
             if EpochFilePaths::new(&config.data).is_retired()

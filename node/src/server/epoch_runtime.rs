@@ -85,7 +85,7 @@ impl Tasks {
 }
 
 impl EpochRuntime {
-    /// Starts the epoch with this configuration; `passphrase` opens a share that has just been made.
+    /// Starts the epoch with this configuration. `passphrase` unlocks a newly created key share.
     pub(super) async fn start(
         host: &SharedServerResources,
         config: Config,
@@ -152,7 +152,7 @@ impl EpochRuntime {
         self.is_current.load(Ordering::Relaxed)
     }
 
-    /// Makes probes, metrics and the service manager describe this engine, or ends that.
+    /// Sets whether probes, metrics and the service manager describe this engine.
     pub(super) fn set_current(&self, host: &SharedServerResources, is_current: bool) {
         self.is_current.store(is_current, Ordering::Relaxed);
         if is_current {
@@ -165,7 +165,7 @@ impl EpochRuntime {
         }
     }
 
-    /// Returns when the engine can't go on. Cancel-safe.
+    /// Returns when the engine cannot continue. Cancel-safe.
     pub(super) async fn ended(&self) {
         let Signals { fatal, truncates, begins_era, lacks_room } = &self.signals;
         let (mut fatal, mut truncates) = (fatal.subscribe(), truncates.subscribe());
@@ -182,7 +182,7 @@ impl EpochRuntime {
         }
     }
 
-    /// After [`Self::ended`]: puts on disk what the next start has to do.
+    /// After [`Self::ended`]: persists the recovery step that the next start must perform.
     pub(super) async fn prepare_restart(&mut self) {
         let (signals, ledger) = (&self.signals, &self.serving.contact.ledger);
         let truncates = *signals.truncates.borrow();
@@ -219,12 +219,12 @@ impl EpochRuntime {
         }
     }
 
-    /// From here on votes are no longer counted, and nothing new is taken.
+    /// Stops counting votes and accepting new work.
     pub(super) fn halt(&self) {
         self.tasks.halt.send_replace(true);
     }
 
-    /// Lives as long as anything has the engine's ledger open.
+    /// A weak reference that stays alive as long as anything has the engine's ledger open.
     pub(super) fn directory(&self) -> Weak<DataDir> {
         Arc::downgrade(&self.disks.folder)
     }

@@ -62,7 +62,7 @@ pub(super) fn load_identity(
     Ok((index, Arc::new(key)))
 }
 
-/// The share, if there is one. Without it this node still serves what it has.
+/// Loads the key share. If it is missing or damaged, the node runs without it and still serves its stored data.
 pub(super) fn load_share(
     config: &Config,
     view: &View,

@@ -32,7 +32,7 @@ use crate::keys::load_credentials;
 use crate::members::grpc_clients::{connect, consensus_client};
 use crate::store::{self, DataDir, DatabaseKind, MemoryBudget, Writer};
 
-/// Takes part until the ceremony is done; gives `false` if `stop` came first.
+/// Takes part in the ceremony until it is finished. Returns `false` if `stop` completed first.
 pub(super) async fn run(
     config: &Config,
     paths: &CeremonyFilePaths,

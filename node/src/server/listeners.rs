@@ -1,4 +1,4 @@
-//! Where a member listens: at its own port, and at those that version 0.1.0-2 gave to its epochs.
+//! A member's listening sockets: its own port, and those that version 0.1.0-2 assigned to its epochs.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};

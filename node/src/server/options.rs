@@ -24,7 +24,7 @@ const HEADERS: u32 = 16 * 1024;
 /// connection is closed.
 const RESETS: usize = 256;
 
-/// Connections with TLS. Whom the gate knows has places apart.
+/// Accepts TLS connections. Peers that `gate` knows do not count towards the limits for anonymous clients.
 pub(super) fn incoming(
     listeners: impl futures::Stream<Item = tokio::net::TcpListener> + Send + 'static,
     credentials: &Credentials,
@@ -41,7 +41,7 @@ pub(super) fn incoming(
     ))
 }
 
-/// A server for whatever services, with bounds on what one connection may ask of it.
+/// A gRPC server builder, with limits on the resources that one connection may use.
 pub(super) fn server(limits: &Limits) -> Server {
     Server::builder()
         .max_concurrent_streams(limits.requests_per_connection)
@@ -83,7 +83,7 @@ fn open_files() -> Option<usize> {
     soft.split_whitespace().next()?.parse().ok()
 }
 
-/// Raft's options for the member with this index, among so many, whose clocks may differ by so much.
+/// Raft's options for the member with this index, given the cluster's quorum and permitted clock skew.
 pub(super) fn raft_options(index: u16, config: &Config, quorum: Quorum, skew: Span) -> consensus::Options {
     let raft = &config.raft;
     consensus::Options {

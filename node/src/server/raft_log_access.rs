@@ -8,7 +8,7 @@ use crate::consensus::{self, purge};
 use crate::signing;
 use crate::store::Ledger;
 
-/// The witness needs of the log what it has not voted on, and what no quorum has vouched for.
+/// Keeps log compaction from purging entries that the witness has not voted on, or that are not checkpointed yet.
 pub(super) struct SignerRaftLogReader {
     pub(super) witness: signing::SigningHandle,
     pub(super) ledger: Ledger,

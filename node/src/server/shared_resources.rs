@@ -55,7 +55,7 @@ use crate::store::MemoryBudget;
 use crate::telemetry::{self, health};
 
 pub(super) struct SharedServerResources {
-    /// Has the member's configuration and identity.
+    /// Includes the member's configuration and identity.
     pub(super) succession: Arc<SharedMemberState>,
     pub(super) credentials: Credentials,
     pub(super) tls: TlsFile,
@@ -77,7 +77,7 @@ pub(super) struct SharedServerResources {
 }
 
 impl SharedServerResources {
-    /// Reads who the member is, takes its port and opens its history. Nothing is served yet.
+    /// Loads the member's identity, binds its port and opens its history. Nothing is served yet.
     pub(super) async fn open(
         config: Config,
         manager: SystemdNotifier,
@@ -145,7 +145,8 @@ impl SharedServerResources {
         Ok(())
     }
 
-    /// The server, which ends gracefully once `halted`. The tasks that go with it are added to `tasks`.
+    /// Builds the gRPC server, which shuts down gracefully once `halted` is true. Its helper tasks are added to
+    /// `tasks`.
     pub(super) fn serve(
         &mut self,
         halted: &watch::Receiver<bool>,

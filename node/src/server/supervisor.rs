@@ -39,9 +39,9 @@ use crate::telemetry::Lifecycle;
 
 /// How long the last answers may take to go out. Some calls never end by themselves, such as a watch of the health.
 const CLOSE: Duration = Duration::from_secs(1);
-/// How often it is looked what is due, while there is more than one epoch here.
+/// How often the supervisor checks for due work while there is more than one epoch.
 const TICK: Duration = Duration::from_millis(250);
-/// How long the epoch before may stand for a new one that does not become ready.
+/// How long the previous epoch may remain the current one while the new one is not ready.
 const PROMOTION: Duration = Duration::from_secs(5);
 /// How long to wait before an epoch that has failed is started again.
 const RETRY: Duration = Duration::from_secs(10);
@@ -49,7 +49,7 @@ const FAILURES: &str = "fairpost_next_server_ends_total";
 
 /// One epoch of this member.
 pub(super) struct SupervisedEpoch {
-    /// Of a member that has not joined yet, 0.
+    /// 0 for a member that has not joined yet.
     pub(super) epoch: u32,
     pub(super) config: Config,
     /// None for the member's first epoch.
@@ -213,7 +213,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// A former port that is taken is no reason for a member to stay away.
+    /// Listens at a former address. If its port is in use, the member starts without it.
     fn listen_as_before(&self, address: SocketAddr) {
         if let Err(error) = self.host.listen(address) {
             warn!(%error, "cannot listen on a former address: clients with an old trust file will not find this \
@@ -356,7 +356,7 @@ impl Supervisor {
         self.host.engines.set_pending(pending);
     }
 
-    /// Learns the newest view, and gives its operators, and only them, their rights on every engine.
+    /// Learns the newest view, and authorizes its operators, and no others, on every engine.
     fn follow_trust(&self) {
         for engine in self.engines() {
             self.host.history.learn(&Arc::clone(&engine.serving.member.newest.borrow()));
@@ -386,7 +386,7 @@ impl Supervisor {
         }
     }
 
-    /// Stops one engine while the others serve on. Returns once its files are closed, or that takes too long.
+    /// Stops one engine while the others keep serving. Returns once its files are closed, or after a timeout.
     pub(super) async fn stop_engine(&mut self, key: u32, next: EpochState) {
         let before = self.slots.get_mut(&key).map(|slot| std::mem::replace(&mut slot.state, next));
         let Some(EpochState::Running(engine)) = before else { return };
@@ -424,7 +424,7 @@ impl Supervisor {
         Ok(StopReason::Asked)
     }
 
-    /// Closes all engines. What an engine has ended for takes the place of having been asked.
+    /// Closes all engines. An engine's own reason for stopping overrides `StopReason::Asked`.
     async fn close(mut self, mut ended: Result<StopReason, Error>) -> Result<StopReason, Error> {
         let vital = self.slots.keys().copied().find(|key| self.is_vital(*key));
         for (key, slot) in std::mem::take(&mut self.slots) {

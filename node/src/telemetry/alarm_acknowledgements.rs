@@ -21,7 +21,7 @@ const FILE: &str = "acknowledged.json";
 const VERSION: u32 = 1;
 const METRIC: &str = "fairpost_alarm_acknowledged_until_timestamp_seconds";
 
-/// What this node was told. Clones are the same.
+/// The acknowledgements that operators have sent to this node. Clones share the same state.
 #[derive(Clone)]
 pub struct Acknowledgements(Arc<Inner>);
 
@@ -30,7 +30,7 @@ struct Inner {
     kept: Mutex<Vec<Acknowledgement>>,
 }
 
-/// That operators know of an alarm, as it stands in the file.
+/// An operator's acknowledgement of an alarm, as stored in the file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Acknowledgement {
     /// The member that it is about; empty if it is about the whole cluster.
@@ -49,7 +49,7 @@ struct Form {
 }
 
 impl Acknowledgements {
-    /// Reads what is kept in this folder. What can't be read is said, and forgotten: alarms are loud again.
+    /// Loads the acknowledgements from `data`. An unreadable file is logged and ignored, which unsilences the alarms.
     pub fn open(data: &Path, view: &View) -> Self {
         describe_gauge!(
             METRIC,
@@ -74,7 +74,7 @@ impl Acknowledgements {
         Self(Arc::new(Inner { path, kept: Mutex::new(kept) }))
     }
 
-    /// Gives a new epoch's data directory what the one before has.
+    /// Copies the previous epoch's acknowledgements to a new epoch's data directory, unless that has its own.
     pub fn inherit(before: &Path, data: &Path) {
         if !data.join(FILE).exists()
             && let Ok(text) = std::fs::read(before.join(FILE))
@@ -84,7 +84,8 @@ impl Acknowledgements {
         }
     }
 
-    /// Keeps this one in the place of what there was of the same kind and member; or only forgets that, if its time is over.
+    /// Stores `new`, replacing any acknowledgement of the same kind and member. If `new` has already expired, only
+    /// removes the old one.
     pub(crate) fn set(&self, new: Acknowledgement, now: Timestamp) -> std::io::Result<()> {
         let mut kept = self.0.kept.lock();
         let others = kept.iter().filter(|old| (&old.member, &old.alarm) != (&new.member, &new.alarm));
@@ -102,7 +103,7 @@ impl Acknowledgements {
         Ok(())
     }
 
-    /// What holds now.
+    /// The acknowledgements that have not expired.
     pub(crate) fn all(&self, now: Timestamp) -> Vec<v1::Acknowledgement> {
         let kept = self.0.kept.lock();
         let now = kept.iter().filter(|known| known.until_millis > now.millis()).take(MOST_ACKNOWLEDGED);

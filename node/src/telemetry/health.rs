@@ -20,32 +20,33 @@ use crate::coordinator::RequestCoordinator;
 use crate::host::systemd_notify::SystemdNotifier;
 use crate::host::ticker;
 
-/// How often it is looked at while all is right. A change of leader or a drain is seen at once.
+/// The check interval while the node is ready. A change of leader or a drain is noticed at once.
 const EVERY: Duration = Duration::from_secs(1);
-/// How often while something is not.
+/// The check interval while it is not ready.
 const AGAIN: Duration = Duration::from_millis(200);
 /// How long a synced write may take before the disk counts as stuck.
 const DISK: Duration = Duration::from_secs(5);
 /// How often the disk is tried.
 const DISK_EVERY: Duration = Duration::from_secs(2);
 
-/// One thing that must be right for a node to be ready.
+/// One condition that a node must meet to be ready.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ReadinessCheck {
-    /// What is looked at: raft, recovery, leader, share, clock, disk, elections; before there is a cluster, start or ceremony.
+    /// The check's name: raft, drain, recovery, leader, share, clock, disk or elections. Outside normal operation it is
+    /// start, ceremony or stop.
     pub name: &'static str,
     pub ready: bool,
     pub because: Option<String>,
 }
 
 impl ReadinessCheck {
-    /// That it is right, or why it is not.
+    /// A check that has passed if `because` is `None`, and has otherwise failed for that reason.
     pub fn new(name: &'static str, because: Option<String>) -> Self {
         Self { name, ready: because.is_none(), because }
     }
 }
 
-/// Why this node is not ready, if it is not, and what was looked at.
+/// The latest readiness checks, and the reason why this node is not ready, if it is not.
 #[derive(Clone)]
 pub struct Health(Arc<Mutex<Looked>>);
 
@@ -83,7 +84,7 @@ impl Health {
     }
 }
 
-/// Where gRPC health is reported, and the service that answers with it: not serving, until something else is reported.
+/// Creates the gRPC health service and its reporter. The initial status is "not serving".
 pub async fn reporter() -> (HealthReporter, HealthServer<impl Answers>) {
     let (reporter, server) = tonic_health::server::health_reporter();
     report(&reporter, false).await;
@@ -101,7 +102,7 @@ pub struct ReadinessMonitor {
     pub own: LocalStatus,
     pub reporter: HealthReporter,
     pub manager: SystemdNotifier,
-    /// Only the current epoch speaks for the process.
+    /// Only the current epoch's engine reports the health of the process.
     pub is_current: Arc<AtomicBool>,
 }
 

@@ -14,13 +14,13 @@ use crate::host::clock;
 use crate::telemetry::health::ReadinessCheck;
 
 pub enum Lifecycle {
-    /// It opens what it owns, or goes back to an earlier entry.
+    /// The server is opening its databases, or truncating its log.
     Starting,
-    /// It waits for the key ceremony or takes part in it.
+    /// The server is waiting for the key ceremony, or taking part in it.
     Ceremony,
-    /// It takes part in its cluster, though it need not be ready.
+    /// The server is taking part in its cluster, though it may not be ready.
     Running(Box<RunningState>),
-    /// It stops: it was told to, or a part of it failed.
+    /// The server is stopping, on request or because a component failed.
     Stopping,
 }
 
@@ -81,14 +81,14 @@ impl RunningState {
         })
     }
 
-    /// The same, as of a member that was asked.
+    /// This node's own status, in the form of a query to a member.
     pub(super) fn probe(&self) -> StatusQuery {
         let member = self.view.members().get(usize::from(self.index));
         let address = member.map(|member| member.address.clone()).unwrap_or_default();
         StatusQuery { name: self.own.name.clone(), address, outcome: self.answer() }
     }
 
-    /// What all members say, and what it amounts to; at most so old as answers are kept.
+    /// The cluster's health, derived from all members' responses, which may come from the cache.
     pub(super) async fn report(&self) -> Report {
         let peers = &self.own.contact.peers;
         let ask = |member, patience| {

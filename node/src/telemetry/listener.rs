@@ -32,11 +32,11 @@ const HEAD_BYTES: usize = 16 * 1024;
 const HEADERS: usize = 64;
 /// How long a connection lasts at most. An answer waits a second for members that are silent.
 const WHOLE: Duration = Duration::from_secs(10);
-/// How much of what a client still sends is taken in after the answer, in bytes, and for how long: closed at once, the
-/// connection would be reset, and the client not see the answer.
+/// How many bytes are read and discarded after the response, and for how long. Closing at once would reset the
+/// connection, and the client would not see the response.
 const LINGER_BYTES: u64 = 4 * 1024 * 1024;
 const LINGER: Duration = Duration::from_secs(1);
-/// How long to wait where the system gives no connection, because the process has too many files open.
+/// How long to wait after `accept` fails, as it does when the process has too many open files.
 const PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) async fn serve(listener: TcpListener, router: Router) {

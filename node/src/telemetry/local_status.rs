@@ -15,7 +15,7 @@ use crate::reconfiguration::handover::EpochHandover;
 use crate::signing;
 use crate::telemetry::health::Health;
 
-/// Everything that a node tells of itself. Clones are the same.
+/// The sources from which a node reports its own status. Clones share the same state.
 #[derive(Clone)]
 pub struct LocalStatus {
     pub name: String,
@@ -27,12 +27,11 @@ pub struct LocalStatus {
     pub history: crate::history_replication::HistoryReplicator,
     pub succession: std::sync::Arc<crate::reconfiguration::next_epoch::SharedMemberState>,
     pub hand_over: EpochHandover,
-    /// Of which alarms operators know.
     pub acknowledgements: Acknowledgements,
 }
 
 impl LocalStatus {
-    /// The last deadline of the epoch before, as long as this node does not hold what that has decided.
+    /// The last deadline of the previous epoch, as long as this node lacks a complete copy of that epoch's verdicts.
     pub(super) fn epoch_before_until(&self) -> Option<Timestamp> {
         let before = self.history.state(self.contact.view.epoch().checked_sub(1)?);
         self.hand_over

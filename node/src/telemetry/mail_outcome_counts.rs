@@ -26,7 +26,7 @@ const MINUTE: u64 = 60_000;
 pub(super) const HOUR: u64 = 60;
 /// The most entries that are read back at a start, or at once after a snapshot. Older ones are not counted.
 const READ_BACK: u64 = 20_000;
-/// How many entries are read before others have their turn.
+/// How many entries are read in one batch, before other work can run.
 const AT_ONCE: u64 = 256;
 /// Entries that come within this time are read together.
 const PAUSE: Duration = Duration::from_millis(500);

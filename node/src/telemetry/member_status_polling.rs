@@ -21,13 +21,13 @@ use crate::host::clock;
 const FRESH: Duration = Duration::from_secs(2);
 const ANSWER_TIME: Duration = Duration::from_secs(1);
 
-/// What the members have answered lately. Whoever looks holds it alone.
+/// The members' most recent responses. A caller needs exclusive access to it.
 #[derive(Default)]
 pub(super) struct MemberStatusCache(Option<(Instant, Vec<StatusQuery>)>);
 
 impl MemberStatusCache {
-    /// The answers of all, in the view's order: those of a new round or of one shortly before `now`: never of two rounds, which would contradict each
-    /// other.
+    /// Returns all members' responses in the view's order, from a new polling round or from one shortly before `now`.
+    /// Rounds are never mixed, because their responses could contradict each other.
     pub(super) async fn look<F>(
         &mut self,
         view: &View,
@@ -58,7 +58,7 @@ impl MemberStatusCache {
     }
 }
 
-/// How a member is, in its own words; it is given so much time.
+/// Queries a member's status, with `patience` as the timeout.
 pub(super) async fn ask(
     client: Option<AdminClient<crate::members::grpc_clients::EpochChannel>>,
     patience: Duration,

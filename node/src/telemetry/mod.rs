@@ -60,7 +60,7 @@ pub enum Error {
 pub struct Options {
     pub name: String,
     pub address: SocketAddr,
-    /// Where to listen; nowhere if there is none, and metrics are recorded all the same.
+    /// The HTTP listener's address. With `None` there is no listener, but metrics are still recorded.
     pub listen: Option<SocketAddr>,
     pub started: Instant,
 }
@@ -70,7 +70,7 @@ pub struct TelemetryServer {
     handle: TelemetryHandle,
 }
 
-/// Tells the listener how the node lives. Clones are the same.
+/// Publishes the node's lifecycle stage to the HTTP listener. Clones share the same state.
 #[derive(Clone)]
 pub struct TelemetryHandle(Arc<Shared>);
 
@@ -81,7 +81,7 @@ struct Shared {
 }
 
 impl TelemetryServer {
-    /// Starts to record metrics, and takes the port.
+    /// Starts recording metrics, and binds the port.
     pub async fn open(options: Options) -> Result<(Self, TelemetryHandle), Error> {
         let listener = match options.listen {
             Some(address) => {

@@ -34,7 +34,7 @@ tokio::task_local! {
     static GAUGES: Gauges;
 }
 
-/// The gauges of one engine. Clones are the same.
+/// The gauges of one engine. Clones share the same state.
 #[derive(Clone)]
 pub struct Gauges(Arc<PrometheusRecorder>);
 
@@ -45,14 +45,14 @@ impl Default for Gauges {
 }
 
 impl Gauges {
-    /// Has `work` set these gauges. Whatever runs outside such a scope sets those that are shown, which may be
+    /// Runs `work` so that it sets these gauges. Code outside such a scope sets the exported gauges, which may be
     /// another engine's. So a gauge that is set on another thread or task must also be sampled within the scope.
     pub fn scope<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
         GAUGES.scope(self.clone(), work)
     }
 }
 
-/// All metrics of the process. Clones are the same.
+/// All metrics of the process. Clones share the same state.
 #[derive(Clone)]
 pub struct PrometheusExporter {
     totals: Arc<PrometheusRecorder>,
@@ -100,7 +100,7 @@ impl Recorder for PrometheusExporter {
     }
 }
 
-/// Starts to record. What is recorded piles up unless somebody [keeps up](keep_up) with it.
+/// Installs the global recorder. Samples accumulate in memory unless [the upkeep task](keep_up) runs.
 pub(super) fn start() -> Result<PrometheusExporter, Error> {
     let totals = PrometheusBuilder::new()
         .set_buckets_for_metric(Matcher::Suffix("_seconds".into()), &BUCKETS)?
@@ -113,7 +113,7 @@ pub(super) fn start() -> Result<PrometheusExporter, Error> {
     Ok(exporter)
 }
 
-/// Moves samples into their buckets, for ever.
+/// Periodically moves samples into their buckets. Never returns.
 pub(super) async fn keep_up(exporter: PrometheusExporter) {
     loop {
         tokio::time::sleep(UPKEEP).await;

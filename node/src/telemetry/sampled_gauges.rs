@@ -20,12 +20,13 @@ use crate::host::shutdown::halted;
 use crate::host::{clock, resource_usage, ticker};
 use crate::ledger;
 
-/// How often it is looked.
+/// The sampling interval.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// After so many looks at which nothing was heard of a member it counts as silent: right after an election all have yet to answer.
+/// After this many samples without a response, a member counts as silent. Right after an election, none has answered
+/// yet.
 const QUIET: u32 = 2;
-/// After so many without a leader that is said: an election takes about one.
+/// After this many samples without a leader, a warning is logged. An election takes about one.
 const LEADERLESS: u32 = 5;
 
 /// At how many looks, one after the other, nothing was heard of a member.
@@ -33,7 +34,8 @@ const LEADERLESS: u32 = 5;
 struct Silence(BTreeMap<u16, u32>);
 
 impl Silence {
-    /// What is new of a member: that it was heard again, or is silent now, after so many looks.
+    /// Records one sample. Returns `Some(false)` when a member has been silent for `most` samples, and `Some(true)`
+    /// when it is back.
     fn look(&mut self, member: u16, heard: bool, most: u32) -> Option<bool> {
         let looks = self.0.entry(member).or_default();
         if heard {
@@ -79,8 +81,8 @@ impl GaugeSamplingTask {
         consensus.expect(names(view).filter(|(index, _)| *index != own).map(|(_, name)| name));
     }
 
-    /// Says once that a member has fallen silent, and once that it is back. Only the leader hears of all. Where there is none, each
-    /// member says once whom it can't reach.
+    /// Logs once when a member falls silent, and once when it is back. Only the leader hears from all members. Without
+    /// a leader, each member logs once which members it can't reach.
     fn listen(&self, silence: &mut Silence) {
         let (RequestCoordinator { view, consensus, .. }, own) = (&self.own.contact, self.index);
         let others = || (0_u16..).zip(view.members()).filter(move |(index, _)| *index != own);
@@ -136,8 +138,8 @@ fn names(view: &View) -> impl Iterator<Item = (u16, &str)> {
     (0..).zip(view.members()).map(|(index, member)| (index, member.name.as_str()))
 }
 
-/// When the next of these authorities ends; once all have, when the last one did. One that has ended can't be taken out of the view, and would
-/// hide the others.
+/// When the next of these CAs expires, or, once all have, when the last one did. An expired CA can't be removed from
+/// the view, and would otherwise hide the others.
 fn next_end(anchors: &[Anchor], now: Timestamp) -> Option<Timestamp> {
     let all = || anchors.iter().map(Anchor::not_after);
     all().filter(|end| *end > now).min().or_else(|| all().max())
@@ -148,7 +150,7 @@ fn ends(kind: &'static str, not_after: Option<Timestamp>) {
     gauge!("fairpost_certificate_not_after_timestamp_seconds", "kind" => kind).set(seconds);
 }
 
-/// Describes this file's metrics to the exporter, and those that never change begin.
+/// Describes this file's metrics to the exporter, and sets their initial values.
 pub fn describe() {
     describe_gauge!("fairpost_build_info", "Always 1; the label gives the running version.");
     gauge!("fairpost_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);

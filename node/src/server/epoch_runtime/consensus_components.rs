@@ -47,7 +47,7 @@ pub(super) struct ConsensusComponents {
     pub(super) copies: signature_replication::ReplicationHandle,
     pub(super) heads: LogHeaderLookup,
     pub(super) healing: log_reset::LogResetHandle,
-    /// How this epoch has begun, and the next one, as far as they have.
+    /// The signed views and start times of this epoch and of the next, where they exist.
     pub(super) begun: Option<ClusterSignedConfig>,
     pub(super) next: Option<ClusterSignedConfig>,
     pub(super) inheritance: Option<Arc<StateImporter>>,
@@ -257,7 +257,7 @@ async fn start_raft(
     Ok(raft)
 }
 
-/// Starts what takes a request from its admission to its token.
+/// Starts the tasks that carry a request from its admission to its token.
 fn start_contact(
     setting: &Setting<'_>,
     view: &Arc<View>,
@@ -309,7 +309,7 @@ fn start_contact(
     (contact, copies)
 }
 
-/// The id of this view's Raft: no message of one epoch is taken for one of another.
+/// The ID of this view's Raft group. It differs between epochs, so that their messages cannot be confused.
 pub(super) fn raft_group(view: &View) -> ClusterId {
     if view.epoch() == 0 { view.cluster() } else { ClusterId::new(*view.digest().as_bytes()) }
 }

@@ -19,35 +19,35 @@ use serde::Serialize;
 use super::StatusResponse;
 use super::alarms::{AlarmKind, Finding};
 
-/// So many are looked at of one member: an honest one has no more.
+/// The maximum number of acknowledgements that are read from one member. An honest member reports no more.
 pub const MOST: usize = 256;
 
-/// What somebody should look at.
+/// A problem that needs an operator's attention.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Alarm {
-    /// Its kind in a word.
+    /// The name of its kind.
     pub alarm: Option<&'static str>,
     pub member: Option<String>,
     /// The same as in the list of alarms.
     pub text: String,
-    /// The page of the documentation that says what to do.
+    /// The documentation page with its runbook.
     pub page: &'static str,
     pub acknowledged_until: Option<String>,
 }
 
-/// That operators know of an alarm.
+/// An operator's acknowledgement of an alarm.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Acknowledgement {
-    /// The kind in a word.
+    /// The name of the alarm's kind.
     pub alarm: &'static str,
     pub member: Option<String>,
     pub until: String,
-    /// The key of the operator who said so, hexadecimal.
+    /// The key ID of the operator who acknowledged it, in hexadecimal.
     pub by: String,
     pub comment: String,
 }
 
-/// What was found, each with whether operators know of it.
+/// Converts findings to alarms, and marks those that are acknowledged.
 pub(super) fn alarms(found: Vec<Finding>, acknowledged: &[Acknowledgement]) -> Vec<Alarm> {
     let alarm = |(kind, member, text): Finding| {
         let known = acknowledged.iter().find(|known| known.alarm == kind.word() && known.member == member);
@@ -57,7 +57,7 @@ pub(super) fn alarms(found: Vec<Finding>, acknowledged: &[Acknowledgement]) -> V
     found.into_iter().map(alarm).collect()
 }
 
-/// The acknowledgements that count now: of each kind and member the one that lasts longest.
+/// The acknowledgements in effect: for each kind and member, the one that lasts longest.
 pub(super) fn standing(
     view: &View,
     answers: &[(&str, &StatusResponse)],

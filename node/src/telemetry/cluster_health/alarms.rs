@@ -21,7 +21,7 @@ const EXPIRES_SOON: u64 = 30;
 const FULL_SOON: u64 = 3 * 86_400;
 const DAY: u64 = 86_400_000;
 
-/// What is wrong, the member that it is about, and what is said of it.
+/// An alarm's kind, the member that it is about, and its message.
 pub(super) type Finding = (AlarmKind, Option<String>, String);
 
 fn of(kind: AlarmKind) -> impl Fn((&str, String)) -> Finding {
@@ -32,7 +32,7 @@ fn whole(kind: AlarmKind) -> impl Fn(String) -> Finding {
     move |text| (kind, None, text)
 }
 
-/// All of it: the nodes first, then what shows only when they are compared.
+/// All findings: first the problems of individual nodes, then those that show only when nodes are compared.
 pub(super) fn all(
     view: &View,
     nodes: &[MemberStatus],
@@ -57,7 +57,7 @@ pub(super) fn all(
     alarms
 }
 
-/// What is wrong with one node, as the alarm that says it.
+/// The alarm message for a node's problem, if it has one.
 pub fn node_problem(node: &MemberStatus) -> Option<String> {
     let name = &node.name;
     if let Some(error) = &node.error {
@@ -168,7 +168,8 @@ fn leaders(answers: &[(&str, &StatusResponse)]) -> impl Iterator<Item = String> 
     several.map(|(term, names)| format!("{} all claim to be leader in term {term}", names.join(" and ")))
 }
 
-/// Two clocks that differ by more than the skew, however long the answers took. If enough others agree, the one that is wrong is named.
+/// Reports two clocks that differ by more than the skew, even allowing for round-trip times. If enough other clocks
+/// agree, names the wrong one.
 fn clocks(view: &View, answers: &[(&str, &StatusResponse)]) -> Option<String> {
     let skew = view.parameters().skew;
     let apart = |one: &StatusResponse, other: &StatusResponse| {
@@ -264,7 +265,8 @@ fn certificates<'a>(
     })
 }
 
-/// One that has long ended can't be taken out of the view, and is forgotten while there are others.
+/// Alarms about expiring CAs. A long-expired CA can't be removed from the view, so it is ignored while another is
+/// valid.
 fn authorities(view: &View, now: Timestamp) -> impl Iterator<Item = String> {
     let none_left = view.anchors().iter().all(|anchor| anchor.not_after() <= now);
     let since = move |anchor: &Anchor| now.millis().saturating_sub(anchor.not_after().millis()) / DAY;
@@ -272,7 +274,7 @@ fn authorities(view: &View, now: Timestamp) -> impl Iterator<Item = String> {
     told.filter_map(move |anchor| authority(anchor, now))
 }
 
-/// That an authority which certifies people is believed no more, or soon will not be, as the alarm that says it.
+/// The alarm message for a CA whose certificate has expired or will expire soon.
 pub fn authority(anchor: &Anchor, now: Timestamp) -> Option<String> {
     ends(&format!("the certificate of the CA {:?}", anchor.subject()), anchor.not_after(), now)
 }

@@ -20,25 +20,25 @@ use crate::history_replication::holders;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct EpochHandoverStatus {
     pub epoch: u32,
-    /// No deadline of its exchanges is later.
+    /// The latest possible deadline of its exchanges.
     pub until: String,
-    /// Of its own servers, where version 0.1.0-2 still runs them.
+    /// The quorum status of its own servers, if version 0.1.0-2 still runs them.
     pub quorum: Option<QuorumStatus>,
-    /// Whether a quorum of a later epoch decides what this one has left.
+    /// Whether a quorum of a later epoch has taken over its open exchanges.
     pub is_handed_over: bool,
     /// The members that are not known to have erased their share.
     pub shares_left: Vec<String>,
 }
 
-/// Who holds what an epoch has decided.
+/// How well a past epoch's verdicts are replicated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ReplicationStatus {
     pub epoch: u32,
-    /// The current members that hold all of it.
+    /// The current members that have a complete copy.
     pub holders: Vec<String>,
     /// The most verdicts that a member has archived.
     pub verdicts: u64,
-    /// Whether no member that answers has all of it, or knows where to get it.
+    /// Whether none of the responding members has a complete copy, or is about to get one.
     pub is_lost: bool,
     pub fetching: Vec<FetchProgress>,
 }
@@ -59,8 +59,8 @@ struct Answers<'a> {
 }
 
 impl Report {
-    /// The whole report of the cluster with this trust. `before` are the answers of the epoch before, which only
-    /// version 0.1.0-2 needs to be asked for.
+    /// The full report on the cluster with this trust file. `before` holds the responses of the previous epoch's
+    /// servers, which need to be queried only if they run version 0.1.0-2.
     pub fn of_cluster(trust: &Trust, probes: &[StatusQuery], before: &[StatusQuery], now: Timestamp) -> Self {
         let (view, mut report) = (trust.view(), Self::new(trust.view(), probes, now));
         let answers = Answers::new(view, probes);

@@ -45,32 +45,32 @@ const VOTERS: [&str; 3] = ["leader", "follower", "candidate"];
 /// That of a node which only follows: its signatures count all the same.
 const LEARNER: &str = "learner";
 
-/// How the cluster is. Serialised, this is the JSON form of `fairpostctl status`.
+/// The cluster's health. Serialized, this is the JSON output of `fairpostctl status`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Report {
     pub version: u32,
     pub cluster: String,
-    /// The cluster's name, which only its first view tells.
+    /// The cluster's name, which only its first view records.
     pub name: Option<String>,
     /// The epoch of the newest view in the trust file.
     pub epoch: u32,
-    /// After which time the servers of the next epoch decide what is sealed; none as long as there is none.
+    /// The start of the next epoch, whose servers decide the mails sealed after it. `None` if no next epoch is agreed.
     pub next_epoch_from: Option<String>,
     pub change: Option<PendingReconfiguration>,
-    /// The hand-overs of the epochs before it, the latest first.
+    /// The handovers of earlier epochs, latest first.
     pub earlier_epochs: Vec<EpochHandoverStatus>,
-    /// Who holds each of the epochs before it, the latest first.
+    /// The replication status of each earlier epoch, latest first.
     pub history: Vec<ReplicationStatus>,
     pub state: ClusterHealth,
     pub quorum: QuorumStatus,
     pub leader: Option<String>,
-    /// For how many seconds the verdict has waited that waits longest for its signatures; none if none does.
+    /// The longest time for which a verdict has been waiting for its quorum certificate, if any is waiting.
     pub oldest_uncertified_seconds: Option<f64>,
-    /// What somebody should look at, in plain words.
+    /// The messages of all alarms.
     pub alarms: Vec<String>,
-    /// The same, each with its kind and the page that says what to do.
+    /// The same alarms, each with its kind and runbook.
     pub alarm_details: Vec<Alarm>,
-    /// What operators have said that they know of.
+    /// The operators' acknowledgements that are in effect.
     pub acknowledged: Vec<Acknowledgement>,
     pub nodes: Vec<MemberStatus>,
 }
@@ -85,7 +85,7 @@ pub enum ClusterHealth {
 }
 
 impl ClusterHealth {
-    /// The exit code of the status verbs.
+    /// The exit code of the status commands.
     pub const fn exit_code(self) -> u8 {
         match self {
             Self::Fine => 0,
@@ -107,14 +107,14 @@ impl std::fmt::Display for ClusterHealth {
     }
 }
 
-/// How many members there are, and how many it takes.
+/// How many members there are, how many are available, and how many are required.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct QuorumStatus {
     /// Members of the view, `n`.
     pub members: usize,
     /// How many may be compromised, `f`.
     pub faults: usize,
-    /// Votes and shares that a verdict takes, `q`.
+    /// Votes and signature shares that a verdict requires, `q`.
     pub quorum: usize,
     /// Members that make a majority in Raft.
     pub majority: usize,
@@ -158,7 +158,7 @@ impl std::fmt::Display for KeyShareStatus {
     }
 }
 
-/// A member. What only an answer can tell is absent without one.
+/// One member's status. Fields that come from its response are empty if it did not answer.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct MemberStatus {
     pub name: String,
@@ -175,7 +175,7 @@ pub struct MemberStatus {
     pub era: Option<u32>,
     pub last_log_index: Option<u64>,
     pub applied_index: Option<u64>,
-    /// How many entries the furthest log has that it has not applied.
+    /// How many entries of the longest known log it has not applied.
     pub lag: Option<u64>,
     /// Sequence of the last entry that it has decided.
     pub sequence: Option<u64>,
@@ -191,18 +191,18 @@ pub struct MemberStatus {
     pub clock_offset_seconds: Option<f64>,
     pub round_trip_seconds: Option<f64>,
     pub uptime_seconds: Option<u64>,
-    /// For how long the verdict has waited there that waits longest for its certificate.
+    /// The longest time for which a verdict has been waiting for its quorum certificate on this member.
     pub oldest_uncertified_seconds: Option<f64>,
     pub certificate_not_after: Option<String>,
     pub blames: Option<Vec<String>>,
     pub disk_free_bytes: Option<u64>,
     pub disk_bytes: Option<u64>,
-    /// In how many seconds it will have no room for new exchanges; 0 if it has none now, none if it does not fill.
+    /// The time until its disk has no room for new exchanges: 0 if it is full now, `None` if it is not filling up.
     pub disk_full_in_seconds: Option<u64>,
 }
 
 impl Report {
-    /// What these answers of the members of `view` amount to at this time, apart from [past epochs](Self::of_cluster).
+    /// Derives the report from the responses of `view`'s members, leaving out [past epochs](Self::of_cluster).
     pub fn new(view: &View, probes: &[StatusQuery], now: Timestamp) -> Self {
         let answers: Vec<(&str, &StatusResponse)> = probes
             .iter()
@@ -255,7 +255,7 @@ impl Report {
         }
     }
 
-    /// Whether it is as good as it can be until somebody mends what all know of: verdicts are reached, and every alarm is acknowledged.
+    /// Whether the cluster is degraded only by known problems: verdicts are reached, and every alarm is acknowledged.
     pub fn is_acknowledged(&self) -> bool {
         let mut alarms = self.alarm_details.iter();
         self.state == ClusterHealth::Degraded && alarms.all(|alarm| alarm.acknowledged_until.is_some())
@@ -289,7 +289,7 @@ fn lag(status: &NodeStatus, (era, end): (u32, u64)) -> u64 {
     end.saturating_sub(applied)
 }
 
-/// What a probe tells of one member, where the furthest log that is known ends so.
+/// One member's status, from its response. `furthest` is the era and last index of the longest known log.
 pub fn node(probe: &StatusQuery, furthest: (u32, u64)) -> MemberStatus {
     let known =
         MemberStatus { name: probe.name.clone(), address: probe.address.clone(), ..MemberStatus::default() };
@@ -380,8 +380,8 @@ fn members(view: &View, nodes: &[MemberStatus], led: bool) -> QuorumStatus {
     }
 }
 
-/// The leader of the newest term in which more than `f` members name the same one: a node that is cut off goes on to higher terms by
-/// itself, and one that lies may name any.
+/// The leader of the newest term in which more than `f` members name the same one. A partitioned node advances its term
+/// on its own, and a Byzantine node may report any.
 fn leader(view: &View, answers: &[(&str, &StatusResponse)]) -> Option<String> {
     let mut named: BTreeMap<(u64, &str), usize> = BTreeMap::new();
     for (name, StatusResponse { status, .. }) in answers {
@@ -394,7 +394,8 @@ fn leader(view: &View, answers: &[(&str, &StatusResponse)]) -> Option<String> {
     most.map(|((_, name), _)| (*name).to_owned()).or_else(|| newest_leader(view, answers))
 }
 
-/// Where too few answer: the leader of the newest term, who says so of itself, or else whom most nodes of that term follow.
+/// The fallback if too few answer: the node that claims to lead the newest term, or else the one that most nodes in
+/// that term follow.
 fn newest_leader(view: &View, answers: &[(&str, &StatusResponse)]) -> Option<String> {
     let term = answers.iter().map(|(_, answer)| answer.status.term).max()?;
     let newest = || answers.iter().filter(|(_, answer)| answer.status.term == term);

@@ -21,7 +21,7 @@ pub struct PendingReconfiguration {
     pub is_stalled: bool,
 }
 
-/// The one that most members name.
+/// The pending reconfiguration that most members report.
 pub(super) fn under_way(
     answers: &[(&str, &StatusResponse)],
     now: Timestamp,

@@ -33,7 +33,8 @@ pub struct StatusResponse {
 }
 
 impl StatusResponse {
-    /// What a member answered that was asked at this time of this machine. Its texts are cut and cleaned.
+    /// Wraps a member's response to a query sent at the local time `asked`. Its text fields are truncated and
+    /// sanitized.
     pub fn new(mut status: NodeStatus, asked: Timestamp, round_trip: Duration) -> Self {
         let clock_offset_millis = offset(asked.millis(), round_trip, status.server_time_millis);
         status.name = clean(&status.name, WORD);
@@ -60,7 +61,8 @@ fn offset(asked_millis: u64, round_trip: Duration, server_millis: u64) -> i64 {
     if server_millis >= here { distance } else { -distance }
 }
 
-/// So many characters of a text that somebody else wrote, and none that steers a terminal or turns the direction of writing.
+/// Truncates untrusted text to `most` characters, and replaces those that could control a terminal or change the text
+/// direction.
 pub(in crate::telemetry) fn clean(text: &str, most: usize) -> String {
     let steers = |char: char| {
         char.is_control()

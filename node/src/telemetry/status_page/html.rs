@@ -3,7 +3,7 @@
 use std::fmt::{self, Display, Formatter, Write as _};
 use std::time::Duration;
 
-/// A text that anybody may have written: in HTML it is that text, and nothing else, also within quotes.
+/// Untrusted text, escaped for use in HTML content and in quoted attributes.
 pub(super) struct EscapedText<'a>(pub(super) &'a str);
 
 impl Display for EscapedText<'_> {

@@ -27,7 +27,7 @@ use crate::telemetry::health::ReadinessCheck;
 
 const STYLE: &str = include_str!("style.css");
 const SCRIPT: &str = include_str!("script.js");
-/// How often a browser without scripts loads it anew, in seconds.
+/// How often a browser without JavaScript reloads the page, in seconds.
 const RELOAD: u32 = 10;
 
 pub(super) struct StatusPage<'a> {
@@ -41,12 +41,12 @@ pub(super) struct StatusPage<'a> {
     pub(super) recent: Option<&'a RecentMailOutcomes>,
     pub(super) log_size: Option<u64>,
     pub(super) uptime: Duration,
-    /// When this was put together.
+    /// When the page was generated.
     pub(super) made: Timestamp,
 }
 
 impl StatusPage<'_> {
-    /// What the page may load and do: nothing but its own style and script, which may ask this listener.
+    /// The Content Security Policy. It allows only the page's own style and script, and requests to this listener.
     pub(super) fn policy() -> &'static str {
         static POLICY: LazyLock<String> = LazyLock::new(|| {
             let digest = |text: &str| STANDARD.encode(Sha256::digest(text.as_bytes()));

@@ -24,7 +24,7 @@ impl Display for CurrentEpochSection<'_> {
     }
 }
 
-/// The state in a word, why, and the figures that matter first.
+/// The page's summary: the cluster's state, the reason for it, and the key figures.
 pub(super) struct Summary<'a>(pub(super) &'a StatusPage<'a>);
 
 impl Display for Summary<'_> {
@@ -206,7 +206,7 @@ impl Display for Curve<'_> {
     }
 }
 
-/// What this node looks at in itself.
+/// This node's own readiness checks.
 pub(super) struct ThisServerSection<'a>(pub(super) &'a StatusPage<'a>);
 
 impl Display for ThisServerSection<'_> {
@@ -233,7 +233,7 @@ impl Display for ThisServerSection<'_> {
     }
 }
 
-/// When the page was made, and where else to look.
+/// The time at which the page was generated, and links to the other endpoints.
 pub(super) struct Footer<'a>(pub(super) &'a StatusPage<'a>);
 
 impl Display for Footer<'_> {

@@ -2,43 +2,43 @@
 
 use super::{KeyShareStatus, MemberStatus};
 
-/// What is wrong. Each has a word, which operators type and metrics have as a label.
+/// The kind of an alarm. Each has a name, which operators type and metrics use as a label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum AlarmKind {
     NoAnswer,
-    /// A member would answer no request.
+    /// A member is not ready to answer requests.
     NotReady,
-    /// A member's share is closed, or used up.
+    /// A member's key share is unavailable, for example locked or erased.
     ShareClosed,
     /// A member's share does not match the cluster's key.
     ShareBad,
     Behind,
     /// A member's disk is almost full.
     Disk,
-    /// A member's TLS certificate ends soon, or has.
+    /// A member's TLS certificate has expired or will expire soon.
     Certificate,
     Blamed,
-    /// A member has another view than the trust file, or something is wrong with the epoch before or after it.
+    /// A member's view differs from the trust file's, or there is a problem with its previous or next epoch.
     Epoch,
     /// Clocks differ by more than the skew.
     Clock,
-    /// Several members say that they lead.
+    /// Several members claim to be the leader in the same term.
     Leaders,
-    /// The certificate of an authority ends soon, or has.
+    /// A CA's certificate has expired or will expire soon.
     Authority,
     /// Evidence logs differ.
     Fork,
-    /// A change has stalled.
+    /// A reconfiguration has stalled.
     Change,
-    /// A past epoch has not handed over, or too few members hold it.
+    /// A past epoch's handover is incomplete, or too few members have a copy of it.
     History,
-    /// No member holds a past epoch.
+    /// No member has a copy of a past epoch.
     HistoryLost,
 }
 
 impl AlarmKind {
-    /// All of them: first those that are a member's, see [`AlarmKind::is_members`].
+    /// All kinds, starting with those that are about one member (see [`AlarmKind::is_members`]).
     pub const ALL: [Self; 16] = [
         Self::NoAnswer,
         Self::NotReady,
@@ -113,7 +113,7 @@ impl std::fmt::Display for AlarmKind {
     }
 }
 
-/// The kind of what [`super::node_problem`] says of a node.
+/// The kind of the alarm that [`super::node_problem`] reports for a node.
 pub(super) const fn of_node_problem(node: &MemberStatus) -> AlarmKind {
     match (&node.error, node.share) {
         (Some(_), _) => AlarmKind::NoAnswer,
