@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::log_reader::AuditedEntry;
 use super::vote_equivocation::{ConflictingVoteDetector, holds};
 
-/// How many places where logs part are shown.
+/// Maximum number of divergences in the report.
 const SHOWN: usize = 20;
 
 /// The position at which logs start to differ.
@@ -18,9 +18,9 @@ const SHOWN: usize = 20;
 pub struct LogDivergence {
     /// The first entry that differs.
     pub sequence: u64,
-    /// Index of the first leaf that differs, as far as both have one.
+    /// Index of the first leaf that differs, if the entries start at the same index and their leaves differ.
     pub index: Option<u64>,
-    /// Who has what.
+    /// The logs, grouped by their version of the entry.
     pub groups: Vec<AgreeingLogGroup>,
 }
 
@@ -28,27 +28,27 @@ pub struct LogDivergence {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct AgreeingLogGroup {
     pub logs: Vec<String>,
-    /// The size after that entry.
+    /// The log size after the diverging entry.
     pub size: u64,
     pub root: String,
-    /// How many members signed that root, as far as these logs have their votes.
+    /// How many members signed this root, according to the votes in these logs.
     pub signed_by: usize,
-    /// Whether they are a quorum.
+    /// Whether the signers form a quorum.
     pub quorum: bool,
 }
 
 /// A culprit, with the proof of its misconduct.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ProvenMisconduct {
-    /// The member, or how many members.
+    /// The member, or a number of members.
     pub culprit: String,
-    /// What was done: "leaves", "roots", "entries" or "tokens".
+    /// The kind of equivocation: "leaves", "roots", "entries" or "tokens".
     pub kind: &'static str,
-    /// What both statements are about.
+    /// What the two conflicting statements are about.
     pub subject: String,
-    /// What the first says.
+    /// The first statement.
     pub first: String,
-    /// What the second says.
+    /// The second statement.
     pub second: String,
     /// Where the proof was found.
     pub found_in: String,
@@ -56,13 +56,13 @@ pub struct ProvenMisconduct {
     pub file: Option<String>,
     #[serde(skip)]
     pub proof: Vec<u8>,
-    /// The beginning of the file's name.
+    /// The stem of the proof's file name.
     #[serde(skip)]
     pub stem: String,
 }
 
 impl ProvenMisconduct {
-    /// If this proof convicts somebody by the trust file at hand.
+    /// Verifies `proof` against `trust`. Returns `None` if it convicts nobody.
     pub fn of(trust: &Trust, proof: &Misconduct, found_in: &str) -> Option<Self> {
         let VerifiedMisconduct { culprit, subject, first, second } = misconduct::verify(proof, trust).ok()?;
         let kind = match &proof.act {
@@ -97,19 +97,19 @@ pub(super) struct LogComparison {
     pub(super) partings: Vec<LogDivergence>,
     pub(super) parted_entries: u64,
     pub(super) convicted: Vec<ProvenMisconduct>,
-    /// Logs that begin where none comes that began before them.
+    /// Logs that could not be compared, because no log that starts earlier reaches their start.
     pub(super) apart: Vec<String>,
 }
 
 pub(super) struct LogComparator<'t> {
     trust: &'t Trust,
-    /// How many groups there were at the last entry that several logs had.
+    /// The largest number of distinct versions of any entry so far.
     groups: usize,
     compared: LogComparison,
-    /// What logs go on from that begin later than others, until one of those comes there.
+    /// The starting points of logs that start later than others, held until an earlier log reaches them.
     later: Vec<(String, AuditedEntry)>,
     votes: ConflictingVoteDetector<'t>,
-    /// Of the epoch.
+    /// The epoch's quorum size.
     quorum: usize,
 }
 
@@ -130,7 +130,7 @@ impl<'t> LogComparator<'t> {
         }
     }
 
-    /// Takes what the logs go on from. Those that begin first are compared by that at once.
+    /// Records the starting point of each log. Those of the earliest logs are compared immediately.
     pub(super) fn begin(&mut self, beginnings: Vec<(String, AuditedEntry)>) {
         let least = beginnings.iter().map(|(_, step)| step.entry.log_size).min();
         let (first, later): (Vec<_>, Vec<_>) =
@@ -142,7 +142,7 @@ impl<'t> LogComparator<'t> {
         self.later = later;
     }
 
-    /// Compares what these logs have as the entry with this sequence, and what others go on from behind it.
+    /// Compares the logs' entries at `sequence`, and the starting points of the logs that start right after it.
     pub(super) fn step(&mut self, sequence: u64, present: &[(&str, &AuditedEntry)]) {
         let (begun, later): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.later).into_iter().partition(|(_, begin)| {
@@ -231,7 +231,7 @@ impl<'t> LogComparator<'t> {
     }
 }
 
-/// Adds a conviction, if the culprit is not convicted of the like yet.
+/// Adds a conviction, unless the culprit already has one of the same kind.
 pub(super) fn add(all: &mut Vec<ProvenMisconduct>, convicted: ProvenMisconduct) {
     let same = |held: &ProvenMisconduct| (&held.culprit, held.kind) == (&convicted.culprit, convicted.kind);
     if !all.iter().any(same) {

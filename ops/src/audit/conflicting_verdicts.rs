@@ -20,7 +20,7 @@ use crate::backup::verdict_file;
 pub(super) struct ConflictingVerdictDetector {
     /// Exchanges with a token.
     verdicts: HashMap<ExchangeId, Verdict>,
-    /// Exchanges with tokens for two verdicts, as some file says.
+    /// Exchanges for which the files claim tokens for two verdicts; not yet verified.
     twice: HashSet<ExchangeId>,
 }
 
@@ -32,8 +32,8 @@ impl ConflictingVerdictDetector {
         }
     }
 
-    /// Reads the files again for two such tokens. One that is not the cluster's says nothing: whoever made the file
-    /// may have put it there.
+    /// Rereads the files to find two conflicting tokens. Tokens that do not verify are ignored, because the file's
+    /// author may have forged them.
     pub(super) fn find_two<'s>(
         &self,
         trust: &Trust,
@@ -62,7 +62,7 @@ impl ConflictingVerdictDetector {
     }
 }
 
-/// As far as the file can be read: what is wrong with it has been reported.
+/// Calls `take` for each token in the file. Stops silently at a read error, which has already been reported.
 fn each_token(path: &Path, take: &mut impl FnMut(Leaf, EncodedToken)) {
     if verdict_file::is_named_so(path) {
         let Ok(mut reader) = verdict_file::Reader::open(path) else { return };

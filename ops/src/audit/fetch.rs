@@ -25,29 +25,31 @@ use crate::cluster::Cluster;
 use crate::evidence::{EpochReplicas, Error, Options, Progress, export_from, is_archived, keep_trust};
 use crate::operator;
 
-/// How many names for a temporary folder are tried.
+/// How many names are tried for a temporary directory.
 const ATTEMPTS: u32 = 100;
-/// How many times as long as the others' logs one may be, and take: a member that sends without an end must not keep the audit from its own.
+/// The factor by which a log may exceed the others in size and download time, so that a member that streams endlessly
+/// cannot block the audit.
 const LONGER: u32 = 5;
-/// How many bytes a log may be ahead of others beside that.
+/// How many bytes a log may exceed the others by, in addition to that factor.
 const AHEAD: u64 = 256 << 20;
-/// How many bytes a second come over a slow line.
+/// Assumed throughput of a slow link, in bytes per second.
 const SLOW: u64 = 64 << 10;
-/// A file in the folder as long as the audit for which it was made has not come to its end.
+/// Marker file that stays in the directory until the audit has finished.
 const UNFINISHED: &str = ".unfinished";
 
-/// A folder for fetched logs, which hold personal data: its owner's alone, and removed if it was made for one audit.
+/// A directory for fetched logs. They contain personal data, so only the owner has access, and a temporary directory is
+/// removed on drop.
 pub struct LogDirectory {
     path: PathBuf,
     temporary: bool,
 }
 
 impl LogDirectory {
-    /// This folder, which stays; or a temporary one.
+    /// Uses `keep` as a persistent directory, or creates a temporary one.
     ///
     /// # Errors
     ///
-    /// If it can't be made.
+    /// If the directory cannot be created.
     pub fn new(keep: Option<&Path>) -> io::Result<Self> {
         let mut builder = fs::DirBuilder::new();
         builder.mode(0o700);
@@ -72,21 +74,20 @@ impl LogDirectory {
         }
     }
 
-    /// The audit has come to its end: for the next one, what is here is of before.
+    /// Marks the audit as finished, so that the next audit treats the logs here as stale.
     ///
     /// # Errors
     ///
-    /// If that can't be kept.
+    /// If the marker file cannot be removed.
     pub fn finish(&self) -> io::Result<()> {
         if self.temporary { Ok(()) } else { fs::remove_file(self.path.join(UNFINISHED)) }
     }
 
-    /// Where it is.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Where it is, if it is to be removed.
+    /// The path, if the directory is temporary.
     pub fn temporary(&self) -> Option<&Path> {
         self.temporary.then_some(self.path.as_path())
     }
@@ -105,22 +106,22 @@ impl Drop for LogDirectory {
 #[derive(Debug, Default)]
 pub struct FetchedLogs {
     pub epoch: u32,
-    /// Those that are in the folder now.
+    /// The copies that are now in the directory.
     pub sources: Vec<AuditInput>,
-    /// Those of them that were there before this audit began, by node, and since when.
+    /// The copies that predate this audit, with the node's name and the file's modification time.
     pub kept: Vec<(String, Timestamp)>,
-    /// Those that could not be had.
+    /// The copies that could not be fetched.
     pub missing: Vec<MissingLog>,
     /// Current members that say that they have no copy.
     pub not_held_by: Vec<String>,
-    /// What the members say of it, if it has ended.
+    /// What the members report about the epoch, if it has ended.
     pub(super) past: Option<PastEpochLogSize>,
 }
 
 #[derive(Debug)]
 pub(super) struct PastEpochLogSize {
     pub(super) final_size: Option<u64>,
-    /// Whether all copies are of a backup that ends before the epoch did.
+    /// Whether all copies come from a backup that stops before the end of the epoch.
     pub(super) is_partial: bool,
 }
 
@@ -128,7 +129,7 @@ pub(super) struct PastEpochLogSize {
 #[derive(Clone, Copy)]
 struct Replica<'a> {
     member: &'a Member,
-    /// What its history store has; none if the epoch runs there.
+    /// What the server's history store holds; `None` if the server is still running the epoch.
     holding: Option<&'a Holding>,
     replaces_log: bool,
 }
@@ -139,7 +140,7 @@ impl<'a> Replica<'a> {
     }
 }
 
-/// Fetches this epoch, or else all, into the folder. Returns the newest first.
+/// Fetches `epoch`, or all epochs, into the directory. Returns the newest first.
 ///
 /// # Errors
 ///
@@ -225,11 +226,12 @@ async fn fetch_past(
     })
 }
 
-/// Fetches these copies of one epoch into the folder, all at once. A log that is there already is taken as it is.
+/// Fetches the copies of one epoch into the directory, concurrently. Logs that are already there are reused.
 ///
-/// A member that sends without an end keeps nobody from the others' logs: each has its share of the free disk, and once all but `f`
-/// are there, the rest has five times as long as these took; or as long as a slow line needs for one like those that were there before. A
-/// log that is far longer than others is left out, too: to read it might take all time and memory.
+/// A member that streams endlessly must not block the other downloads. Each download is limited to a share of the free
+/// disk space. Once all but `f` have ended, the rest get five times as long as those took, and at least as long as a
+/// slow link needs for a log like the existing ones. A log that is far larger than the others is skipped too, because
+/// reading it could exhaust time and memory.
 async fn fetch_replicas(
     cluster: &Cluster,
     folder: &Path,
@@ -312,7 +314,7 @@ async fn fetch_replicas(
     Ok(all)
 }
 
-/// Fetches one server's log to `path`, and its verdict records beside that. Returns the files.
+/// Fetches one server's log to `path`, and its verdict records next to it. Returns the files.
 async fn fetch_replica(
     cluster: &Cluster,
     replica: &Replica<'_>,
@@ -345,14 +347,15 @@ async fn fetch_replica(
     Ok(files)
 }
 
-/// How many bytes may come of each log that is not there yet, where so many are free and logs of these lengths are there.
+/// The size limit for each log still to be fetched, given the free bytes and the sizes of the existing logs.
 fn room(free: u64, there: &[u64], quorum: Quorum) -> u64 {
     // Up to `f` may never come, and need no room.
     let to_come = quorum.n().saturating_sub(there.len()).clamp(1, quorum.n() - quorum.f());
     longest(there, quorum.f()).min(free / to_come as u64)
 }
 
-/// How long one more log may take at least, where logs of these lengths are there: what they took is not known.
+/// The minimum time allowed for another download, estimated from the sizes of the existing logs, whose download times
+/// are unknown.
 fn slowly(there: &[u64], faults: usize) -> Duration {
     Duration::from_secs(usual(there, faults) / SLOW)
 }
@@ -373,7 +376,7 @@ fn to_read(sources: Vec<AuditInput>, faults: usize) -> (Vec<AuditInput>, Vec<Mis
     (sources, made_up.collect())
 }
 
-/// How many bytes a log may have, where there are logs of these lengths and so many may be made up.
+/// The largest plausible log size, given the sizes of the logs, of which up to `faults` may be forged.
 fn longest(lengths: &[u64], faults: usize) -> u64 {
     // Of fewer, an honest one may be the longest by far.
     if lengths.len() <= 2 * faults {
@@ -382,7 +385,7 @@ fn longest(lengths: &[u64], faults: usize) -> u64 {
     usual(lengths, faults).saturating_mul(LONGER.into()).saturating_add(AHEAD)
 }
 
-/// An honest one of these logs is at least as long as this, though so many may be made up; 0 if all may be.
+/// A size that at least one honest log reaches even if `faults` logs are forged; 0 if all of them may be.
 fn usual(lengths: &[u64], faults: usize) -> u64 {
     let mut lengths = lengths.to_vec();
     lengths.sort_unstable_by(|one, other| other.cmp(one));
@@ -394,7 +397,8 @@ fn length(path: &Path) -> Option<u64> {
     fs::metadata(path).ok().map(|file| file.len())
 }
 
-/// Returns when a log that has not ended by now is not waited for any more, after so many others have; gives how long these took.
+/// Waits until `others` downloads have ended, and then until the remaining ones are overdue. Returns how long the
+/// former took.
 async fn overdue(
     mut ended: watch::Receiver<usize>,
     others: usize,

@@ -28,13 +28,13 @@ pub(super) struct AuditedEntry {
 pub(super) struct LogReader<'t> {
     source: AuditInput,
     reading: Option<(Reader<BufReader<File>>, Verifier<'t>)>,
-    /// Why it was not read to its end.
+    /// Why reading stopped before the end.
     problem: Option<String>,
     step: Option<AuditedEntry>,
 }
 
 impl<'t> LogReader<'t> {
-    /// Opens it, and reads its header.
+    /// Opens the log and reads its header.
     pub(super) fn open(source: &AuditInput, trust: &'t Trust, place: usize) -> Result<Self, Error> {
         let mut log = Self { source: source.clone(), reading: None, problem: None, step: None };
         let file = File::open(&source.path).map_err(|error| log.failed(error))?;
@@ -51,7 +51,7 @@ impl<'t> LogReader<'t> {
         Ok(log)
     }
 
-    /// What it goes on from, as an entry that adds nothing: to be asked for before it advances.
+    /// The log's starting point, as an entry without leaves. Must be called before the first `advance`.
     pub(super) fn beginning(&self) -> Option<(String, AuditedEntry)> {
         let (reader, _) = self.reading.as_ref()?;
         let before = reader.position();
@@ -70,22 +70,22 @@ impl<'t> LogReader<'t> {
         &self.source.name
     }
 
-    /// Sequence of the entry that it stands at; none at the end.
+    /// Sequence of the current entry; `None` at the end.
     pub(super) fn sequence(&self) -> Option<u64> {
         self.step.as_ref().map(|step| step.entry.sequence)
     }
 
-    /// The entry that it stands at.
+    /// The current entry.
     pub(super) const fn step(&self) -> Option<&AuditedEntry> {
         self.step.as_ref()
     }
 
-    /// How many leaves were looked at.
+    /// How many leaves have been verified so far.
     pub(super) fn leaves(&self) -> u64 {
         self.reading.as_ref().map_or(0, |(_, verifier)| verifier.counts().leaves)
     }
 
-    /// Goes on to the next entry.
+    /// Reads and verifies the next entry.
     pub(super) fn advance(&mut self, tokens: &mut PendingSignatures) -> Result<(), Error> {
         self.step = None;
         if self.problem.is_some() {

@@ -66,14 +66,14 @@ use log_reader::LogReader;
 /// A log to audit, or a file of verdict records.
 #[derive(Clone, Debug)]
 pub struct AuditInput {
-    /// How it is called in the report: the node, or the file.
+    /// The name in the report: that of the node or of the file.
     pub name: String,
     pub path: PathBuf,
-    /// Whose log it has to be, if that is known.
+    /// The node that the log must come from, if known.
     pub node: Option<String>,
 }
 
-/// A log's file can't be read, which says nothing of the log.
+/// An I/O error on a log file, which says nothing about the log's validity.
 #[derive(Debug, thiserror::Error)]
 #[error("{path}: {source}")]
 pub struct Error {
@@ -81,11 +81,11 @@ pub struct Error {
     pub source: io::Error,
 }
 
-/// Audits these files, epoch by epoch; `progress` hears how many leaves were looked at.
+/// Audits the files, epoch by epoch. Calls `progress` with the number of leaves processed.
 ///
 /// # Errors
 ///
-/// If one can't be read. All that is wrong with what was read is in the report.
+/// If a file cannot be read. Problems with the contents go into the report instead.
 pub fn audit(trust: &Trust, sources: &[AuditInput], progress: &dyn Fn(u64)) -> Result<Report, Error> {
     let own_epoch =
         |source: &AuditInput| origin(&source.path).filter(|(cluster, _)| *cluster == trust.cluster());

@@ -4,7 +4,6 @@ use super::report::{AuditResult, AuditedEpoch, AuditedLog, Report};
 use crate::evidence::{findings_text, numbered};
 use crate::table;
 
-/// The whole report.
 pub fn table(report: &Report) -> String {
     let mut text = format!("cluster   {}\n", report.cluster);
     text.extend(report.epochs().map(epoch_text));

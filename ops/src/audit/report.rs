@@ -11,25 +11,25 @@ use crate::cluster::MemberResponse;
 use crate::evidence::{self, IncompleteEpoch, StoredEpochSize};
 use crate::misbehavior;
 
-/// The version of the JSON form.
+/// Version of the JSON schema.
 const VERSION: u32 = 1;
 
 /// The overall result of an audit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AuditResult {
-    /// All hold and agree.
+    /// All logs are valid and agree.
     Clean,
-    /// Those that could be had and compared do; some could not, an epoch is incomplete, or none is of now.
+    /// The compared logs are valid and agree, but some could not be fetched or compared, an epoch is incomplete, or no
+    /// log was freshly fetched.
     Incomplete,
-    /// One does not hold, nodes contradict each other, or somebody is convicted.
+    /// A log is invalid, nodes contradict each other, or misconduct is proven.
     Invalid,
-    /// Nobody answered.
+    /// No server answered.
     Unreached,
 }
 
 impl AuditResult {
-    /// What the command exits with.
     pub const fn exit_code(self) -> u8 {
         match self {
             Self::Clean => 0,
@@ -43,41 +43,40 @@ impl AuditResult {
 /// Serialised, the JSON form of `fairpostctl audit`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Report {
-    /// Version of this form: 1.
+    /// Version of the JSON schema: 1.
     pub version: u32,
     /// The cluster's id.
     pub cluster: String,
-    /// The whole in a word.
     pub state: AuditResult,
     /// The newest epoch that was audited.
     #[serde(flatten)]
     pub newest: AuditedEpoch,
-    /// The others, the latest first.
+    /// The other audited epochs, newest first.
     pub earlier_epochs: Vec<AuditedEpoch>,
     /// The epochs that were to be audited, and are missing or end early.
     pub incomplete_epochs: Vec<IncompleteEpoch>,
     /// The epochs that were not asked for, because an epoch or files were named.
     pub skipped_epochs: Vec<u32>,
-    /// Who is convicted, in any epoch.
+    /// Proven misconduct, from all epochs.
     pub convicted: Vec<ProvenMisconduct>,
-    /// What nodes blame members for; null where no node was asked.
+    /// The nodes' accusations against members; null if no node was queried.
     pub blames: Option<Vec<misbehavior::MisbehaviorRecord>>,
 }
 
-/// One epoch.
+/// The audit result for one epoch.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct AuditedEpoch {
     pub epoch: u32,
-    /// Up to which size all logs were compared: the shortest one's.
+    /// The size up to which all logs were compared, which is that of the shortest log.
     pub compared_size: u64,
     pub logs: Vec<AuditedLog>,
-    /// The verdict records beside them, or in their place.
+    /// Verdict records that supplement or replace the logs.
     pub records: Vec<AuditedOutcomeRecords>,
-    /// Current members that have no copy of it to audit.
+    /// Current members that have no copy of the epoch.
     pub not_held_by: Vec<String>,
-    /// Nodes whose logs could not be had.
+    /// Nodes whose logs could not be fetched.
     pub missing: Vec<MissingLog>,
-    /// Where logs part.
+    /// Where the logs diverge.
     pub partings: Vec<LogDivergence>,
     /// How many entries differ between logs.
     pub parted_entries: u64,
@@ -86,28 +85,28 @@ pub struct AuditedEpoch {
 /// One member's verdict records of an epoch.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct AuditedOutcomeRecords {
-    /// The node, or the file.
+    /// The name of the node or of the file.
     pub name: String,
     /// How many are valid, up to the first problem.
     pub records: u64,
     /// Whether they stand in for the epoch's log.
     pub replaces_log: bool,
-    /// What is wrong; null if nothing is.
+    /// The first problem found; null if there is none.
     pub problem: Option<String>,
 }
 
-/// One log.
+/// The audit result for one log.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct AuditedLog {
-    /// The node, or the file.
+    /// The name of the node or of the file.
     pub name: String,
-    /// How many leaves it is behind the longest.
+    /// How many leaves it lags behind the longest log.
     pub behind: u64,
-    /// Whether it begins where no log comes that began before it, so that they were not compared.
+    /// Whether it could not be compared, because no log that starts earlier reaches its start.
     pub apart: bool,
-    /// Since when it was in the folder already, so that it was not fetched; null if it was.
+    /// When the file was written, if an earlier audit left it in the directory; null if it was freshly fetched.
     pub kept_since: Option<String>,
-    /// What `fairpostctl evidence verify` says of it.
+    /// The result of `fairpostctl evidence verify` for this log.
     pub verification: evidence::VerificationReport,
 }
 
@@ -123,7 +122,7 @@ impl AuditedLog {
         Self { name, behind: 0, apart: false, kept_since: None, verification }
     }
 
-    /// Its size; 0 if it was not read at all.
+    /// The number of leaves; 0 if the log could not be read at all.
     pub fn size(&self) -> u64 {
         self.verification.log.as_ref().map_or(0, |log| log.size)
     }
@@ -155,7 +154,7 @@ impl AuditedEpoch {
         }
     }
 
-    /// What is missing of a past epoch that was fetched.
+    /// Describes what is missing from a fetched past epoch, if anything.
     pub(super) fn gap(&self, trust: &Trust, fetched: &FetchedLogs) -> Option<IncompleteEpoch> {
         let past = fetched.past.as_ref()?;
         let size = self.logs.iter().map(AuditedLog::size).max();
@@ -185,7 +184,7 @@ impl AuditedEpoch {
 }
 
 impl Report {
-    /// `epochs` begin with the newest.
+    /// `epochs` must be sorted newest first.
     pub(super) fn new(
         trust: &Trust,
         epochs: Vec<AuditedEpoch>,
@@ -216,7 +215,7 @@ impl Report {
         std::iter::once(&self.newest).chain(&self.earlier_epochs)
     }
 
-    /// Adds what nodes blame members for. A proof among that convicts as one from the logs does.
+    /// Adds the nodes' accusations. A valid proof among them convicts just like one found in the logs.
     pub fn blame(&mut self, trust: &Trust, said: &[MemberResponse<Blames>], proofs: &[(String, Misconduct)]) {
         self.blames = Some(misbehavior::Report::new(trust.view(), said).blames);
         for (node, proof) in proofs {

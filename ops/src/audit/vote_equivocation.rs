@@ -23,7 +23,7 @@ const ROOTS: usize = 16_384;
 /// How many of each log's latest voted leaves are kept after the logs have diverged.
 const LEAVES: usize = 200_000;
 
-/// Votes that hold, by log.
+/// Indexes the validly signed votes of each log.
 pub(super) struct ConflictingVoteDetector<'t> {
     trust: &'t Trust,
     logs: BTreeMap<String, Log>,
@@ -47,7 +47,7 @@ struct Choice {
     leaves: Vec<Leaf>,
 }
 
-/// Whether a member of the cluster signed this.
+/// Whether the vote is validly signed by a member of its cluster and epoch.
 pub(super) fn holds(trust: &Trust, vote: &Signed<Vote>) -> bool {
     let Vote { cluster, epoch, .. } = *vote.payload();
     let view = trust.view_of(epoch).filter(|view| view.cluster() == cluster);
@@ -60,7 +60,8 @@ impl<'t> ConflictingVoteDetector<'t> {
         Self { trust, logs: BTreeMap::new(), two_roots: HashSet::new(), two_leaves: HashSet::new() }
     }
 
-    /// Takes the votes of logs that have the same entry, which may stand behind a parting. Gives what convicts somebody.
+    /// Indexes the votes of a group of logs that agree on the current entry. `parted` says whether the logs have
+    /// diverged by now. Returns the equivocations found.
     pub(super) fn take(&mut self, group: &[(&str, &AuditedEntry)], parted: bool) -> Vec<Equivocation> {
         let Some((_, first)) = group.first() else { return Vec::new() };
         // Most logs have the same votes.
@@ -109,7 +110,8 @@ impl<'t> ConflictingVoteDetector<'t> {
         None
     }
 
-    /// Keeps what a ballot that these logs have is for, unless its signer has voted for another leaf of the same exchange and round.
+    /// Indexes the leaves of a ballot found in `logs`, unless its signer has voted for a different leaf of the same
+    /// exchange and round.
     fn choice(
         &mut self,
         ballot: &VoteRecord,

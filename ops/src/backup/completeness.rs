@@ -10,10 +10,10 @@ use super::segments::LogSegment;
 const TOKEN: u8 = 1;
 const VOTES: u8 = 2;
 const FIRST_ROUND: u8 = 4;
-/// While an epoch runs, votes and tokens are awaited for so long. What comes later is saved when it has ended.
+/// How long votes and tokens are awaited while an epoch runs. Later ones are saved once the epoch has ended.
 const LATE: Span = Span::from_seconds(86_400);
 
-/// A byte for each leaf from some index on.
+/// One byte of flags for each leaf, starting at index `from`.
 #[derive(Clone)]
 pub(super) struct ProofTracker {
     from: u64,
@@ -76,12 +76,12 @@ impl ProofTracker {
         self.from + self.leaves.len() as u64
     }
 
-    /// Index of the first leaf that lacks its token or its votes, or else the size.
+    /// Index of the first leaf that lacks its token or its votes; the log size if there is none.
     pub(super) fn first_lacking(&self) -> u64 {
         self.lacking_from(self.from)
     }
 
-    /// The same among the recent leaves.
+    /// Like `first_lacking`, but considers only recent leaves.
     pub(super) fn first_recent_lacking(&self) -> u64 {
         self.lacking_from(self.recent.unwrap_or(u64::MAX))
     }

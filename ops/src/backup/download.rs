@@ -16,7 +16,7 @@ use crate::evidence::Error::{Lacks, Other, Unreached};
 use crate::evidence::{self, Options, Progress, StoredEpochSize, export_from};
 use crate::operator::now;
 
-/// A file that was added.
+/// A file that was added to the backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DownloadedFile {
     pub path: PathBuf,
@@ -61,7 +61,7 @@ impl<'a> EpochFiles<'a> {
         Ok(Self { cluster, folder, progress, epoch, quorum, parts, records, coverage: None, new: Vec::new() })
     }
 
-    /// The size of the log; none without a part.
+    /// The size of the log; `None` if there are no parts.
     pub(super) fn size(&self) -> Option<u64> {
         self.parts.iter().map(|part| part.header.size).max()
     }
@@ -80,7 +80,7 @@ impl<'a> EpochFiles<'a> {
         paths.map(|path| Ok((file_name(path), fs::metadata(path).map_err(io(path))?.len()))).collect()
     }
 
-    /// Reads the files, to say what they have.
+    /// Reads the files and counts their contents.
     pub(super) fn count(&mut self) -> Result<RecordCounts, Error> {
         let has_log = !self.parts.is_empty();
         let coverage = self.coverage()?;
@@ -107,8 +107,8 @@ impl<'a> EpochFiles<'a> {
         Ok(self.coverage.insert(coverage))
     }
 
-    /// For an epoch that still runs: downloads what follows the last part, and what recently lacked in it, from the
-    /// first of these members that answers.
+    /// For a running epoch: downloads the log after the last part, starting earlier if recent leaves of that part lack
+    /// tokens or votes. Uses the first of `members` that answers.
     pub(super) async fn continue_log(&mut self, members: &[&Member]) -> Result<(), Error> {
         let last = self.parts.iter().max_by_key(|part| part.header.size);
         let mut coverage = ProofTracker::new(last.map_or(0, LogSegment::from), self.quorum, now());
@@ -165,7 +165,8 @@ impl<'a> EpochFiles<'a> {
         remove(&next).map(|()| next)
     }
 
-    /// Downloads the log from the entry with this leaf on, or resumes that. Returns who gave it.
+    /// Downloads the log starting at the entry that contains leaf `from`, or resumes that download. Returns the
+    /// server's name and the new part.
     async fn download(&self, members: &[&Member], from: u64) -> Result<(String, LogSegment), Error> {
         let next = self.next()?;
         let options =

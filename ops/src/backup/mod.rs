@@ -51,25 +51,25 @@ pub use save::{BackupWriter, SavedEpoch};
 pub use segments::{LogSegment, parts};
 pub use verify::{EpochBackupReport, Report, VerifiedFile, verify};
 
-/// Why a backup is not made or used.
+/// Why a backup cannot be saved, verified or restored.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file can't be read or written.
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: io::Error },
-    /// A part does not begin as one.
+    /// A part cannot be parsed as an evidence log.
     #[error("{path}: {source}")]
     Part { path: PathBuf, source: evidence_log::Error },
     /// A file of verdict records is damaged.
     #[error("{path}: {problem}")]
     Records { path: PathBuf, problem: String },
-    /// The folder has no part.
+    /// The directory contains no backup.
     #[error("{path} contains no backup: create one with `fairpostctl backup save`")]
     Empty { path: PathBuf },
-    /// The folder's trust file can't be read.
+    /// The backup's trust file cannot be read.
     #[error(transparent)]
     Trust(#[from] settings::Error),
-    /// It is of another cluster.
+    /// The backup belongs to another cluster.
     #[error(
         "{path} is a backup of cluster {found}, but this cluster is {expected}: use a separate directory for each \
         cluster"
@@ -79,13 +79,13 @@ pub enum Error {
         path: PathBuf,
         /// This cluster.
         expected: ClusterId,
-        /// The backup's.
+        /// The backup's cluster.
         found: ClusterId,
     },
-    /// The log can't be had.
+    /// The log cannot be downloaded.
     #[error(transparent)]
     Export(#[from] evidence::Error),
-    /// The server's log does not go on where the backup ends.
+    /// The server's log does not continue from the end of the backup.
     #[error(
         "the log of {node} does not continue from the end of {path}: the logs have diverged, or one was truncated. \
          Save into a new directory, and run `fairpostctl audit`"
@@ -96,10 +96,10 @@ pub enum Error {
         /// The last part.
         path: PathBuf,
     },
-    /// Something in it does not hold.
+    /// The backup failed verification.
     #[error("the backup failed verification, and nothing was restored: {0}")]
     Invalid(String),
-    /// The server is of the epoch that the backup is of.
+    /// The backup has no epoch earlier than the server's.
     #[error(
         "nothing to restore: the backup has no data from before the current cluster configuration (epoch {epoch}). \
          Only data from earlier configurations is restored; a server replicates current data from its peers"
@@ -117,7 +117,7 @@ pub enum Error {
         --`"
     )]
     OtherUser {
-        /// The server's data folder.
+        /// The server's data directory.
         path: PathBuf,
     },
     /// The server's files do not say which epoch it is in.

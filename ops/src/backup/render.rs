@@ -8,11 +8,11 @@ use super::verify::Report;
 use super::{Error, verdict_file};
 use crate::table;
 
-/// What there is in this directory, as the files themselves say.
+/// Lists the files in a backup directory from their headers, without verifying them.
 ///
 /// # Errors
 ///
-/// If a file does not begin as its kind does.
+/// If a file's header cannot be read.
 pub fn listed(folder: &Path) -> Result<String, Error> {
     let mut rows = vec![["EPOCH", "FROM LEAF", "TO", "BYTES", "SERVER", "FILE"].map(str::to_owned)];
     rows.extend(parts(folder)?.iter().map(|part| {
@@ -36,7 +36,7 @@ pub fn listed(folder: &Path) -> Result<String, Error> {
     Ok(table::text(rows))
 }
 
-/// What was saved of one epoch.
+/// Formats what was saved of one epoch.
 pub fn saved_lines(epoch: u32, saved: &SavedEpoch) -> String {
     let SavedEpoch { size, records, new, gap } = saved;
     let mut text = String::new();
@@ -66,7 +66,7 @@ fn and(records: u64) -> String {
     if records == 0 { String::new() } else { format!(" and {records} verdict records") }
 }
 
-/// Whether all of it is valid, and what is missing.
+/// Formats the verification report.
 pub fn table(report: &Report) -> String {
     let mut text = format!("cluster  {}\n\n", report.cluster);
     let mut rows = vec![["FILE", "FROM LEAF", "TO", "HOLDS"].map(str::to_owned)];

@@ -21,15 +21,15 @@ use super::{Error, verdict_file, verify};
 use crate::evidence::Progress;
 use crate::{local_servers, settings};
 
-/// How many entries, leaves or records are written at once, about.
+/// Approximate number of entries, leaves or records per write.
 const BATCH: usize = 1024;
-/// How many entries without a leaf are filled in between two parts at most.
+/// Maximum number of leafless entries to fill in between two parts.
 const MAX_SKIPPED: usize = 100_000;
 
 /// What was restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestoreSummary {
-    /// For how many exchanges of these epochs the member has a verdict now.
+    /// How many exchanges of the restored epochs the member now has a verdict for.
     pub exchanges: u64,
     /// How many leaves had no token when they were saved.
     pub open: u64,
@@ -38,7 +38,7 @@ pub struct RestoreSummary {
 }
 
 /// Merges the past epochs of the backup in this directory into the history of the member with this configuration. The
-/// member must be off.
+/// member must be stopped.
 ///
 /// # Errors
 ///
@@ -93,7 +93,7 @@ fn check(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<(), Err
     }
 }
 
-/// The server's data directory, which nobody else has until this is dropped.
+/// Opens the server's data directory, and holds its lock until the result is dropped.
 pub(crate) fn take_folder(config: &Config, trust: &Trust) -> Result<DataDir, Error> {
     let owner = config.data.ancestors().find_map(|folder| fs::metadata(folder).ok()).map(|found| found.uid());
     // What root writes there, the server could not open.

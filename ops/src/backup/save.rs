@@ -18,13 +18,13 @@ use crate::member::find;
 /// What was saved of one epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedEpoch {
-    /// How many leaves the backup has of it.
+    /// How many leaves of the epoch the backup has.
     pub size: u64,
-    /// How many verdict records.
+    /// How many verdict records of the epoch the backup has.
     pub records: u64,
     /// The files that this run has added.
     pub new: Vec<DownloadedFile>,
-    /// What is still missing of it.
+    /// What is still missing from the epoch.
     pub gap: Option<IncompleteEpoch>,
 }
 
@@ -43,7 +43,7 @@ impl<'a> BackupWriter<'a> {
     ///
     /// # Errors
     ///
-    /// If the directory is no backup of this cluster or is in use, or the members refuse the operator's key.
+    /// If the directory is not a backup of this cluster or is in use, or the members refuse the operator's key.
     pub async fn open(cluster: &'a Cluster, folder: &'a Path, node: Option<&'a str>) -> Result<Self, Error> {
         let io = |source| Error::Io { path: folder.to_owned(), source };
         check_cluster(&folder.join(TRUST), &cluster.trust)?;
@@ -59,12 +59,12 @@ impl<'a> BackupWriter<'a> {
         Ok(Self { cluster, folder, node, holders, _lock: lock })
     }
 
-    /// Saves what the cluster has of this epoch beyond the directory.
+    /// Saves the parts of this epoch that the backup does not have yet.
     ///
     /// # Errors
     ///
-    /// If the directory can't be read or written, or no server gives the newest epoch. Of a past epoch that can't be
-    /// had the result says so.
+    /// If the directory cannot be read or written, or no server provides the newest epoch. A past epoch that is
+    /// unavailable is reported in the result instead.
     pub async fn save(&self, epoch: u32, progress: Progress<'_>) -> Result<SavedEpoch, Error> {
         let mut files = EpochFiles::open(self.cluster, self.folder, epoch, progress)?;
         let view = self.cluster.view();
@@ -164,7 +164,7 @@ impl<'a> BackupWriter<'a> {
         Ok(())
     }
 
-    /// Continues the log from a server that still runs the epoch. Returns whether one gave it.
+    /// Continues the log from a server that still runs the epoch. Returns whether any server provided it.
     async fn save_running(
         &self,
         files: &mut EpochFiles<'_>,
@@ -191,8 +191,8 @@ impl<'a> BackupWriter<'a> {
         Ok(is_reached)
     }
 
-    /// What is missing of an epoch that no server gave completely. Nothing is, if the directory had it already and no
-    /// member has more.
+    /// Describes what is missing from an epoch that no server provided completely. Returns `None` if the backup already
+    /// had the epoch and no member has more.
     fn explain(
         &self,
         gap: Option<IncompleteEpoch>,

@@ -21,7 +21,7 @@ pub struct LogSegment {
     pub path: PathBuf,
     /// Its size in bytes.
     pub bytes: u64,
-    /// Of what it is, and from where to where it goes.
+    /// Identifies the log, and the range of it that the file covers.
     pub header: Header,
 }
 
@@ -43,7 +43,7 @@ impl LogSegment {
         (self.header.epoch, self.from(), self.header.size)
     }
 
-    /// Its records.
+    /// Opens a reader over the file's records.
     pub(super) fn open(&self) -> Result<Reader<BufReader<File>>, Error> {
         let file = File::open(&self.path).map_err(|source| Error::Io { path: self.path.clone(), source })?;
         Ok(Reader::new(BufReader::with_capacity(BUFFER, file)))
@@ -54,7 +54,7 @@ impl LogSegment {
     }
 }
 
-/// That a backup whose trust file this is, is of this cluster. There may be none yet.
+/// Checks that the backup's trust file at `path`, if it exists yet, belongs to this cluster.
 pub(super) fn check_cluster(path: &Path, trust: &Trust) -> Result<(), Error> {
     if !path.exists() {
         return Ok(());
@@ -64,7 +64,7 @@ pub(super) fn check_cluster(path: &Path, trust: &Trust) -> Result<(), Error> {
     if expected == found { Ok(()) } else { Err(other) }
 }
 
-/// The name of the part of this epoch that begins with the leaf of this index.
+/// The file name of the part of `epoch` that starts at leaf `from`.
 pub(super) fn name(epoch: u32, from: u64) -> String {
     format!("{epoch:04}-{from:012}.{EXTENSION}")
 }
@@ -73,11 +73,11 @@ pub(super) fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// The parts in this folder, by epoch and first leaf.
+/// The parts in this directory, sorted by epoch and first leaf.
 ///
 /// # Errors
 ///
-/// If one of them is none.
+/// If the directory or a part's header cannot be read.
 pub fn parts(folder: &Path) -> Result<Vec<LogSegment>, Error> {
     let io = |source| Error::Io { path: folder.to_owned(), source };
     let mut parts = Vec::new();

@@ -27,7 +27,7 @@ pub(super) struct RecordCounts {
 }
 
 impl RecordCounts {
-    /// What a member has at least: it does not say how its proofs are divided between log and records.
+    /// Lower bounds for a member's copy: a member does not report how its proofs are split between log and records.
     pub(super) fn of(holding: &Holding) -> Self {
         let verdicts = holding.verdicts.saturating_sub(holding.records);
         Self {
@@ -57,9 +57,9 @@ pub(super) struct CachedEpochSummary {
     pub(super) final_size: Option<u64>,
     /// The files that were counted, with their sizes in bytes.
     pub(super) files: BTreeMap<String, u64>,
-    /// What they have.
+    /// The counts for these files.
     pub(super) saved: RecordCounts,
-    /// What members said that they had when they were last downloaded from.
+    /// The counts that each member reported at the last download from it.
     pub(super) fetched: BTreeMap<String, RecordCounts>,
 }
 
@@ -68,7 +68,7 @@ fn path(folder: &Path, epoch: u32) -> PathBuf {
 }
 
 impl CachedEpochSummary {
-    /// An empty one if there is none that can be read.
+    /// Reads the summary. Returns an empty one if the file is missing or unreadable.
     pub(super) fn read(folder: &Path, epoch: u32) -> Self {
         let bytes = fs::read(path(folder, epoch)).unwrap_or_default();
         serde_json::from_slice(&bytes).unwrap_or_default()

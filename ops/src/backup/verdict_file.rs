@@ -21,7 +21,6 @@ pub(crate) use verify::{VerifiedRecords, verify};
 const TAG: &str = "fairpost/verdict-file/v1";
 pub(crate) const EXTENSION: &str = "verdicts";
 
-/// What a file is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FileHeader {
     pub(crate) cluster: ClusterId,
@@ -60,7 +59,7 @@ impl FileHeader {
     }
 }
 
-/// The last item of a file that has so many records, and this digest up to there.
+/// Encodes the trailer: the number of records, and the digest of everything before it.
 fn end(records: u64, digest: &Sha256) -> Vec<u8> {
     let digest = Digest::new(digest.clone().finalize().into());
     cbor::Writer::new().array(2).uint(records).bytes(digest.as_bytes()).finish()
@@ -71,7 +70,7 @@ pub(crate) fn name(epoch: u32) -> String {
     format!("{epoch:04}.{EXTENSION}")
 }
 
-/// Whether a file of this name has verdict records.
+/// Whether the path has the extension of a verdict file.
 pub(crate) fn is_named_so(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == EXTENSION)
 }

@@ -13,35 +13,35 @@ use super::summary::CachedEpochSummary;
 use super::{Error, verdict_file};
 use crate::evidence::{self, IncompleteEpoch, MemoryLimits, Progress, StoredEpochSize};
 
-/// The version of the JSON form.
+/// Version of the JSON schema.
 const VERSION: u32 = 1;
 
 /// Serialised, the JSON form of `fairpostctl backup verify`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Report {
-    /// Version of this form: 1.
+    /// Version of the JSON schema: 1.
     pub version: u32,
-    /// Whether all that is there is valid.
+    /// Whether all files in the backup are valid.
     pub valid: bool,
     /// Whether it has every epoch of the trust file.
     pub complete: bool,
     /// The trusted cluster's id.
     pub cluster: String,
-    /// The epochs of which it has anything.
+    /// The epochs for which the backup has any files.
     pub epochs: Vec<EpochBackupReport>,
     /// The epochs that are missing, or end early.
     pub incomplete_epochs: Vec<IncompleteEpoch>,
 }
 
-/// What there is of one epoch.
+/// The verification result for one epoch.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct EpochBackupReport {
     pub epoch: u32,
-    /// How many leaves of its log there are, from the first on.
+    /// The number of leaves in the saved log, counted from the start of the epoch.
     pub size: u64,
     /// The time of the last entry; null if there is none.
     pub time: Option<String>,
-    /// How many verdict records there are beside the log.
+    /// The number of verdict records outside the log.
     pub records: u64,
     /// The parts of the log, and the files of records.
     pub parts: Vec<VerifiedFile>,
@@ -56,22 +56,22 @@ pub struct VerifiedFile {
     pub node: String,
     /// Index of its first leaf.
     pub from: u64,
-    /// Size of the log after the last.
+    /// The log size after its last leaf.
     pub size: u64,
     /// How many verdict records it has; null for a part of the log.
     pub records: Option<u64>,
     /// The file's size.
     pub bytes: u64,
-    /// What is wrong; null if nothing is.
+    /// The first problem found; null if there is none.
     pub problem: Option<String>,
 }
 
-/// Verifies the backup in this directory, with its own trust file if that extends `trust`. `progress` hears of which
-/// file how many leaves were looked at, and how many there are to be.
+/// Verifies the backup in this directory, using its own trust file if that extends `trust`. Calls `progress` with the
+/// file name, the number of leaves processed and the total.
 ///
 /// # Errors
 ///
-/// If a file can't be read, or there is none. What is wrong with what was read is in the report.
+/// If a file cannot be read, or there are no files. Problems with the contents go into the report instead.
 pub fn verify(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<Report, Error> {
     let (parts, record_files) = (parts(folder)?, verdict_file::files(folder)?);
     if parts.is_empty() && record_files.is_empty() {

@@ -18,19 +18,19 @@ use crate::status::explain;
 /// What to export, and where to.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The node's name; none: the first that answers.
+    /// The node's name; `None` for the first that answers.
     pub node: Option<String>,
-    /// The epoch; none: the newest.
+    /// The epoch; `None` for the newest.
     pub epoch: Option<u32>,
-    /// The file; none: standard output.
+    /// The output file; `None` for standard output.
     pub out: Option<PathBuf>,
-    /// Index of the leaf to begin with.
+    /// Index of the first leaf to export.
     pub from: u64,
-    /// How many bytes may come at most; none: as many as there are.
+    /// Maximum number of bytes to download; `None` for no limit.
     pub room: Option<u64>,
 }
 
-/// Hears how far an export is: the node, how many leaves are there, and how many there will be.
+/// Progress callback: the node's name, the number of leaves received, and the total.
 pub type Progress<'p> = &'p dyn Fn(&str, u64, u64);
 
 /// What was exported.
@@ -41,9 +41,9 @@ pub struct ExportSummary {
     pub sequence: u64,
     /// Size of the log.
     pub size: u64,
-    /// How many bytes the file has.
+    /// The size of the file.
     pub bytes: u64,
-    /// With how many leaves it went on, if it was begun before.
+    /// The log size at which a partial export was resumed, if there was one.
     pub resumed: Option<u64>,
 }
 
@@ -56,34 +56,34 @@ pub enum Error {
     /// The members refuse the operator's key.
     #[error(transparent)]
     Stranger(#[from] OperatorKeyRejected),
-    /// The cluster has not come so far.
+    /// The cluster has not reached this epoch yet.
     #[error("there is no epoch {epoch} yet: the epoch number grows by one with each reconfiguration")]
     NoEpoch { epoch: u32 },
     /// All current members answer, and no server has the log.
     #[error("no server has the whole log of epoch {epoch}: {advice}")]
     NoLog {
         epoch: u32,
-        /// What there is instead.
+        /// What to try instead.
         advice: &'static str,
     },
-    /// The file is there.
+    /// The output file already exists.
     #[error("{path} already exists, and was not changed; choose another file")]
     Exists { path: PathBuf },
-    /// Nobody answers.
+    /// The node is unreachable.
     #[error("{node} does not answer: {reason}")]
     Unreached {
-        /// The node, or all.
+        /// The node's name, or "every node".
         node: String,
         reason: String,
     },
-    /// The node answers, and has another log or none.
+    /// The node answers, but does not have the requested log.
     #[error("{node} does not have the requested evidence log: {reason}")]
     Lacks {
         node: String,
-        /// What it has.
+        /// What it has instead.
         reason: String,
     },
-    /// The stream ended before its end.
+    /// The stream ended prematurely.
     #[error("the export from {node} was interrupted: {reason}; {advice}")]
     Broken {
         node: String,
@@ -91,13 +91,13 @@ pub enum Error {
         /// What to do.
         advice: String,
     },
-    /// It was interrupted.
+    /// The command was interrupted by a signal.
     #[error("interrupted; {advice}")]
     Interrupted {
         /// What to do.
         advice: String,
     },
-    /// The node does not let the caller have it.
+    /// The node refuses the export.
     #[error("{node} refuses: {reason}")]
     Refused { node: String, reason: String },
     /// The file can't be written or read.
@@ -108,20 +108,20 @@ pub enum Error {
         /// What to do.
         advice: String,
     },
-    /// More comes than may.
+    /// The download exceeds its size limit.
     #[error(
         "the download of the log of {node} was stopped because it exceeds {bytes} bytes: either the disk is full, or \
          the other servers' logs are far smaller. Free up space, or investigate {node}"
     )]
     Room {
         node: String,
-        /// How many it may take.
+        /// The size limit.
         bytes: u64,
     },
     /// Another export writes the same file.
     #[error("another export is writing to {path}: wait for it, or choose another file")]
     Busy { path: PathBuf },
-    /// What was begun is something else.
+    /// The existing partial export is of a different log.
     #[error(
         "{path} is a partial export of {found}, but {expected} was requested; remove it, or choose another file"
     )]
@@ -129,16 +129,15 @@ pub enum Error {
         path: PathBuf,
         /// What was asked for.
         expected: String,
-        /// What it is.
+        /// What the partial export contains.
         found: String,
     },
-    /// The node sent something else than an evidence log.
+    /// The node sent something other than an evidence log.
     #[error("{node} sent something other than its evidence log: {reason}")]
     Log { node: String, reason: String },
 }
 
 impl Error {
-    /// What the command exits with.
     pub const fn exit_code(&self) -> u8 {
         match self {
             Self::NoMember(_) | Self::NoEpoch { .. } => 64,
@@ -152,7 +151,7 @@ impl Error {
     }
 }
 
-/// Exports what `options` say. An interrupted one leaves a file that the next one goes on with.
+/// Exports the log that `options` select. An interrupted export leaves a partial file, from which the next one resumes.
 ///
 /// # Errors
 ///
@@ -198,7 +197,7 @@ pub async fn export(
     }
 }
 
-/// Exports from the first of these members that has the log, whatever node `options` name.
+/// Exports from the first of these members that has the log, regardless of the node named in `options`.
 pub(crate) async fn export_from(
     cluster: &Cluster,
     members: &[&Member],
@@ -219,7 +218,7 @@ pub(crate) async fn export_from(
     }
 }
 
-/// Fills the target from the first of these nodes that answers; gives its name.
+/// Downloads into `target` from the first of these nodes that answers. Returns its name.
 async fn fill(
     cluster: &Cluster,
     candidates: &[&Member],

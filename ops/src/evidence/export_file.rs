@@ -14,7 +14,7 @@ use super::export::{Error, ExportSummary, Options};
 
 /// The destination of an export.
 pub(super) struct ExportFile {
-    /// Its final name, and the one that it has until it is whole; none for standard output.
+    /// The final path, and the temporary path used until the file is complete; `None` for standard output.
     path: Option<(PathBuf, PathBuf)>,
     writer: Writer<BufWriter<Box<dyn Write>>>,
     file: Option<File>,
@@ -23,12 +23,12 @@ pub(super) struct ExportFile {
     /// How many bytes the file may have.
     most: u64,
     epoch: u32,
-    /// Whether the epoch has ended: then a member may give its copy of another member's log.
+    /// Whether the epoch has ended, in which case a member may serve its copy of another member's log.
     is_past: bool,
 }
 
 impl ExportFile {
-    /// Opens it, and finds where an earlier export has stopped.
+    /// Opens the destination, and finds where an earlier export stopped.
     pub(super) fn open(trust: &Trust, options: &Options) -> Result<Self, Error> {
         let epoch = options.epoch.unwrap_or(trust.view().epoch());
         let is_past = epoch < trust.view().epoch();
@@ -95,12 +95,12 @@ impl ExportFile {
         })
     }
 
-    /// The only member that can continue what was begun, if there is one.
+    /// The only member that can resume the partial export, if it is tied to one.
     pub(super) fn node(&self) -> Option<String> {
         self.header.as_ref().filter(|_| !self.is_past).map(|header| header.node.clone())
     }
 
-    /// What to ask for, and of which epoch.
+    /// The epoch and the request that start or resume the export.
     pub(super) fn request(&self, options: &Options) -> (u32, ExportEvidenceRequest) {
         let request = match &self.header {
             None => ExportEvidenceRequest { from_index: options.from, ..ExportEvidenceRequest::default() },
@@ -113,7 +113,7 @@ impl ExportFile {
         (self.epoch, request)
     }
 
-    /// Takes the header that a stream begins with: to write it, or to see that the log is still the same one.
+    /// Handles the header at the start of a stream: writes it or, when resuming, checks that the log is still the same.
     pub(super) fn head(&mut self, node: &str, body: &[u8], trust: &Trust) -> Result<(), Error> {
         let wrong = |reason: String| Error::Log { node: node.to_owned(), reason };
         let Ok(Record::Header(found)) = Record::parse(body) else {
@@ -149,7 +149,8 @@ impl ExportFile {
         Ok(())
     }
 
-    /// Takes the next record, if the log is still what its header promises: else it need never end.
+    /// Writes the next record. Fails if the log goes beyond what its header announced, since it might otherwise never
+    /// end.
     pub(super) fn put(&mut self, node: &str, body: &[u8]) -> Result<(), Error> {
         let wrong = |reason: String| Err(Error::Log { node: node.to_owned(), reason });
         let expected = self.writer.position().sequence.saturating_add(1);
@@ -179,20 +180,20 @@ impl ExportFile {
         Ok(())
     }
 
-    /// Hands what is there to the system: whoever kills the command loses little.
+    /// Flushes to the operating system, so that little is lost if the command is killed.
     pub(super) fn flush(&mut self) -> Result<(), Error> {
         let flushed = self.writer.output().flush();
         flushed.map_err(|source| self.failed(source))
     }
 
-    /// How many leaves are there, and how many there will be.
+    /// The number of leaves received, and the total.
     pub(super) fn reach(&self) -> (u64, u64) {
         let from = self.header.as_ref().map_or(0, |header| header.log.size());
         let all = self.header.as_ref().map_or(0, |header| header.size);
         (self.writer.position().log.size().saturating_sub(from), all.saturating_sub(from))
     }
 
-    /// That all that the header promises is there.
+    /// Checks that everything the header announced has been received.
     pub(super) fn is_there(&self, node: &str) -> Result<(), Error> {
         let position = self.writer.position();
         let until = self.header.as_ref().map(|header| header.until);
@@ -204,7 +205,7 @@ impl ExportFile {
         Err(Error::Broken { node: node.to_owned(), reason, advice: String::new() })
     }
 
-    /// Ends the file, and gives it its name.
+    /// Completes the file, and moves it to its final name.
     pub(super) fn finish(self, node: String) -> Result<ExportSummary, Error> {
         let Self { path, writer, file, header, resumed, .. } = self;
         let at = path.as_ref().map_or_else(|| PathBuf::from("standard output"), |(_, part)| part.clone());
@@ -237,7 +238,8 @@ impl ExportFile {
         Ok(ExportSummary { node, sequence, size, bytes, resumed })
     }
 
-    /// What to say of an export that ends before its end. Of one that has nothing yet nothing stays, nor of what is no log.
+    /// Cleans up after a failed export, and adds advice to the error. The partial file is removed if it is empty or the
+    /// node sent an invalid log.
     pub(super) fn abandon(&mut self, error: Error) -> Error {
         let flushed = self.writer.output().flush();
         if let (Error::Log { .. }, Some((_, part))) = (&error, &self.path) {

@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, OperatorKeyRejected};
 /// Which past epochs each current member claims to store.
 pub(crate) struct EpochReplicas<'c> {
     trust: &'c Trust,
-    /// No holdings come from a version before 0.2.0.
+    /// Versions before 0.2.0 report no holdings.
     answers: Vec<(&'c Member, Result<Option<Holdings>, String>)>,
 }
 
@@ -43,15 +43,15 @@ impl<'c> EpochReplicas<'c> {
         stored
     }
 
-    /// The members that still have the epoch in its ledger, where it may grow.
+    /// The members that still have the epoch in its ledger, where its log may still grow.
     pub(crate) fn running(&self, epoch: u32) -> Vec<&'c Member> {
         let runs =
             |holding: &Holding| matches!(holding.state(), HoldingState::HandingOver | HoldingState::InLedger);
         self.holdings(epoch).filter(|(_, holding)| runs(holding)).map(|(member, _)| member).collect()
     }
 
-    /// The epoch's own members at their addresses of then, unless they were asked already: so a removed member is
-    /// reached, or a version before 0.2.0.
+    /// The epoch's own members at their addresses in that epoch, except those already asked. This reaches removed
+    /// members, and versions before 0.2.0.
     pub(crate) fn former(&self, epoch: u32) -> Vec<&'c Member> {
         let was_asked = |former: &Member| {
             self.answers.iter().any(|(member, answer)| match answer {
@@ -82,7 +82,7 @@ impl<'c> EpochReplicas<'c> {
         self.silent().count() == self.answers.len()
     }
 
-    /// The size with which the epoch's log ended, if so many members agree on it that one of them is honest.
+    /// The final size of the epoch's log, if more than `f` members agree on it, so that at least one of them is honest.
     pub(crate) fn final_size(&self, epoch: u32) -> Option<u64> {
         let logs = self.holdings(epoch).filter(|(_, holding)| is_archived(holding) && holding.has_log);
         let sizes: Vec<u64> = logs.map(|(_, holding)| holding.log_size).collect();
@@ -109,14 +109,14 @@ pub(crate) fn is_archived(holding: &Holding) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct IncompleteEpoch {
     pub epoch: u32,
-    /// What is missing of it.
+    /// What is missing.
     pub reason: String,
 }
 
-/// How much there is of an epoch.
+/// How much of an epoch is stored.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StoredEpochSize {
-    /// The size of its log; none without one.
+    /// The size of its log; `None` if there is no log.
     pub(crate) size: Option<u64>,
     /// Whether there are verdict records that stand in for the log.
     pub(crate) replaces_log: bool,
@@ -125,7 +125,7 @@ pub(crate) struct StoredEpochSize {
 }
 
 impl StoredEpochSize {
-    /// What is missing, if anything is known to be.
+    /// Describes what is known to be missing from the epoch, if anything.
     pub(crate) fn gap(self, trust: &Trust, epoch: u32) -> Option<IncompleteEpoch> {
         // The next view has one member's word from before the hand-over, so it counts only for want of better.
         let next = epoch.checked_add(1).and_then(|next| trust.view_of(next)?.previous());

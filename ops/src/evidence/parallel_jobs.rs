@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::num::NonZero;
 use std::thread::{self, ScopedJoinHandle};
 
-/// Runs `work` for each job on a thread of its own, and passes the results to `merge` in the order of the jobs, until
-/// that fails. A job should take tens of milliseconds, beside which a thread costs nothing.
+/// Runs `work` for each job on its own thread, and passes the results to `merge` in job order until `merge` fails. A
+/// job should take tens of milliseconds, so that the cost of a thread is negligible.
 pub(crate) fn in_order<T: Send, U: Send, E>(
     jobs: impl Iterator<Item = T>,
     work: impl Fn(T) -> U + Sync,

@@ -6,7 +6,6 @@ use crate::table;
 /// How many findings a table shows.
 const SHOWN: usize = 20;
 
-/// The whole report.
 pub fn table(report: &VerificationReport) -> String {
     if let (Some(_), Some(problem)) = (report.needs_epoch, &report.problem) {
         return format!("not verified: {problem}\n");
@@ -74,7 +73,7 @@ fn head(report: &VerificationReport, log: &VerifiedLogSummary) -> String {
     )
 }
 
-/// The first findings, one a line.
+/// Formats the first findings, one per line.
 pub(crate) fn findings_text(what: &str, findings: &[ReportedProblem], count: u64) -> String {
     if count == 0 {
         return String::new();

@@ -5,15 +5,15 @@ use fairpost_proto::ids::Verdict;
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
-/// The version of the JSON form.
+/// Version of the JSON schema.
 const VERSION: u32 = 1;
 
 /// Serialised, the JSON form of `fairpostctl evidence verify`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct VerificationReport {
-    /// Version of this form: 1.
+    /// Version of the JSON schema: 1.
     pub version: u32,
-    /// Whether nothing in it is wrong.
+    /// Whether the log was read to its end without findings.
     pub valid: bool,
     /// Why the file was not read to its end, if it was not.
     pub problem: Option<String>,
@@ -21,39 +21,38 @@ pub struct VerificationReport {
     pub needs_epoch: Option<u32>,
     /// The trusted cluster's id.
     pub cluster: String,
-    /// What the file is of; null if it was not read at all.
+    /// A summary of the log; null if the file could not be read at all.
     pub log: Option<VerifiedLogSummary>,
-    /// What was checked.
+    /// Statistics for each check.
     pub checked: Vec<PerCheckStatistics>,
-    /// How many findings there are.
+    /// The total number of findings.
     pub findings_count: u64,
-    /// The first of them.
+    /// The first few findings.
     pub findings: Vec<ReportedProblem>,
-    /// How many notes there are.
+    /// The total number of notes.
     pub notes_count: u64,
-    /// The first of them: what is noteworthy, and not wrong.
+    /// The first few notes, which are observations rather than errors.
     pub notes: Vec<ReportedProblem>,
 }
 
-/// What a file is of.
+/// A summary of the log in a file.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct VerifiedLogSummary {
     pub node: String,
-    /// The epoch of the view.
     pub epoch: u32,
     /// Size of the log before the first entry in the file.
     pub from_size: u64,
-    /// Size of the log after the last.
+    /// Size of the log after the last entry.
     pub size: u64,
     pub root: String,
     /// Sequence of the last entry.
     pub sequence: u64,
-    /// Its time; null if there is none.
+    /// The time of the last entry; null if there is none.
     pub time: Option<String>,
-    /// The newest log in the file that a quorum has signed.
+    /// The latest checkpoint in the file.
     pub vouched: Option<Checkpoint>,
     pub exchanges: u64,
-    /// Of them, by their last leaf.
+    /// This and the next three fields count exchanges by the verdict of their last leaf.
     pub released: u64,
     pub withdrawn: u64,
     pub refused: u64,
@@ -62,9 +61,9 @@ pub struct VerifiedLogSummary {
     pub open: u64,
     /// Leaves of later rounds.
     pub later_rounds: u64,
-    /// Leaves whose signed statements were dropped, as the view lets them.
+    /// Leaves whose signed statements were dropped, as the view's retention period allows.
     pub dropped: u64,
-    /// Of them, those for which nothing signed speaks: the node's word alone.
+    /// Dropped leaves that no signature covers, so that the node could have forged them.
     pub unproven: u64,
 }
 
@@ -79,20 +78,20 @@ pub struct Checkpoint {
     pub members: usize,
 }
 
-/// What was checked, and how many.
+/// Statistics for one kind of check.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct PerCheckStatistics {
-    /// The check, in a word.
+    /// The name of the check.
     pub check: &'static str,
-    /// How many things were looked at.
+    /// How many items were checked.
     pub count: u64,
-    /// What they are.
+    /// A description of what was verified.
     pub what: &'static str,
-    /// How many of the first findings are of this check.
+    /// How many of the listed findings come from this check.
     pub findings: u64,
 }
 
-/// A finding.
+/// A finding or a note.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ReportedProblem {
     pub check: &'static str,
@@ -101,7 +100,7 @@ pub struct ReportedProblem {
     /// The leaf's index in the log.
     pub index: Option<u64>,
     pub exchange: Option<String>,
-    /// What was expected, and what found.
+    /// What was expected, and what was found.
     pub problem: String,
 }
 
@@ -116,13 +115,13 @@ fn line(finding: &Finding) -> ReportedProblem {
     }
 }
 
-/// Findings, as lines of a report.
+/// Converts the retained findings for the report.
 pub(crate) fn findings(findings: &Findings) -> Vec<ReportedProblem> {
     findings.first.iter().map(line).collect()
 }
 
 impl VerificationReport {
-    /// Of a file that is no evidence log of this cluster.
+    /// The report for a file that is not an evidence log of this cluster.
     pub fn unreadable(trust: &Trust, problem: String) -> Self {
         Self {
             version: VERSION,
@@ -139,12 +138,12 @@ impl VerificationReport {
         }
     }
 
-    /// Why it is not valid, in one line; none if it is.
+    /// The first reason why the log is invalid, in one line; `None` if it is valid.
     pub fn first_problem(&self) -> Option<String> {
         self.problem.clone().or_else(|| Some(self.findings.first()?.problem.clone()))
     }
 
-    /// Of a log that was verified, and was read up to a problem, or to its end.
+    /// The report for a log that was verified up to `problem`, or to its end.
     pub fn new(trust: &Trust, verified: &VerificationResult, problem: Option<String>) -> Self {
         let valid = problem.is_none() && verified.findings.count == 0;
         Self {

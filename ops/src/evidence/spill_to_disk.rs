@@ -57,7 +57,7 @@ impl DiskSpillBuffer {
         Ok(())
     }
 
-    /// Passes all leaves to `each`, those of one exchange in the same call.
+    /// Passes all leaves to `each` in groups. The leaves of one exchange are always in the same group.
     pub(super) fn drain(self, mut each: impl FnMut(Vec<VerdictSummary>)) -> io::Result<()> {
         for Bucket { mut buffer, spilled } in self.buckets {
             for ((offset, length), file) in spilled.into_iter().zip(self.file.iter().cycle()) {

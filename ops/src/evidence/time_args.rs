@@ -11,11 +11,11 @@ const FORMAT: &[BorrowedFormatItem<'_>] =
     format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]Z");
 const FORMS: &str = "expected 2026-06-01, 2026-06-01T12:00:00Z, or how long ago: 90s, 30m, 2h, 3d";
 
-/// The time that `text` is: a day, a time in UTC, or how long ago.
+/// Parses a date, a UTC time, or an age such as `2h`.
 ///
 /// # Errors
 ///
-/// If it is none, with the forms there are.
+/// If `text` is none of these. The message lists the accepted forms.
 pub fn parse_time(text: &str) -> Result<Timestamp, String> {
     parse(text, now()).ok_or_else(|| FORMS.to_owned())
 }

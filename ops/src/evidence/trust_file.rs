@@ -9,11 +9,11 @@ use fairpost_proto::trust::Trust;
 
 use crate::settings;
 
-/// Its name.
+/// The file's name.
 pub(crate) const TRUST: &str = "cluster.trust";
 
-/// The trust file in this directory if it extends `trust`, and else `trust`. Every view is signed by the cluster's key
-/// and names the one before, so the directory need not be trusted.
+/// Returns the trust file in this directory if it extends `trust`, and otherwise `trust`. Every view is signed by the
+/// cluster's key and names its predecessor, so the directory need not be trusted.
 pub fn newer_trust(trust: &Trust, directory: &Path) -> Trust {
     let known = trust.view();
     let extends =
@@ -21,7 +21,7 @@ pub fn newer_trust(trust: &Trust, directory: &Path) -> Trust {
     settings::read_trust(&directory.join(TRUST)).ok().filter(extends).unwrap_or_else(|| trust.clone())
 }
 
-/// Writes `trust` into this directory, unless it has one that is as new.
+/// Writes `trust` into this directory, unless the trust file there is at least as new.
 pub(crate) fn keep(trust: &Trust, directory: &Path) -> io::Result<()> {
     let path = directory.join(TRUST);
     if settings::read_trust(&path).is_ok_and(|found| found.view().epoch() >= trust.view().epoch()) {

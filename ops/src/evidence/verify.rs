@@ -20,25 +20,25 @@ use crate::operator::now;
 /// How many bytes of a file are read at once.
 const BUFFER: usize = 256 * 1024;
 
-/// What bounds the memory of a verification.
+/// Limits on the memory use of a verification.
 #[derive(Clone, Copy)]
 pub(crate) struct MemoryLimits {
-    /// A section ends with the entry that takes it past so many bytes.
+    /// A section ends with the entry that takes it past this many bytes.
     pub(crate) section: u64,
-    /// So many leaves are remembered in memory, and more in a temporary file.
+    /// Maximum number of leaves kept in memory; the rest spill to a temporary file.
     pub(crate) leaves: usize,
 }
 
 impl MemoryLimits {
-    /// About 500 exchanges, whose tokens are one batch; and 12 MB.
+    /// Sections of about 500 exchanges, whose tokens form one batch, and 12 MB of leaves.
     pub(crate) const DEFAULT: Self = Self { section: 1 << 20, leaves: 1 << 18 };
 }
 
-/// The file of this name, or standard input if it is `-`.
+/// Opens the file, or standard input if `path` is `-`.
 ///
 /// # Errors
 ///
-/// If it can't be read.
+/// If the file cannot be opened.
 pub fn open(path: &Path) -> io::Result<Box<dyn Read>> {
     Ok(if path == Path::new("-") {
         Box::new(io::stdin().lock())
@@ -47,11 +47,11 @@ pub fn open(path: &Path) -> io::Result<Box<dyn Read>> {
     })
 }
 
-/// Verifies the log that `input` has; `progress` hears how many leaves were looked at, and how many there are to be.
+/// Verifies the log in `input`. Calls `progress` with the number of leaves processed and the total.
 ///
 /// # Errors
 ///
-/// If it can't be read. All that is wrong with what was read is in the report.
+/// If `input` cannot be read. Problems with the contents go into the report instead.
 pub fn verify(
     input: impl Read,
     trust: &Trust,
@@ -60,7 +60,7 @@ pub fn verify(
     verify_observed(input, trust, MemoryLimits::DEFAULT, progress, &mut |_| ())
 }
 
-/// As [`verify`]; `observe` is called with the log as it is after the header and after each entry.
+/// Like [`verify`], but also calls `observe` with the log's Merkle frontier after the header and after each entry.
 pub(crate) fn verify_observed(
     input: impl Read,
     trust: &Trust,

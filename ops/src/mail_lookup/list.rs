@@ -15,40 +15,40 @@ const PAGE: u32 = 500;
 /// What to list.
 #[derive(Clone, Debug, Default)]
 pub struct ListFilter {
-    /// The node's name; none: the first that answers.
+    /// The node's name; `None` for the first that answers.
     pub node: Option<String>,
-    /// Only those with neither a token nor a certificate.
+    /// Only exchanges with neither a token nor a quorum certificate.
     pub undecided: bool,
     /// Only those with this verdict.
     pub verdict: Option<Verdict>,
-    /// Only those ordered at this time or later.
+    /// Only exchanges logged at or after this time.
     pub since: Option<Timestamp>,
-    /// Only those ordered before this time.
+    /// Only exchanges logged before this time.
     pub until: Option<Timestamp>,
-    /// How many at most.
+    /// Maximum number of results.
     pub limit: u32,
-    /// Where to go on.
+    /// The cursor from an earlier listing; empty to start at the beginning.
     pub cursor: Vec<u8>,
 }
 
 /// Serialised, the JSON form of `fairpostctl exchange list`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ExchangeList {
-    /// Version of this form: 1.
+    /// Version of the JSON schema: 1.
     pub version: u32,
     /// The cluster's id.
     pub cluster: String,
-    /// Whose ledger it is.
+    /// The node whose ledger was listed.
     pub node: String,
     /// The epoch of that ledger. Past epochs are not listed.
     pub epoch: u32,
     /// The exchanges, in the order of the evidence log.
     pub exchanges: Vec<MailListRow>,
-    /// Where to go on; null at the end.
+    /// The cursor for the next page; null at the end.
     pub cursor: Option<String>,
 }
 
-/// An exchange in a line.
+/// One row of the listing.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct MailListRow {
     /// Its id.
@@ -59,17 +59,17 @@ pub struct MailListRow {
     pub verdict: Option<&'static str>,
     /// The leaf's time.
     pub recorded: Option<String>,
-    /// How far it has come on this node.
+    /// The exchange's stage on this node.
     pub stage: &'static str,
     /// When the signed statements were dropped.
     pub dropped: Option<String>,
 }
 
-/// Lists exchanges.
+/// Lists the exchanges that match the filter.
 ///
 /// # Errors
 ///
-/// In words, with whether it helps to ask again.
+/// A message, and whether a retry may help.
 pub async fn list(cluster: &Cluster, list: &ListFilter) -> Result<ExchangeList, (String, bool)> {
     let (view, patience) = (cluster.view(), cluster.patience);
     let named = |name: &str| match view.member_by_name(name) {

@@ -15,7 +15,7 @@ pub use show::{LookupResult, MailStatusOnServer, MailStatusReport, VotingRoundRe
 use fairpost_api::v1::ExchangeStage;
 use fairpost_proto::ids::Verdict;
 
-/// The version of the JSON forms.
+/// Version of the JSON schemas.
 const VERSION: u32 = 1;
 
 const fn stage(stage: ExchangeStage) -> &'static str {

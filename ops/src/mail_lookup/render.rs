@@ -6,7 +6,7 @@ use crate::evidence::numbered;
 use crate::misbehavior::silent;
 use crate::table;
 
-/// One exchange, on all nodes.
+/// Formats one exchange as all nodes report it.
 pub fn show_table(show: &MailStatusReport) -> String {
     let mut text = format!("exchange  {}\n", show.exchange);
     match show.outcome() {
@@ -122,7 +122,7 @@ fn lines(node: &MailStatusOnServer) -> Vec<[String; 12]> {
     rounds.collect()
 }
 
-/// Exchanges of one node.
+/// Formats a listing of one node's exchanges.
 pub fn list_table(listed: &ExchangeList) -> String {
     if listed.exchanges.is_empty() {
         return format!("{} has no such exchange in epoch {}\n", listed.node, listed.epoch);

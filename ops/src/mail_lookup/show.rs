@@ -15,38 +15,38 @@ use crate::misbehavior::{UnreachableServer, answers, printable, unreached};
 /// Serialised, the JSON form of `fairpostctl exchange show`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct MailStatusReport {
-    /// Version of this form: 1.
+    /// Version of the JSON schema: 1.
     pub version: u32,
     /// The cluster's id.
     pub cluster: String,
     /// The exchange's id.
     pub exchange: String,
-    /// The verdict that the nodes which have one agree on; null if there is none, or they differ.
+    /// The verdict of all nodes that have one; null if there is none, or they disagree.
     pub verdict: Option<&'static str>,
-    /// The epoch that has it; null if no node says so.
+    /// The epoch that recorded the exchange; null if no node reports one.
     pub epoch: Option<u32>,
-    /// Past epochs that no node which answered could search.
+    /// Past epochs that none of the responding nodes could search.
     pub missing_epochs: Vec<u32>,
     /// Whether some node has the token.
     pub decided: bool,
-    /// Why it is not, in words; null if it is, or no node knows of it.
+    /// Why there is no token; null if there is one, or no node knows the exchange.
     pub why_undecided: Option<String>,
-    /// What the nodes say.
+    /// Each node's response.
     pub nodes: Vec<MailStatusOnServer>,
-    /// How they differ, in words.
+    /// Descriptions of how the nodes differ.
     pub differences: Vec<String>,
     /// Nodes that did not answer.
     pub unreached: Vec<UnreachableServer>,
 }
 
-/// What one node says.
+/// One node's record of the exchange.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct MailStatusOnServer {
     pub node: String,
-    /// How far the exchange has come there: "unknown", "seen", "recorded", "certified", "decided".
+    /// The exchange's stage on this node: "unknown", "seen", "recorded", "certified" or "decided".
     pub stage: &'static str,
     pub rounds: Vec<VotingRoundReport>,
-    /// "CMP1" or "CMP2"; null where the signed statements are not there.
+    /// "CMP1" or "CMP2"; null if the node does not have the signed statements.
     pub protocol: Option<String>,
     /// When the terms were made.
     pub created: Option<String>,
@@ -57,11 +57,11 @@ pub struct MailStatusOnServer {
     pub recipient: Option<String>,
     /// Bytes of the signed statements.
     pub kept_bytes: u64,
-    /// When they were dropped.
+    /// When the signed statements were dropped.
     pub dropped: Option<String>,
     /// When a receipt was first seen, if the node keeps that.
     pub first_seen: Option<String>,
-    /// The highest round that the node has made a statement for.
+    /// The highest round for which the node has signed a statement (a promise, in Paxos terms).
     pub promised_round: Option<u32>,
     /// The verdict of the token that it has.
     pub token: Option<&'static str>,
@@ -75,7 +75,7 @@ pub struct VotingRoundReport {
     pub verdict: Option<&'static str>,
     /// The leaf's index in the evidence log.
     pub index: u64,
-    /// Its hash.
+    /// The leaf's hash.
     pub leaf: String,
     /// The entry's sequence.
     pub sequence: u64,
@@ -85,33 +85,32 @@ pub struct VotingRoundReport {
     pub ordered: Option<String>,
     /// Members that voted for it.
     pub voters: Vec<String>,
-    /// Members that voted on the entry, and not for it.
+    /// Members that voted on the entry, but not for this leaf.
     pub abstained: Vec<String>,
-    /// Members whose votes are not there.
+    /// Members whose votes are missing.
     pub missing: Vec<String>,
-    /// Members that have acknowledged it, in a later round.
+    /// In rounds after the first, the members that have acknowledged it.
     pub acknowledged: Vec<String>,
     /// Whether a quorum voted for it.
     pub certified: bool,
 }
 
-/// What the answers amount to.
+/// The overall result of a lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LookupResult {
-    /// All know of it, and agree.
+    /// All nodes answered, and they agree.
     Found,
-    /// Some are silent, or they differ.
+    /// Some nodes did not answer, or they disagree.
     Partly,
-    /// Nobody who answered knows of it.
+    /// None of the responding nodes knows the exchange.
     NotFound,
-    /// The same, but some epochs could not be searched.
+    /// Like `NotFound`, but some epochs could not be searched.
     NotSearched,
-    /// Nobody answered.
+    /// No node answered.
     Unreached,
 }
 
 impl LookupResult {
-    /// What the command exits with.
     pub const fn exit_code(self) -> u8 {
         match self {
             Self::Found => 0,
@@ -122,11 +121,11 @@ impl LookupResult {
     }
 }
 
-/// Asks all members.
+/// Looks up the exchange on all members.
 ///
 /// # Errors
 ///
-/// If they refuse the operator's key.
+/// If they reject the operator's key.
 pub async fn show(
     cluster: &Cluster,
     exchange: &ExchangeId,
@@ -179,7 +178,7 @@ async fn ask(
 }
 
 impl MailStatusReport {
-    /// What these answers amount to.
+    /// Builds the report from the members' responses.
     pub fn new(view: &View, exchange: &ExchangeId, said: &[MemberResponse<ExchangeDetails>]) -> Self {
         let answers: Vec<(&str, &ExchangeDetails)> = answers(said).collect();
         let epoch = answers.iter().filter_map(|(_, details)| details.epoch).max();
@@ -211,7 +210,6 @@ impl MailStatusReport {
         }
     }
 
-    /// What they amount to.
     pub fn outcome(&self) -> LookupResult {
         if self.nodes.is_empty() {
             return LookupResult::Unreached;
@@ -401,7 +399,7 @@ impl VotingRoundReport {
     }
 }
 
-/// A time that a node gave; none for 0, and for one that is none.
+/// Formats a timestamp from a node; `None` if it is 0 or out of range.
 pub(super) fn time(millis: u64) -> Option<String> {
     let time = Timestamp::from_millis(millis).filter(|_| millis > 0);
     time.map(|time| time.to_string())

@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::evidence::Error;
 use crate::status::explain;
 
-/// Writes all records that `member` has of the header's epoch to `path`, unless they take more than `room` bytes.
+/// Writes all of `member`'s records for the header's epoch to `path`. Fails if they exceed `room` bytes.
 pub(crate) async fn fetch(
     cluster: &Cluster,
     member: &Member,

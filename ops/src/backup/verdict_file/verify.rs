@@ -12,7 +12,7 @@ use super::{Reader, damaged};
 use crate::evidence::parallel_jobs;
 use crate::operator::now;
 
-/// So many records are verified together.
+/// Number of records per verification batch.
 const BATCH: usize = 256;
 
 /// The result of verifying a file of verdict records.
