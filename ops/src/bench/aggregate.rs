@@ -13,13 +13,13 @@ use super::{Options, crypto_throughput_limit, percentiles};
 pub(super) struct MeasurementWindowSamples {
     pub(super) started: Instant,
     pub(super) stopped: Instant,
-    /// Each node when it started.
+    /// Each node's sample at the start.
     pub(super) before: Vec<ServerSample>,
-    /// Each node when it stopped.
+    /// Each node's sample at the end.
     pub(super) after: Vec<ServerSample>,
     /// Processor time that this process used meanwhile.
     pub(super) cpu: Duration,
-    /// How many processors of this machine were busy meanwhile, with whatever.
+    /// The average number of busy processors on this machine, counting all processes.
     pub(super) busy: Option<f64>,
     /// This process's memory at the end.
     pub(super) resident: Option<u64>,
@@ -27,22 +27,22 @@ pub(super) struct MeasurementWindowSamples {
 
 /// All measurements of a run.
 pub(super) struct RunMeasurements {
-    /// The exchanges that were answered while the clock ran.
+    /// The exchanges that completed within the measurement window.
     pub(super) counted: Vec<CompletedTestMail>,
-    /// How many were answered at all.
+    /// The total number of completed exchanges.
     pub(super) answered: usize,
-    /// How many calls were made again.
+    /// The number of retried calls.
     pub(super) again: u64,
     pub(super) open_loop: Option<report::OpenLoopLoadResult>,
     pub(super) clock: MeasurementWindowSamples,
     pub(super) checked: report::VerifiedProofCounts,
     /// Seconds for a synced write.
     pub(super) sync: f64,
-    /// How many certificates the people have.
+    /// The number of certificates that the test users have.
     pub(super) certificates: usize,
 }
 
-/// Writes the report.
+/// Builds the report.
 pub(super) fn report(
     options: &Options,
     view: &View,
@@ -138,7 +138,7 @@ impl MeasurementWindowSamples {
         all
     }
 
-    /// How many tokens a node verified together, on average; one where nothing tells.
+    /// The mean size of a token verification batch; 1 if there is no data.
     pub(super) fn token_batch(&self) -> f64 {
         self.histograms().get("fairpost_token_batch_size").map_or(1.0, |sizes| sizes.mean().max(1.0))
     }
@@ -149,7 +149,7 @@ pub(super) fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// The nearest whole number of a size.
+/// Rounds a mean batch size to an integer in the supported range.
 pub(super) fn whole(size: f64) -> usize {
     (size.round() as usize).clamp(1, crypto_throughput_limit::MOST_TOKENS)
 }

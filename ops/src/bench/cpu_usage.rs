@@ -1,6 +1,6 @@
 //! Measures CPU use by other processes, which makes the results unreliable.
 
-/// What the processors have done since the machine started, in ticks of any length.
+/// Cumulative CPU time since boot, in ticks of unspecified length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct CpuTicks {
     busy: u64,
@@ -8,13 +8,13 @@ pub(super) struct CpuTicks {
 }
 
 impl CpuTicks {
-    /// Until now. Known on Linux only (proc(5), `/proc/stat`).
+    /// Reads the current counters. Available on Linux only (proc(5), `/proc/stat`).
     pub(super) fn now() -> Option<Self> {
         Self::parse(&std::fs::read_to_string("/proc/stat").ok()?)
     }
 
-    /// From a text of the form of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq, steal. What a guest system
-    /// has used is in the first two. Time that the host gave to others counts as busy: nobody here had it.
+    /// Parses the format of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq, steal. Guest time is included
+    /// in the first two. Steal time counts as busy, because it was not available to this machine.
     fn parse(text: &str) -> Option<Self> {
         let line = text.lines().find_map(|line| line.strip_prefix("cpu "))?;
         let ticks: Vec<u64> = line.split_whitespace().take(8).map_while(|word| word.parse().ok()).collect();

@@ -52,27 +52,27 @@ const BUDGET: Duration = Duration::from_millis(150);
 /// How often it is measured at least.
 const LEAST: usize = 15;
 
-/// How many tokens are verified together at most.
+/// Maximum size of a token verification batch.
 pub(super) const MOST_TOKENS: usize = 128;
 
-/// Why there is no bound.
+/// Why the bound cannot be computed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// No exchange was prepared.
     #[error("no test mail was prepared for the benchmark")]
     Nothing,
-    /// A signed object does not hold.
+    /// A signed object is invalid.
     #[error(transparent)]
     Cose(#[from] cose::Error),
     /// An identity can't sign.
     #[error(transparent)]
     Identity(#[from] fairpost::identity::Error),
-    /// Good tokens do not verify together.
+    /// Valid tokens failed batch verification.
     #[error(
         "the benchmark's own threshold signatures failed batch verification, although they should be valid"
     )]
     Tokens,
-    /// No key can be dealt.
+    /// A threshold key cannot be generated or used.
     #[error(transparent)]
     Threshold(#[from] threshold_signing::Error),
 }
@@ -124,15 +124,15 @@ impl Operation {
 pub(super) struct RunParameters {
     /// Servers.
     pub(super) n: usize,
-    /// Votes and shares that it takes.
+    /// The quorum size, for both votes and shares.
     pub(super) q: usize,
-    /// Exchanges in an entry.
+    /// Exchanges per log entry.
     pub(super) batch: f64,
-    /// Tokens that a contact verifies together.
+    /// Tokens per verification batch on a contact.
     pub(super) tokens: usize,
     /// Certificates that each server sees for the first time, per exchange.
     pub(super) certificates: f64,
-    /// Whether the proof is asked for.
+    /// Whether clients also request the proof.
     pub(super) proof: bool,
 }
 
@@ -190,7 +190,7 @@ struct Objects<'a> {
     key: PublicKey,
 }
 
-/// How long each operation took, each time, on each of so many threads at once.
+/// The duration of each run of each operation, measured on `threads` concurrent threads.
 struct Samples {
     threads: usize,
     seconds: Vec<(Operation, Vec<f64>)>,
@@ -246,7 +246,7 @@ impl<'a> CryptoBenchmark<'a> {
         Ok(Self { objects, alone, together, batched: Vec::new() })
     }
 
-    /// Measures every operation; what was measured before counts as well.
+    /// Measures every operation, adding to the earlier samples.
     pub(super) fn measure(&mut self) -> Result<(), Error> {
         self.objects.check()?;
         for samples in [&mut self.alone, &mut self.together] {
@@ -257,7 +257,7 @@ impl<'a> CryptoBenchmark<'a> {
         Ok(())
     }
 
-    /// Measures how long a token takes when so many are verified together.
+    /// Measures the time per token when verifying batches of `together` tokens.
     pub(super) fn measure_tokens(&mut self, together: usize) -> Result<(), Error> {
         let Objects { tokens, key, .. } = &self.objects;
         let batch = tokens.get(..together.clamp(1, MOST_TOKENS)).ok_or(Error::Nothing)?;
@@ -269,7 +269,7 @@ impl<'a> CryptoBenchmark<'a> {
         Ok(())
     }
 
-    /// What each operation costs an exchange.
+    /// The cost of each operation per exchange.
     pub(super) fn costs(&self, shape: &RunParameters) -> Vec<OperationCost> {
         let costs = self.together.seconds.iter().map(|(operation, samples)| {
             let (name, samples) = match operation {
@@ -287,7 +287,7 @@ impl<'a> CryptoBenchmark<'a> {
         costs.collect()
     }
 
-    /// What a single exchange has to wait for; `sync` is how long a synced write takes.
+    /// The critical path of a single exchange. `sync` is the duration of a synced write, in seconds.
     pub(super) fn way(&self, shape: &RunParameters, sync: f64) -> Vec<CriticalPathStep> {
         let parts = self.alone.seconds.iter().map(|(operation, samples)| {
             let (seconds, times) = (median(samples), shape.on_the_way(*operation));
@@ -310,7 +310,7 @@ impl Objects<'_> {
         Ok(self.key.verify(message, token)?)
     }
 
-    /// How long an operation takes, each time, on each of so many threads at once.
+    /// Samples the duration of an operation on `threads` concurrent threads.
     fn time(&self, operation: Operation, threads: usize) -> Vec<f64> {
         let Some((message, token)) = self.tokens.first() else { return Vec::new() };
         match operation {
@@ -364,7 +364,7 @@ fn shared(count: usize, samples: Vec<f64>) -> Vec<f64> {
     samples.into_iter().map(|seconds| seconds / count.max(1) as f64).collect()
 }
 
-/// How long each of many runs took, in seconds, on each of so many threads at once.
+/// Samples the duration of `work`, in seconds, on `threads` concurrent threads.
 fn time<T>(threads: usize, work: impl Fn() -> T + Sync) -> Vec<f64> {
     let measure = || {
         let (begin, mut samples) = (Instant::now(), Vec::new());
@@ -383,7 +383,7 @@ fn time<T>(threads: usize, work: impl Fn() -> T + Sync) -> Vec<f64> {
     })
 }
 
-/// The middle one of them; zero of none.
+/// Returns 0 if there are no samples.
 pub(super) fn median(samples: &[f64]) -> f64 {
     let mut sorted = samples.to_vec();
     sorted.sort_by(f64::total_cmp);

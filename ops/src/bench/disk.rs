@@ -18,8 +18,8 @@ pub struct Error {
     source: io::Error,
 }
 
-/// Seconds that each of many writes took: so many bytes at the end of a new file in `folder`, and `fdatasync`. That is
-/// how the databases write their logs. The file is gone afterwards.
+/// Repeatedly appends `bytes` bytes to a temporary file in `folder` and calls `fdatasync`, as the databases do with
+/// their logs. Returns the duration of each write in seconds.
 pub(super) fn syncs(folder: &Path, bytes: usize) -> Result<Vec<f64>, Error> {
     measure(folder, bytes).map_err(|source| Error { folder: folder.to_owned(), source })
 }

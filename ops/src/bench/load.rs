@@ -29,15 +29,15 @@ use crate::operator;
 
 /// How long one call may take.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// For how long calls are made again while the cluster answers nobody.
+/// How long calls are retried while the cluster answers no client.
 const LIMIT: Duration = Duration::from_secs(60);
-/// How long to wait before a call is made again, where the node does not say.
+/// The delay before a retry, if the node does not specify one.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Why the load ended early.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A member's address is none.
+    /// A member's address is invalid.
     #[error("the address of member {member} is invalid: {source}")]
     Address {
         member: String,
@@ -50,30 +50,30 @@ pub enum Error {
     /// A request can't be signed.
     #[error(transparent)]
     Identity(#[from] identity::Error),
-    /// A node refused what it should have taken, or never took it.
+    /// A node rejected a valid request, or kept failing until the retries ran out.
     #[error("{node} failed the {method} request for test mail {exchange}: {problem}")]
     Call {
         node: String,
-        /// What it was asked for.
+        /// The method that was called.
         method: Method,
-        /// About which exchange.
+        /// The exchange that the call was for.
         exchange: ExchangeId,
-        /// What it said.
+        /// The node's error.
         problem: String,
     },
 }
 
-/// An exchange that was answered.
+/// A completed exchange.
 pub(super) struct CompletedTestMail {
-    /// Its place among the exchanges that were prepared.
+    /// Its index among the prepared exchanges.
     pub(super) place: usize,
-    /// When the last answer was there.
+    /// When the last response arrived.
     pub(super) at: Instant,
     /// From the recipient's request to the token.
     pub(super) redeem: Duration,
     /// From the sender's request to the proof; none if none was asked for.
     pub(super) proof: Option<Duration>,
-    /// The token, as it came.
+    /// The token as received, not yet verified.
     pub(super) token: Vec<u8>,
 }
 
@@ -96,15 +96,15 @@ pub(super) struct ServerConnections {
     nodes: Vec<Node>,
 }
 
-/// Exchanges to be taken, each once, and when to stop.
+/// Hands out each prepared exchange once, and signals when to stop.
 pub(super) struct WorkQueue<'a> {
     exchanges: &'a [PreparedTestMail],
     next: Cell<usize>,
-    /// Calls that were made again.
+    /// The number of retried calls.
     pub(super) again: Cell<u64>,
     /// When the cluster last answered anybody.
     answered: Cell<Instant>,
-    /// In an open loop: when each exchange failed that did, and whether it was shed.
+    /// In an open loop: the time of each failure, and whether it was due to load shedding.
     pub(super) lost: RefCell<Vec<(Instant, bool)>>,
     stop: tokio::sync::watch::Sender<bool>,
 }
@@ -121,12 +121,12 @@ impl<'a> WorkQueue<'a> {
         }
     }
 
-    /// No client takes another exchange.
+    /// Stops clients from starting further exchanges.
     pub(super) fn stop(&self) {
         self.stop.send_replace(true);
     }
 
-    /// Waits until it was stopped, or the exchanges ran out.
+    /// Waits until the queue is stopped or runs out of exchanges.
     pub(super) async fn stopped(&self) {
         // This holds the sender: it can't be gone.
         let _ = self.stop.subscribe().wait_for(|stop| *stop).await;
@@ -146,7 +146,7 @@ impl<'a> WorkQueue<'a> {
 }
 
 impl ServerConnections {
-    /// So many connections to each member; they are made when they are first used. Must be called in a Tokio runtime.
+    /// Sets up `connections` lazy connections to each member. Must be called in a Tokio runtime.
     pub(super) fn new(view: &View, connections: usize) -> Result<Self, Error> {
         let nodes = view.members().iter().map(|member| {
             let target: Target = member
@@ -163,7 +163,8 @@ impl ServerConnections {
         Ok(Self { cluster: view.cluster(), nodes: nodes.collect::<Result<_, Error>>()? })
     }
 
-    /// Runs so many clients until the work is stopped or done; gives what they have done, in no order.
+    /// Runs `clients` clients until the queue is stopped or empty. Returns the completed exchanges in no particular
+    /// order.
     pub(super) async fn run(
         &self,
         people: &TestUsers,
@@ -221,7 +222,7 @@ impl ServerConnections {
         Ok(())
     }
 
-    /// The recipient hands in the receipt; gives the token.
+    /// Submits the receipt as the recipient, and returns the token.
     async fn redeem(
         &self,
         work: &WorkQueue<'_>,
@@ -248,7 +249,7 @@ impl ServerConnections {
         }
     }
 
-    /// The sender asks the same node for all parts of the proof.
+    /// Requests all parts of the proof as the sender, starting with the same node.
     pub(super) async fn proof(
         &self,
         work: &WorkQueue<'_>,
@@ -260,7 +261,7 @@ impl ServerConnections {
         self.call(work, sender, exchange, Method::Proof, exchange.proof_body, &[], turn, ask).await
     }
 
-    /// Calls the node whose turn it is; while that has no room or no quorum, again, and the next one.
+    /// Calls the nodes round-robin from `turn`, moving on to the next while they are overloaded or have no quorum.
     #[expect(
         clippy::too_many_arguments,
         reason = "private, and one struct for one caller would hide as much"
@@ -344,7 +345,8 @@ fn is_passing(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::ResourceExhausted | Code::DeadlineExceeded)
 }
 
-/// How long to wait before a call is made again, when nobody was answered for so long: as long as the node says, within the limit.
+/// The delay before a retry, when no client has had a response for `since`: what the node asks for, capped by the time
+/// left until `LIMIT`.
 fn pause(status: &Status, since: Duration) -> Duration {
     let told = retry_delay(status);
     if told.is_zero() { PAUSE } else { told.min(LIMIT.saturating_sub(since)) }

@@ -51,42 +51,42 @@ pub use report::Report;
 use sampler::MetricsSampler;
 use users::TestUsers;
 
-/// How many exchanges are prepared at first, at least, and for each client.
+/// Size of the first set of prepared exchanges: the minimum, and the number per client.
 const FIRST: (usize, usize) = (100, 4);
 /// How many exchanges of an open loop are expected to be under way, at most.
 const OPEN: usize = 2000;
-/// How many more exchanges are prepared than the rate that was seen would need.
+/// The factor by which more exchanges are prepared than the observed rate requires.
 const MARGIN: f64 = 1.6;
-/// How often the load runs at most, until the exchanges last. A cluster that was just started gets faster.
+/// Maximum number of runs to find enough prepared exchanges. A freshly started cluster gets faster from run to run.
 const RUNS: usize = 5;
 /// How long to wait before a member that is not ready is asked again.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// How many proofs are verified at most.
 const PROOFS: usize = 100;
-/// What a database puts around a record, and a command around its evidence, roughly.
+/// Approximate overhead in bytes of a database record and of the command around the evidence.
 const FRAMING: usize = 512;
 
-/// Why there is no report.
+/// Why the benchmark failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The members refuse the operator's key.
     #[error(transparent)]
     Stranger(#[from] OperatorKeyRejected),
-    /// A member is not there.
+    /// A member is unreachable.
     #[error("{name} is unreachable: {problem}; the benchmark requires all members")]
     Unreached {
         name: String,
-        /// What was found instead.
+        /// The error from the status query.
         problem: String,
     },
     /// A member is not ready.
     #[error("{name} is not ready: {problem}; the benchmark requires all members")]
     NotReady {
         name: String,
-        /// Why not, in its own words.
+        /// The reason that the member reports.
         problem: String,
     },
-    /// No people can be certified.
+    /// The test users cannot be created.
     #[error(transparent)]
     People(#[from] users::Error),
     /// No exchange can be prepared.
@@ -95,7 +95,7 @@ pub enum Error {
     /// The load failed.
     #[error(transparent)]
     Load(#[from] load::Error),
-    /// A node did not tell how it is.
+    /// A node's status or metrics cannot be fetched.
     #[error(transparent)]
     Watch(#[from] sampler::Error),
     /// The operations can't be measured.
@@ -104,7 +104,7 @@ pub enum Error {
     /// The disk can't be measured.
     #[error(transparent)]
     Disk(#[from] disk::Error),
-    /// What the nodes gave does not hold.
+    /// A response from the cluster failed verification.
     #[error("a response from the cluster failed verification: {0}")]
     Check(#[from] verify_results::Error),
     /// Nothing was measured.
@@ -116,31 +116,30 @@ pub enum Error {
          warm-up"
     )]
     Exhausted(usize),
-    /// The runtime does not start, or a task of it ended early.
+    /// The async runtime failed to start, or one of its tasks ended early.
     #[error("can't start the async runtime: {0}")]
     Runtime(String),
 }
 
-/// What to do.
+/// Benchmark settings.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// How many clients ask at once.
+    /// The number of concurrent clients.
     pub clients: usize,
-    /// So many exchanges are offered a second, in place of `clients`.
+    /// Exchanges offered per second in an open loop; overrides `clients`.
     pub rate: Option<u32>,
-    /// For how long, or how many exchanges.
     pub until: StopCondition,
-    /// How long the load runs before the clock starts.
+    /// How long the load runs before the measurement starts.
     pub warm_up: Duration,
-    /// How many senders, and how many recipients.
+    /// The number of senders, which is also the number of recipients.
     pub people: usize,
     /// Connections to each node.
     pub connections: usize,
     /// Whether an exchange ends with the proof.
     pub proof: bool,
-    /// The folder of a CA that the cluster believes.
+    /// The directory of a CA that the cluster trusts.
     pub ca: PathBuf,
-    /// A folder on the nodes' disk.
+    /// A directory on the nodes' disk, for measuring fsync latency.
     pub disk: Option<PathBuf>,
 }
 
@@ -149,14 +148,14 @@ pub struct Options {
 pub enum StopCondition {
     /// After this time.
     Elapsed(Duration),
-    /// When so many exchanges are answered; so many run before them to warm up as are prepared at first.
+    /// After this many exchanges have completed. The first set of prepared exchanges runs before them as a warm-up.
     Answered(usize),
 }
 
-/// What is told while it goes on: what is done, how much of it, and of how much.
+/// Progress callback: the current step, the amount done, and the total.
 pub type Progress = Arc<dyn Fn(&str, usize, usize) + Send + Sync>;
 
-/// Runs the bench. Blocks.
+/// Runs the benchmark, blocking the calling thread.
 pub fn run(options: &Options, cluster: &Cluster, progress: Progress) -> Result<Report, Error> {
     // One thread: the clients cost least so.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -249,7 +248,7 @@ impl<'a> CryptoBenchmark<'a> {
         self.options.rate.map_or(self.options.clients, |rate| (rate as usize).min(OPEN))
     }
 
-    /// Waits until every member is ready, at most as long as one may take to answer: there may be an election just now.
+    /// Waits until every member is ready, for at most the request timeout, because an election may be in progress.
     async fn all_ready(&self) -> Result<(), Error> {
         let end = Instant::now() + self.cluster.patience;
         loop {

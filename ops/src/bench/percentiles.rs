@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::report::Latency;
 
-/// What so many latencies were like; all zero of none.
+/// Summarizes latency samples. All values are zero if there are none.
 pub fn latency(samples: impl Iterator<Item = Duration>) -> Latency {
     let mut seconds: Vec<f64> = samples.map(|sample| sample.as_secs_f64()).collect();
     seconds.sort_by(f64::total_cmp);
@@ -17,7 +17,7 @@ pub fn latency(samples: impl Iterator<Item = Duration>) -> Latency {
     Latency { mean, p50: at(0.5), p90: at(0.9), p99: at(0.99), p999: at(0.999), max: at(1.0) }
 }
 
-/// A histogram as Prometheus has it: counts up to each bucket's end.
+/// A Prometheus histogram, with a cumulative count for each bucket's upper bound.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Histogram {
     buckets: Vec<(f64, f64)>,
@@ -28,7 +28,7 @@ pub(super) struct Histogram {
 /// Histograms by name and labels.
 pub(super) type Histograms = BTreeMap<String, Histogram>;
 
-/// Finds the histograms in Prometheus' text format; a histogram's key is its name with its labels, but for `le`.
+/// Extracts the histograms from Prometheus' text format. Each key is the name with all labels except `le`.
 pub(super) fn parse(text: &str) -> Histograms {
     let mut all = Histograms::new();
     for line in text.lines().filter(|line| !line.starts_with('#')) {
@@ -57,7 +57,7 @@ pub(super) fn parse(text: &str) -> Histograms {
 }
 
 impl Histogram {
-    /// What came since `before`.
+    /// The observations made since `before`.
     pub(super) fn since(mut self, before: Option<&Self>) -> Self {
         if let Some(before) = before {
             for (bucket, (_, count)) in self.buckets.iter_mut().zip(&before.buckets) {
@@ -69,7 +69,7 @@ impl Histogram {
         self
     }
 
-    /// Counts `other` as well, which has the same buckets.
+    /// Merges in `other`, which must have the same buckets.
     pub(super) fn add(&mut self, other: &Self) {
         if self.buckets.is_empty() {
             self.buckets.clone_from(&other.buckets);
@@ -82,13 +82,13 @@ impl Histogram {
         self.count += other.count;
     }
 
-    /// The mean; zero of nothing.
+    /// Returns 0 if the histogram is empty.
     pub(super) fn mean(&self) -> f64 {
         if self.count > 0.0 { self.sum / self.count } else { 0.0 }
     }
 
-    /// The value below which this share lies, as if each bucket were evenly filled. Beyond the last bucket with an end:
-    /// that end.
+    /// Estimates a quantile by linear interpolation within its bucket. In the `+Inf` bucket, returns the highest finite
+    /// bound.
     pub(super) fn quantile(&self, share: f64) -> f64 {
         if self.count <= 0.0 {
             return 0.0;

@@ -19,7 +19,7 @@ use rand::RngCore as _;
 
 use super::users::TestUsers;
 
-/// One exchange in so many has a real mail.
+/// One in every `SAMPLE` exchanges has a real mail.
 pub(super) const SAMPLE: usize = 50;
 /// How long an exchange lasts, if the cluster's rules allow that: longer than any run.
 const LIFETIME: Span = Span::from_seconds(86_400);
@@ -30,39 +30,39 @@ const MAIL: &[u8] =
 /// Why an exchange can't be prepared.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The terms do not go together.
+    /// The terms are inconsistent.
     #[error(transparent)]
     ExchangeTerms(#[from] exchange_terms::Error),
     /// Signing failed.
     #[error(transparent)]
     Identity(#[from] identity::Error),
-    /// A card does not convince.
+    /// The recipient's card is invalid.
     #[error(transparent)]
     Card(#[from] public_key_card::Error),
-    /// SealParameters failed.
+    /// Sealing the mail failed.
     #[error(transparent)]
     Seal(#[from] seal::Error),
-    /// A thread ended before its work was done.
+    /// A worker thread panicked.
     #[error("a thread that prepared the benchmark's test mails panicked")]
     Panicked,
 }
 
 /// An exchange that is ready to be redeemed.
 pub(super) struct PreparedTestMail {
-    /// Its number, by which [`TestUsers::pair`] finds who signs.
+    /// Its number, from which [`TestUsers::pair`] selects the sender and recipient.
     pub(super) number: usize,
     pub(super) exchange: ExchangeId,
     pub(super) nro: Vec<u8>,
     pub(super) nrr: Vec<u8>,
-    /// What a request to redeem signs of what comes with it.
+    /// The body digest that a redeem request signs.
     pub(super) redeem_body: Digest,
-    /// What a request for the proof signs of what comes with it.
+    /// The body digest that a proof request signs.
     pub(super) proof_body: Digest,
     /// The sealed mail, if there is one.
     pub(super) mail: Option<Vec<u8>>,
 }
 
-/// Prepares the exchanges with the numbers from `first` on, on all processors. `done` is told how many are ready.
+/// Prepares `count` exchanges, numbered from `first`, on all processors. Calls `done` with the number that are ready.
 pub(super) fn prepare(
     people: &TestUsers,
     trust: &Trust,

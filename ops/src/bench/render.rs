@@ -4,7 +4,6 @@ use std::fmt::Write as _;
 
 use super::report::{Latency, OpenLoopLoadResult, Report};
 
-/// The whole report as a text.
 pub fn table(report: &Report) -> String {
     let mut text = String::new();
     // Writing to a string does not fail.

@@ -2,177 +2,170 @@
 
 use serde::Serialize;
 
-/// The version of the JSON form.
+/// Version of the JSON schema.
 pub const VERSION: u32 = 1;
 
-/// What a run has found.
+/// The results of a run.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// Version of this form: 1.
+    /// Version of the JSON schema: 1.
     pub version: u32,
     /// The cluster's id.
     pub cluster: String,
-    /// Clients that asked at once; 0 in an open loop.
+    /// The number of concurrent clients; 0 in an open loop.
     pub clients: usize,
     /// Only with `--rate`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub open_loop: Option<OpenLoopLoadResult>,
-    /// How long the clock ran.
+    /// The length of the measurement window.
     pub seconds: f64,
-    /// Exchanges that were answered in full while the clock ran.
+    /// Exchanges that completed within the measurement window.
     pub exchanges: usize,
-    /// All exchanges that were answered, with those before the clock started and after it stopped.
+    /// All completed exchanges, including those before and after the measurement window.
     pub answered: usize,
-    /// Calls that a node had no room or no quorum for, and that were made again.
+    /// Calls that were retried because a node was overloaded or had no quorum.
     pub calls_again: u64,
-    /// Whether an exchange ends with the proof, or with the token.
+    /// Whether an exchange ends with the proof rather than with the token.
     pub proof: bool,
-    /// Exchanges in an entry, on average.
+    /// The mean number of exchanges per log entry.
     pub batch: f64,
-    /// Tokens that a node verified together, on average.
+    /// The mean size of a token verification batch.
     pub token_batch: f64,
-    /// Full exchanges a second.
+    /// Completed exchanges per second.
     pub exchanges_per_second: f64,
-    /// What the cryptography alone would allow on this machine.
+    /// The throughput that the cryptography alone would allow on this machine.
     pub bound_per_second: f64,
-    /// The first by the second.
+    /// `exchanges_per_second` divided by `bound_per_second`.
     pub share_of_bound: f64,
     /// From the recipient's request to the token, as the client sees it.
     pub latency_seconds: Latency,
     /// From the sender's request to the proof, as the client sees it; null without proofs.
     pub proof_latency_seconds: Option<Latency>,
-    /// What the nodes measured, all together.
+    /// Server-side latencies, aggregated over all nodes.
     pub stages: Vec<StageLatency>,
-    /// The cryptographic bound, in its parts.
+    /// The breakdown of the cryptographic bound.
     pub bound: CryptoThroughputLimit,
-    /// What a single exchange has to wait for.
+    /// The critical path of a single exchange.
     pub unavoidable: Option<CriticalPath>,
-    /// Each node.
     pub nodes: Vec<NodeResourceUsage>,
-    /// This process.
+    /// The resource use of the benchmark process itself.
     pub client: ClientResourceUsage,
-    /// How many of this machine's processors anything else used meanwhile, if the nodes are on it; null where that is
-    /// not known.
+    /// How many of this machine's processors other processes used during the measurement, assuming that the nodes run
+    /// here; null if unknown.
     pub others_cpu: Option<f64>,
-    /// What was looked at after the clock had stopped, and held.
+    /// What was successfully verified after the measurement.
     pub checked: VerifiedProofCounts,
 }
 
-/// What an open loop has offered, and lost while the clock ran.
+/// The offered rate of an open loop, and the requests lost within the measurement window.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct OpenLoopLoadResult {
-    /// Exchanges a second.
+    /// Exchanges per second.
     pub rate: u32,
     /// Receipts that a node refused as overloaded.
     pub shed: usize,
-    /// Receipts that timed out, or met no quorum.
+    /// Receipts that timed out or found no quorum.
     pub failed: usize,
 }
 
-/// What so many latencies were like, in seconds.
+/// A latency distribution, in seconds.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct Latency {
     pub mean: f64,
-    /// Half of them took at most this.
     pub p50: f64,
-    /// 90 %.
     pub p90: f64,
-    /// 99 %.
     pub p99: f64,
-    /// 99.9 %.
+    /// The 99.9th percentile.
     pub p999: f64,
-    /// All.
     pub max: f64,
 }
 
-/// One of the nodes' histograms, while the clock ran.
+/// One of the nodes' latency histograms, over the measurement window.
 #[derive(Clone, Debug, Serialize)]
 pub struct StageLatency {
     /// Its name in the metrics, with its labels.
     pub stage: String,
-    /// How often it happened.
+    /// The number of observations.
     pub count: f64,
     /// Mean, in seconds.
     pub mean: f64,
-    /// Half of them took about at most this.
+    /// The median, estimated from the buckets.
     pub p50: f64,
-    /// 99 %.
+    /// The 99th percentile, estimated from the buckets.
     pub p99: f64,
 }
 
-/// The cryptographic bound, in its parts.
+/// The breakdown of the cryptographic bound.
 #[derive(Clone, Debug, Serialize)]
 pub struct CryptoThroughputLimit {
-    /// Processors.
     pub cores: usize,
-    /// All operations of one exchange, over all servers.
+    /// The CPU time for all operations of one exchange, summed over all servers.
     pub seconds_per_exchange: f64,
     pub operations: Vec<OperationCost>,
 }
 
-/// What one operation costs an exchange.
+/// The cost of one operation per exchange.
 #[derive(Clone, Debug, Serialize)]
 pub struct OperationCost {
     pub operation: String,
-    /// How long it takes once.
+    /// The duration of a single operation.
     pub seconds: f64,
     /// How often an exchange needs it, over all servers.
     pub per_exchange: f64,
-    /// Both together.
+    /// `seconds` times `per_exchange`.
     pub seconds_per_exchange: f64,
 }
 
-/// What a single exchange has to wait for.
+/// The sequential steps that a single exchange has to wait for.
 #[derive(Clone, Debug, Serialize)]
 pub struct CriticalPath {
-    /// All of it.
+    /// The sum of all steps.
     pub seconds: f64,
-    /// The median latency by that.
+    /// The median latency divided by `seconds`.
     pub latency_ratio: f64,
     pub parts: Vec<CriticalPathStep>,
 }
 
-/// One thing that a single exchange has to wait for.
+/// One kind of step on the critical path.
 #[derive(Clone, Debug, Serialize)]
 pub struct CriticalPathStep {
-    /// What.
+    /// The name of the step.
     pub part: &'static str,
-    /// How long it takes once.
+    /// The duration of a single step.
     pub seconds: f64,
-    /// How often it happens, one after the other.
+    /// How many times it occurs sequentially.
     pub times: f64,
-    /// Both together.
+    /// `seconds` times `times`.
     pub seconds_together: f64,
 }
 
-/// A node.
 #[derive(Clone, Debug, Serialize)]
 pub struct NodeResourceUsage {
     pub name: String,
-    /// Its role at the end.
+    /// Its Raft role at the end of the measurement.
     pub role: String,
     /// Processor time that it used for one exchange.
     pub cpu_seconds_per_exchange: f64,
     /// The share of one processor that it used.
     pub cpu: f64,
-    /// Its memory at the end; null where it does not know.
+    /// Its resident memory at the end; null if unknown.
     pub resident_bytes: Option<u64>,
 }
 
-/// This process.
+/// The resource use of the benchmark process itself.
 #[derive(Clone, Debug, Serialize)]
 pub struct ClientResourceUsage {
     /// Processor time that it used for one exchange.
     pub cpu_seconds_per_exchange: f64,
-    /// Its memory at the end; null where that is not known.
+    /// Its resident memory at the end; null if unknown.
     pub resident_bytes: Option<u64>,
 }
 
 /// How many tokens and proofs were verified after the run.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct VerifiedProofCounts {
-    /// Tokens: all.
+    /// Every token is verified.
     pub tokens: usize,
-    /// Proofs with the mails that they open.
+    /// A sample of proofs, each with the mail that it decrypts.
     pub proofs: usize,
 }

@@ -12,17 +12,17 @@ use super::percentiles::{self, Histograms};
 use crate::cluster::Cluster;
 use crate::operator;
 
-/// A member does not tell how it is.
+/// A member's status or metrics cannot be fetched.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// There is no connection to be had.
+    /// The connection cannot be set up.
     #[error(transparent)]
     Operator(#[from] operator::Error),
     /// It did not answer.
     #[error("can't get the status of {name}: {problem}")]
     Silent {
         name: String,
-        /// What it said.
+        /// The gRPC error.
         problem: String,
     },
 }
@@ -46,7 +46,7 @@ impl MetricsSampler {
         Ok(Self(clients.collect::<Result<_, Error>>()?))
     }
 
-    /// Looks at all nodes at once; one look each, in the view's order.
+    /// Samples all nodes concurrently. Returns one sample each, in the view's order.
     pub(super) async fn look(&self) -> Result<Vec<ServerSample>, Error> {
         try_join_all(self.0.iter().map(|(name, client)| async move {
             let silent = |status: tonic::Status| Error::Silent {

@@ -10,30 +10,30 @@ use fairpost_proto::ids::Timestamp;
 /// How long their certificates last, in days.
 const DAYS: u32 = 30;
 
-/// Why there are no people.
+/// Why the test users cannot be created.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The CA does not issue.
+    /// The CA cannot issue a certificate.
     #[error(
         "{0}; the benchmark needs the key of a CA that the cluster trusts: specify its directory with --ca"
     )]
     Ca(#[from] ca::Error),
-    /// A certificate does not suit.
+    /// A certificate cannot be installed in its identity.
     #[error(transparent)]
     Identity(#[from] identity::Error),
-    /// An address is none.
+    /// A mail address is invalid.
     #[error(transparent)]
     Address(#[from] AddressError),
 }
 
-/// As many senders as recipients.
+/// Equal numbers of senders and recipients.
 pub(super) struct TestUsers {
     senders: Vec<Identity>,
     recipients: Vec<Identity>,
 }
 
 impl TestUsers {
-    /// Makes so many pairs, at least one.
+    /// Creates `pairs` senders and as many recipients, at least one of each.
     pub(super) fn new(ca: &Path, pairs: usize, now: Timestamp) -> Result<Self, Error> {
         let make = |role: &str| -> Result<Vec<Identity>, Error> {
             (0..pairs.max(1))
@@ -43,14 +43,15 @@ impl TestUsers {
         Ok(Self { senders: make("sender")?, recipients: make("recipient")? })
     }
 
-    /// Sender and recipient of the exchange with this number. Over many exchanges every sender writes to every recipient.
+    /// The sender and recipient of the exchange with this number. Over many exchanges, every sender writes to every
+    /// recipient.
     pub(super) fn pair(&self, number: usize) -> Option<(&Identity, &Identity)> {
         let pairs = self.senders.len();
         let sender = self.senders.get(number % pairs)?;
         Some((sender, self.recipients.get((number + number / pairs) % pairs)?))
     }
 
-    /// How many certificates they have together.
+    /// The total number of user certificates.
     pub(super) const fn certificates(&self) -> usize {
         self.senders.len() + self.recipients.len()
     }

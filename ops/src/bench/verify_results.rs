@@ -17,36 +17,36 @@ use super::prepare::PreparedTestMail;
 /// How many tokens are verified together.
 const TOGETHER: usize = 128;
 
-/// What a node gave does not hold.
+/// A node's response failed verification.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A token is none.
+    /// A token is malformed.
     #[error("the threshold signature for test mail {exchange} is invalid: {source}")]
     Token { exchange: ExchangeId, source: threshold_signing::Error },
-    /// A token is not the cluster's.
+    /// A token or a proof does not verify.
     #[error(transparent)]
     Verify(#[from] Box<verify::Error>),
-    /// A certificate is none.
+    /// A quorum certificate is malformed.
     #[error("the quorum certificate for test mail {exchange} is invalid: {source}")]
     Certificate { exchange: ExchangeId, source: vote::Error },
-    /// A proof convinces, and is of something else.
+    /// A proof is valid, but is for another mail or does not decrypt this one.
     #[error(
         "benchmark verification failed: the proof returned for mail {exchange} is for another mail or does not decrypt \
          it. The proof names mail {found}; decryption result: {opening:?}"
     )]
     Other {
         exchange: ExchangeId,
-        /// What it proves.
+        /// The exchange that the proof names.
         found: String,
-        /// What was seen of the mail.
+        /// The result of decrypting the mail.
         opening: ContentCheck,
     },
-    /// A thread ended before its work was done.
+    /// A worker thread panicked.
     #[error("a thread that verified threshold signatures panicked")]
     Panicked,
 }
 
-/// Verifies the token of every exchange, on all processors; gives how many there were.
+/// Verifies the token of every exchange, on all processors. Returns the number of tokens.
 pub(super) fn tokens(
     trust: &Trust,
     exchanges: &[PreparedTestMail],
@@ -85,7 +85,7 @@ fn together(trust: &Trust, exchanges: &[PreparedTestMail], done: &[CompletedTest
     })
 }
 
-/// Has the judge look at a proof and the mail that it is about.
+/// Runs the proof verifier on a proof and its mail.
 pub(super) fn proof(
     trust: &Trust,
     prepared: &PreparedTestMail,

@@ -11,7 +11,7 @@ use fairpost_proto::trust::Trust;
 
 use super::{ExitError, block_on};
 
-/// How long what one member does is waited for.
+/// The default timeout for a call to one member.
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long whoever looks at a screen waits for a member that may be down.
 const GLANCE: Duration = Duration::from_millis(1200);
@@ -40,7 +40,7 @@ impl ClusterArgs {
         self.files.open(self.timeout.unwrap_or(DEFAULT_TIMEOUT))
     }
 
-    /// The same for a look at how all are.
+    /// Like `open`, but with a shorter default timeout for status queries.
     pub(crate) fn glance(&self) -> anyhow::Result<Cluster> {
         self.files.open(self.timeout.unwrap_or(GLANCE))
     }
@@ -67,14 +67,14 @@ impl ClusterFileArgs {
         Ok(Cluster { trust: block_on(newest_trust(cluster.trust, patience))?, ..cluster })
     }
 
-    /// The newest trust that the cluster of the trust file has.
+    /// Reads the trust file, and extends it with any newer epochs that the cluster reports.
     pub(crate) fn newest_trust(&self) -> anyhow::Result<Trust> {
         let trust = settings::read_trust(&self.or_exported().trust()?)?;
         Ok(block_on(newest_trust(trust, DEFAULT_TIMEOUT))?)
     }
 
-    /// With what the environment names where no flag does. Clap's own `env` takes a variable for a flag: one that was exported for
-    /// another cluster would win over --dir.
+    /// Fills in omitted options from environment variables. Clap's own `env` treats a variable like a flag, so one that
+    /// was exported for another cluster would override `--dir`.
     pub(crate) fn or_exported(&self) -> Self {
         if self.dir.is_some() {
             return self.clone();
@@ -98,7 +98,7 @@ impl ClusterFileArgs {
         self.file("--operator", self.operator.as_ref(), "operator/operator.key")
     }
 
-    /// The file that was given, or else the one of this name in the folder; `flags` say what to name where there is neither.
+    /// Returns `given`, or else the file `name` in `--dir`. If neither is set, the usage error suggests `flags`.
     pub(crate) fn file(
         &self,
         flags: &str,

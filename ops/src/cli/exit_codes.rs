@@ -2,19 +2,19 @@
 
 use std::fmt::Display;
 
-/// It was not done.
+/// The command failed.
 pub(crate) const ERROR: u8 = 1;
 /// Something is wrong with the cluster.
 pub(crate) const DEGRADED: u8 = 2;
-/// Nothing can be decided, or nobody elected.
+/// The cluster has no quorum to decide mails or elect a leader.
 pub(crate) const NO_QUORUM: u8 = 3;
-/// Evidence does not hold.
+/// Evidence failed verification.
 pub(crate) const INVALID: u8 = 4;
 /// `EX_USAGE` of sysexits.h.
 pub(crate) const USAGE: u8 = 64;
 /// `EX_TEMPFAIL` of sysexits.h.
 pub(crate) const TEMPORARY_FAILURE: u8 = 75;
-/// The shell's word for "ended by SIGINT".
+/// The shell's code for termination by SIGINT.
 pub(crate) const INTERRUPTED: u8 = 130;
 
 /// An error with its own exit code.
@@ -30,7 +30,7 @@ impl ExitError {
         Self { code, problem: problem.to_string() }
     }
 
-    /// The command was used wrongly.
+    /// A usage error.
     pub(crate) fn usage(problem: impl Display) -> Self {
         Self::new(USAGE, problem)
     }

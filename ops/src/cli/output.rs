@@ -27,7 +27,7 @@ enum Format {
 }
 
 impl OutputArgs {
-    /// Shows a report; `table` is its form for people.
+    /// Prints a report as JSON, or as the text that `table` returns.
     pub(crate) fn show<T: Serialize>(
         &self,
         report: &T,
@@ -46,7 +46,7 @@ pub(crate) fn json<T: Serialize>(value: &T) -> serde_json::Result<String> {
     Ok(serde_json::to_string_pretty(value)? + "\n")
 }
 
-/// Writes to standard output. Whoever closed it, as `head` does, has seen enough.
+/// Writes to standard output. A closed pipe, as with `head`, is not an error.
 pub(crate) fn print(text: &str) -> io::Result<()> {
     match io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush()) {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
@@ -54,12 +54,12 @@ pub(crate) fn print(text: &str) -> io::Result<()> {
     }
 }
 
-/// Says on standard error what is wrong. If nobody reads it, there is nobody to tell: `eprintln!` would panic.
+/// Prints a problem to standard error. Ignores write errors, on which `eprintln!` would panic.
 pub(crate) fn tell(problem: impl Display) {
     let _ = writeln!(io::stderr(), "fairpostctl: {problem}");
 }
 
-/// A line on a terminal that says how far something is.
+/// A progress bar on standard error, drawn only if that is a terminal.
 pub(crate) struct ProgressBar {
     shows: bool,
     drawn: Cell<Option<Instant>>,

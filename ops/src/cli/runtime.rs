@@ -9,7 +9,7 @@ pub(crate) fn runtime() -> io::Result<Runtime> {
     Builder::new_current_thread().enable_all().build()
 }
 
-/// Runs what waits for the network. A name may still be looked up at its end: that can't be broken off, and nobody waits for it.
+/// Runs a future to completion. Does not wait for DNS lookups that are still pending, which cannot be cancelled.
 pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> io::Result<T> {
     let runtime = runtime()?;
     let done = runtime.block_on(work);
@@ -17,7 +17,7 @@ pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> io::Result<T> {
     Ok(done)
 }
 
-/// Does what takes a moment and must not be left half done: a signal that would end this command comes too late from then on.
+/// Runs a short task that must not be left half done. From then on, the process ignores SIGINT, SIGTERM and SIGHUP.
 pub(crate) fn whole<T>(work: impl FnOnce() -> T) -> io::Result<T> {
     let runtime = runtime()?;
     let _entered = runtime.enter();

@@ -31,7 +31,8 @@ impl ServerArgs {
         Duration::from_secs(self.timeout)
     }
 
-    /// The node, wherever it is: on its own machine its identity key is enough.
+    /// The selected server, local or remote, with the credentials for it. On its own machine, its identity key is
+    /// sufficient.
     pub(crate) fn door(&self) -> anyhow::Result<ServerWithCredentials> {
         match &self.config {
             Some(config) => {
@@ -41,7 +42,7 @@ impl ServerArgs {
         }
     }
 
-    /// A node elsewhere.
+    /// The remote server selected with `--member`, with the operator's credentials.
     pub(crate) fn far(&self) -> anyhow::Result<ServerWithCredentials> {
         let Cluster { trust, operator, patience } = self.files.open(self.patience())?;
         let name = self.member.as_deref().unwrap_or_default();

@@ -117,7 +117,8 @@ fn with_bar<T>(audit: impl FnOnce(&dyn Fn(u64)) -> T) -> T {
     report
 }
 
-/// Whoever has listened for an interrupt must go on to do so: it ends the process no more by itself. Removes this folder.
+/// Exits the process on an interrupt, after removing `folder`. Once a signal handler has been installed, the signal no
+/// longer terminates the process by default, so something must keep listening for it.
 pub(super) fn exit_when_interrupted(folder: Option<&Path>) -> io::Result<()> {
     let (folder, runtime) = (folder.map(Path::to_owned), runtime()?);
     std::thread::spawn(move || {

@@ -146,7 +146,7 @@ async fn save(
     Ok(failed.unwrap_or(if is_complete { 0 } else { DEGRADED }).into())
 }
 
-/// What a server has taken in, for people.
+/// Describes which exchanges the server will serve after a restore.
 pub(super) fn answers_for(restored: &RestoreSummary) -> String {
     let open = match restored.open {
         0 => String::new(),

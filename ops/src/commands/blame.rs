@@ -102,7 +102,7 @@ fn expect_member(view: &View, name: &str) -> Result<(), ExitError> {
     found.map(drop).ok_or_else(|| ExitError::usage(format!("there is no member {name:?}")))
 }
 
-/// What it says about the nodes that all, some or none of them answered.
+/// The exit code for whether all, some or none of the nodes answered.
 pub(super) fn answered<T>(said: &[MemberResponse<T>]) -> ExitCode {
     let silent = said.iter().filter(|(_, answer)| answer.is_err()).count();
     match silent {

@@ -140,7 +140,8 @@ impl RunCommand for Cert {
     }
 }
 
-/// Revokes a certificate in the newest epoch, and in the one before it, which decides until it has handed over.
+/// Revokes a certificate in the newest epoch, and in the one before it, which decides until it has transferred its
+/// pending mails.
 fn revoke(files: &ClusterFileArgs, only_approve: bool, parts: &[PathBuf]) -> anyhow::Result<ExitCode> {
     let files = files.or_exported();
     let (trust, key) = (

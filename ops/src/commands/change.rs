@@ -156,13 +156,13 @@ pub(crate) struct ReconfigurationArgs {
     days: u64,
 }
 
-/// What is to be said of them all.
+/// Help text shared by all subcommands that propose a change.
 pub(crate) const PROPOSE_HELP: &str = "This only writes the proposed reconfiguration (a change file) to standard output. \
     Operators approve it with `fairpostctl change approve`, and `fairpostctl change apply` carries it out while the \
     cluster stays available.";
 
 impl ReconfigurationArgs {
-    /// Writes the change that differs so.
+    /// Writes a change file for `edit` to standard output, and its summary to standard error.
     pub(crate) fn propose(&self, edit: &ConfigEdit) -> anyhow::Result<ExitCode> {
         let files = self.files.or_exported();
         let (trust, operator) = (files.newest_trust()?, OperatorCredentials::open(&files.operator()?)?);
@@ -231,8 +231,8 @@ impl RunCommand for ReconfigurationCommand {
     }
 }
 
-/// The trust file's, or what the cluster has beyond it up to the view that this change ends. Approving a change needs
-/// no network where the file is recent enough.
+/// Reads the trust file and, if it lacks the view that this change replaces, extends it from the cluster up to that
+/// view. Approving a change thus needs no network if the file is recent enough.
 fn trust_for(files: &ClusterFileArgs, change: &ApprovedChange) -> anyhow::Result<Trust> {
     let (trust, ends) = (settings::read_trust(&files.or_exported().trust()?)?, change.change().epoch() - 1);
     if ends <= trust.view().epoch() {
@@ -242,7 +242,7 @@ fn trust_for(files: &ClusterFileArgs, change: &ApprovedChange) -> anyhow::Result
     Ok(newest.at(ends).unwrap_or(newest))
 }
 
-/// Puts the newest trust file into the place of this one.
+/// Replaces the trust file with the cluster's newest one.
 fn fetch(path: &Path) -> anyhow::Result<String> {
     let trust = settings::read_trust(path)?;
     let newest = block_on(cluster::latest_trust(trust.clone()))??;

@@ -80,7 +80,7 @@ impl CheckTargetArgs {
         configs
     }
 
-    /// Trust file and operator's key, if both are named or in the folder.
+    /// The trust file and the operator's key, if both are specified or found in `--dir`.
     fn cluster(&self) -> Result<Option<(PathBuf, PathBuf)>, ExitError> {
         let files = self.files();
         let file = |given: &Option<PathBuf>, name: &str| {

@@ -77,7 +77,7 @@ pub(crate) enum MailOutcomeArg {
     Expired,
 }
 
-/// Where a list goes on.
+/// The position at which a listing continues.
 #[derive(Clone, Debug)]
 pub(crate) struct PageCursor(Vec<u8>);
 

@@ -186,7 +186,7 @@ fn words(made: &GeneratedKey, trust: &Path) -> String {
     text
 }
 
-/// Who made the key, if the transcript holds and is of this cluster.
+/// Verifies the transcript, checks that it belongs to this cluster, and describes who generated the key.
 fn verify(cluster: Option<&Path>, file: &Path) -> anyhow::Result<String> {
     let bytes = std::fs::read(file).map_err(|error| anyhow!("{}: {error}", file.display()))?;
     let trust = cluster.map(settings::read_trust).transpose()?;

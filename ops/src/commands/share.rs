@@ -252,7 +252,7 @@ fn passphrase(file: Option<&Path>, is_new: bool) -> anyhow::Result<Passphrase> {
     }
 }
 
-/// Asks for a secret, which is not shown while it is typed. Ctrl-C and the like end the program, and leave the terminal as it was.
+/// Prompts for a secret without echo. On Ctrl-C or a similar signal, restores the terminal and exits.
 fn ask(prompt: &'static str) -> io::Result<Zeroizing<String>> {
     let terminal = File::open("/dev/tty")?;
     let before = tcgetattr(&terminal)?;

@@ -9,7 +9,7 @@ use super::files::certificate;
 use super::{Finding, Severity};
 use crate::status::{ClusterHealth, KeyShareStatus, MemberStatus, Report, authority, node_problem};
 
-/// Looks at what the members said.
+/// Checks the members' status reports.
 pub(super) fn look(trust: &Trust, status: &Report, now: Timestamp) -> Vec<Finding> {
     let mut checks: Vec<Finding> = status.nodes.iter().map(|node| told(member(node), node, status)).collect();
     checks.push(versions(&status.nodes));

@@ -12,10 +12,10 @@ use fairpost_proto::ids::Timestamp;
 use super::{Finding, Severity};
 use crate::{node, preflight, settings};
 
-/// A certificate that ends within so many seconds should be renewed: 30 days.
+/// A certificate that expires within this many seconds (30 days) should be renewed.
 pub(super) const SOON: u64 = 30 * 86_400;
 
-/// Looks at the files of a node.
+/// Checks a node's files.
 pub(super) fn look(path: &Path, config: &Config, now: Timestamp) -> Vec<Finding> {
     let name = &config.name;
     let mut secrets = [&config.identity, &config.tls, &config.share].into_iter();
@@ -55,7 +55,7 @@ pub(super) fn look(path: &Path, config: &Config, now: Timestamp) -> Vec<Finding>
     checks
 }
 
-/// The address that others have of a node: from the view, or from its card as long as it is in none.
+/// A node's advertised address: from the view, or from its card while it is not yet a member.
 pub(super) fn advertised(path: &Path, config: &Config) -> Option<String> {
     let trust = settings::read_trust(&config.trust).ok();
     let member = trust.as_ref().and_then(|trust| trust.view().member_by_name(&config.name));
@@ -155,7 +155,7 @@ fn share(config: &Config) -> Finding {
     }
 }
 
-/// Until when a certificate lasts.
+/// Checks a certificate's expiry. `renew` is the advice on how to renew it.
 pub(super) fn certificate(
     what: &'static str,
     of: &str,

@@ -31,7 +31,7 @@ const TIME: [&str; 5] = [
     "/run/ntpsec/ntpd.pid",
 ];
 
-/// Looks at the machine of this node.
+/// Checks the machine that this node runs on.
 pub(super) async fn look(config: &Config, advertised: Option<String>, patience: Duration) -> Vec<Finding> {
     let name = config.name.as_str();
     let mut checks = vec![room(config), speed(config)];
@@ -49,7 +49,7 @@ pub(super) async fn look(config: &Config, advertised: Option<String>, patience: 
     checks
 }
 
-/// The nearest folder that is there.
+/// The nearest existing directory at or above `path`.
 fn there(path: &Path) -> &Path {
     path.ancestors().find(|folder| folder.is_dir()).unwrap_or(Path::new("/"))
 }
@@ -70,7 +70,7 @@ fn room(config: &Config) -> Finding {
     rated(name, free, percent, found)
 }
 
-/// What it means that so much of a disk is free.
+/// Rates the amount of free disk space.
 fn rated(name: &str, free: u64, percent: u64, found: String) -> Finding {
     let what = "disk";
     let advice = "free up space or enlarge the disk: a server whose disk is full rejects new exchanges, though it still serves \
@@ -158,7 +158,7 @@ fn files(name: &str, connections: u64) -> Finding {
     Finding::ok(what, name, found)
 }
 
-/// The soft limit in a text of the form of `/proc/self/limits`.
+/// Parses the soft limit on open files from the contents of `/proc/self/limits`.
 pub(super) fn open_files(limits: &str) -> Option<u64> {
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
     match line.split_whitespace().next()? {
@@ -258,7 +258,7 @@ async fn own_address(name: &str, listen: SocketAddr, advertised: &str, patience:
     Finding::new(Severity::Warning, what, name, found, advice)
 }
 
-/// Whether something sets the clock.
+/// Checks for signs of a time synchronization service.
 pub(super) fn time_service() -> Option<Finding> {
     let what = "time service";
     let found = TIME.iter().find(|path| Path::new(path).exists());

@@ -47,13 +47,13 @@ pub fn render(report: &Report, all: bool) -> String {
 pub struct CheckTargets {
     /// Configurations of nodes on this machine.
     pub configs: Vec<PathBuf>,
-    /// The cluster, and who asks its members.
+    /// The cluster, with the credentials for querying its members.
     pub cluster: Option<Cluster>,
     /// How long to wait for a member.
     pub patience: Duration,
 }
 
-/// Looks at all of it.
+/// Runs all checks.
 pub async fn run(subject: &CheckTargets, now: Timestamp) -> Report {
     let mut checks = Vec::new();
     let mut own: Option<Cluster> = None;

@@ -12,7 +12,7 @@ use tonic::transport::Channel;
 use crate::cluster::{Cluster, OperatorKeyRejected};
 use crate::operator;
 
-/// How all members are, as far as they answer.
+/// Builds a status report from the members that answer.
 ///
 /// # Errors
 ///
@@ -21,7 +21,7 @@ pub async fn report(cluster: &Cluster) -> Result<Report, OperatorKeyRejected> {
     Ok(Report::new(cluster.view(), &probe(cluster).await?, operator::now()))
 }
 
-/// The same, with past epochs.
+/// Like `report`, but includes past epochs.
 ///
 /// # Errors
 ///
@@ -46,11 +46,11 @@ pub async fn survey(cluster: &Cluster) -> Result<Report, OperatorKeyRejected> {
     Ok(Report::of_cluster(&cluster.trust, &probes, &before, operator::now()))
 }
 
-/// Asks every member.
+/// Queries the status of every member.
 ///
 /// # Errors
 ///
-/// If they refuse the operator's key: that says nothing about the cluster.
+/// If the members reject the operator's key, which says nothing about the cluster's health.
 pub async fn probe(cluster: &Cluster) -> Result<Vec<StatusQuery>, OperatorKeyRejected> {
     let connect = |member: &Member| {
         cluster.admin(member).map(|client| client.max_decoding_message_size(limits::STATUS))

@@ -22,7 +22,7 @@ const HEAD: [&str; 12] = [
     "READY",
 ];
 
-/// The whole report: verdict, quorum, alarms, and a table of the members.
+/// Formats the whole report: health, quorum, alarms, and a table of the members.
 pub fn table(report: &Report) -> String {
     let quorum = &report.quorum;
     let mut text = format!(

@@ -25,7 +25,7 @@ enum Attempt<'a> {
 }
 
 impl ServerConnections {
-    /// Offers so many exchanges a second until the work is stopped or done. Returns those that were answered.
+    /// Offers `rate` exchanges per second until the queue is stopped or empty. Returns the completed ones.
     pub(in crate::bench) async fn offer(
         &self,
         people: &TestUsers,
