@@ -16,28 +16,28 @@ use crate::cluster::{Cluster, MemberResponse, OperatorKeyRejected};
 use crate::member::{UnknownMember, find};
 use crate::table;
 
-/// The version of the JSON form.
+/// Version of the JSON schema.
 const VERSION: u32 = 1;
 
-/// Why nothing can be acknowledged.
+/// Why an alarm cannot be acknowledged.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// There is no such member.
     #[error(transparent)]
     Unknown(#[from] UnknownMember),
-    /// There is no such kind.
+    /// There is no such alarm kind.
     #[error("unknown alarm kind {word:?}; the kinds are {}", AlarmKind::ALL.map(AlarmKind::word).join(", "))]
     Kind { word: String },
-    /// It is about a member, and none was named; or the other way round.
+    /// The alarm applies to one member and none was named, or to the whole cluster and one was named.
     #[error("the alarm {kind} applies to {}", if kind.is_members() { "one member: specify which" } else { "the whole cluster: don't specify a member" })]
     Whose { kind: AlarmKind },
     /// There is nothing to acknowledge.
     #[error("{whose} has no active alarm: to acknowledge one in advance, specify its kind with --alarm")]
     Nothing {
-        /// Whose alarms were looked for.
+        /// The member whose alarms were searched, or the cluster as a whole.
         whose: String,
     },
-    /// The operator's key is none of the cluster's.
+    /// The cluster does not know the operator's key.
     #[error(transparent)]
     Stranger(#[from] OperatorKeyRejected),
 }
@@ -45,29 +45,29 @@ pub enum Error {
 /// Serialised, the JSON form of `fairpostctl alarm list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct AlarmList {
-    /// Version of this form: 1.
+    /// Version of the JSON schema: 1.
     pub version: u32,
     /// The cluster's id.
     pub cluster: String,
-    /// What is wrong now.
+    /// The active alarms.
     pub alarms: Vec<Alarm>,
-    /// What operators have said that they know of, whether or not it is wrong now.
+    /// The acknowledgements in effect, whether or not their alarms are still active.
     pub acknowledged: Vec<Acknowledgement>,
 }
 
 impl AlarmList {
-    /// The alarms of this report.
+    /// Extracts the alarms and acknowledgements from a status report.
     pub fn new(report: &Report) -> Self {
         let (cluster, alarms) = (report.cluster.clone(), report.alarm_details.clone());
         Self { version: VERSION, cluster, alarms, acknowledged: report.acknowledged.clone() }
     }
 
-    /// Whether there is one that nobody has acknowledged.
+    /// Whether any active alarm is unacknowledged.
     pub fn is_loud(&self) -> bool {
         self.alarms.iter().any(|alarm| alarm.acknowledged_until.is_none())
     }
 
-    /// For people.
+    /// Formats the list as text.
     pub fn table(&self) -> String {
         let head = ["ALARM", "MEMBER", "ACKNOWLEDGED", "WHAT"].map(str::to_owned);
         let rows = self.alarms.iter().map(|alarm| {
@@ -106,19 +106,19 @@ fn day(time: &str) -> &str {
 /// The alarms to acknowledge, or to stop acknowledging.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AcknowledgeRequest {
-    /// The member that it is about, if it is about one.
+    /// The member that the alarms apply to; `None` for cluster-wide alarms.
     pub member: Option<String>,
-    /// The kinds: never none.
+    /// Never empty.
     pub kinds: Vec<AlarmKind>,
 }
 
 impl AcknowledgeRequest {
-    /// These kinds of alarms of a member, or of the whole cluster; without any, those that it has now, or, `to_forget`, that are
-    /// acknowledged.
+    /// Selects the alarm kinds named in `words`, for `member` or for the whole cluster. If `words` is empty, selects
+    /// the active alarms or, with `to_forget`, the acknowledged ones.
     ///
     /// # Errors
     ///
-    /// If there is none, or no such member.
+    /// If nothing is selected, the member is unknown, or a kind is unknown or has the wrong scope.
     pub fn new(
         view: &View,
         report: &Report,
@@ -147,11 +147,11 @@ impl AcknowledgeRequest {
         Ok(Self { member: member.map(str::to_owned), kinds })
     }
 
-    /// Has all members keep that operators know of it until this time; if that is over, has them forget it.
+    /// Stores the acknowledgement on every member, valid until `until`. A time in the past removes it.
     ///
     /// # Errors
     ///
-    /// If they refuse the operator's key.
+    /// If the members reject the operator's key.
     pub async fn acknowledge(
         &self,
         cluster: &Cluster,
@@ -176,7 +176,7 @@ impl AcknowledgeRequest {
     }
 }
 
-/// Whether what these members have taken counts.
+/// Whether more than `f` members accepted the acknowledgement, which puts it into effect.
 pub fn counts<T>(view: &View, said: &[MemberResponse<T>]) -> bool {
     said.iter().filter(|(_, answer)| answer.is_ok()).count() > view.quorum().f()
 }

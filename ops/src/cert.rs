@@ -26,25 +26,25 @@ use crate::status::{StatusQuery, explain};
 
 pub use show::{ShowError, ask, of_node};
 
-/// The version of the JSON form.
+/// Version of the JSON schema.
 const VERSION: u32 = 1;
 
 /// Why a certificate was not renewed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The configuration, or a file that it names.
+    /// The configuration, or a file that it names, cannot be used.
     #[error(transparent)]
     Settings(#[from] settings::Error),
-    /// The identity key.
+    /// The identity key cannot be loaded.
     #[error(transparent)]
     Key(#[from] operator::Error),
-    /// The node's address.
+    /// The node's address is invalid.
     #[error("the address of {name} is invalid: {source}")]
     Address { name: String, source: TargetError },
-    /// No certificate can be made.
+    /// The certificate cannot be generated.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
-    /// It can't be written.
+    /// The certificate cannot be written.
     #[error(transparent)]
     File(#[from] keys::Error),
 }
@@ -52,28 +52,28 @@ pub enum Error {
 /// Serialised, the JSON form of `fairpostctl cert expiry`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ExpiryReport {
-    /// Version of this form: 1.
+    /// Version of the JSON schema: 1.
     pub version: u32,
     /// The cluster's id.
     pub cluster: String,
-    /// The certificates, what ends first first.
+    /// The certificates, sorted by the days left until they expire.
     pub certificates: Vec<Certificate>,
     /// Nodes that did not answer.
     pub unreached: Vec<String>,
 }
 
-/// A certificate.
+/// The expiry of one certificate.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Certificate {
-    /// "tls" for a node's, "anchor" for that of an authority that vouches for people.
+    /// "tls" for a node's certificate, "anchor" for that of a CA that issues user certificates.
     pub kind: &'static str,
-    /// The node, or the authority's subject.
+    /// The node's name, or the CA's subject.
     pub of: String,
-    /// Its end.
+    /// When it expires.
     pub not_after: String,
-    /// How many seconds are left; below zero if it has ended.
+    /// Seconds until it expires; negative if it has expired.
     pub left_seconds: i64,
-    /// Whether it ends within the time that was asked for.
+    /// Whether it expires within the warning period.
     pub soon: bool,
 }
 
@@ -85,7 +85,7 @@ impl Certificate {
 }
 
 impl ExpiryReport {
-    /// What ends when; `soon` is how much time is too little.
+    /// Collects the expiry times of the CAs' and nodes' certificates. `soon` is the warning period.
     pub fn new(view: &View, probes: &[StatusQuery], now: Timestamp, soon: Duration) -> Self {
         let certificate = |kind, of: String, end: Timestamp| {
             let distance = i64::try_from(end.seconds().abs_diff(now.seconds())).unwrap_or(i64::MAX);
@@ -112,12 +112,12 @@ impl ExpiryReport {
         Self { version: VERSION, cluster: view.cluster().to_string(), certificates, unreached }
     }
 
-    /// Whether anything ends soon, or has ended.
+    /// Whether any certificate expires soon or has expired.
     pub fn is_urgent(&self) -> bool {
         self.certificates.iter().any(|certificate| certificate.soon)
     }
 
-    /// For people.
+    /// Formats the report as text.
     pub fn table(&self) -> String {
         let head = ["KIND", "OF", "UNTIL", "LEFT", ""].map(str::to_owned);
         let rows = self.certificates.iter().map(|certificate| {
@@ -146,18 +146,18 @@ impl ExpiryReport {
 /// The result of a renewal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RenewedCertificate {
-    /// The end of the new certificate, if it says so.
+    /// When the new certificate expires, if known.
     pub not_after: Option<Timestamp>,
-    /// Why the node does not show it yet, if it does not.
+    /// Why the node has not loaded the new certificate yet, if it has not.
     pub not_shown: Option<String>,
 }
 
-/// Makes a new TLS key and certificate for the node of this configuration, and has it shown if the node runs. The old ones need not
-/// be there.
+/// Creates a new TLS key and certificate for the node with this configuration, and makes the node reload them if it is
+/// running. The old ones need not exist.
 ///
 /// # Errors
 ///
-/// If the files do not go together, or can't be written: then all is as it was.
+/// If the node's files are inconsistent or cannot be written, in which case nothing is changed.
 pub async fn renew(config: &Path, now: Timestamp, patience: Duration) -> Result<RenewedCertificate, Error> {
     let load = |path: &Path| Config::load_from_outside(path).map_err(settings::Error::from);
     // They all show the same file.
@@ -191,8 +191,8 @@ pub async fn renew(config: &Path, now: Timestamp, patience: Duration) -> Result<
     Ok(RenewedCertificate { not_after: made.not_after(), not_shown: told.err() })
 }
 
-/// The user and the group that a node runs as: its data is theirs, or the folder that its data is to be in. The identity may be a
-/// credential, which is root's.
+/// The user and group that a node runs as, taken from its data directory or the nearest existing ancestor. The identity
+/// key is no guide, because it may be a systemd credential owned by root.
 fn owner(config: &Config) -> Option<(u32, u32)> {
     let there = config.data.ancestors().find_map(|folder| fs::metadata(folder).ok())?;
     Some((there.uid(), there.gid()))

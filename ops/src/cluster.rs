@@ -22,18 +22,17 @@ use crate::operator::OperatorCredentials;
 use crate::settings;
 use crate::status::explain;
 
-/// The largest answer to operators that is taken: proofs have a trust file in them.
+/// Maximum size of a response from the admin service. Proofs contain a trust file, so they can be large.
 const ANSWER: usize = 64 << 20;
-/// The largest one to auditors: a piece of an export is a quarter of a mebibyte, and a record.
+/// Maximum size of a response from the audit and history services. An export chunk is 256 KiB plus one record.
 const RECORDS: usize = 8 << 20;
 
 /// A cluster's trust file, and the operator who calls its members.
 pub struct Cluster {
-    /// What is known of it.
     pub trust: Trust,
-    /// Who asks.
+    /// The credentials with which calls are made.
     pub operator: OperatorCredentials,
-    /// How long one member may take for an answer.
+    /// The timeout for a call to one member.
     pub patience: Duration,
 }
 
@@ -46,7 +45,7 @@ pub type MemberResponse<T> = (String, Result<T, String>);
 pub struct OperatorKeyRejected {
     /// The members that refuse it.
     pub by: Vec<String>,
-    /// What the first of them says.
+    /// The reason that the first of them reports.
     pub reason: String,
 }
 
@@ -58,7 +57,7 @@ struct Failure {
 }
 
 impl Cluster {
-    /// The cluster of this trust file, for the operator with this key.
+    /// Reads the trust file and the operator's key.
     ///
     /// # Errors
     ///
@@ -76,17 +75,17 @@ impl Cluster {
         self.trust.view()
     }
 
-    /// The same as it was in this epoch, if there was such.
+    /// The cluster as it was in `epoch`; `None` if there is no such epoch.
     pub fn at(&self, epoch: u32) -> Option<Self> {
         Some(Self { trust: self.trust.at(epoch)?, operator: self.operator.clone(), patience: self.patience })
     }
 
-    /// The operators' service of a member. It connects when it is first used.
+    /// A client for a member's admin service. It connects on first use.
     pub(crate) fn admin(&self, member: &Member) -> Result<AdminClient<Channel>, String> {
         self.admin_for(member, self.patience)
     }
 
-    /// The same for a call that takes longer.
+    /// Like `admin`, but with a custom timeout for slow calls.
     pub(crate) fn admin_for(
         &self,
         member: &Member,
@@ -95,12 +94,13 @@ impl Cluster {
         admin(&self.operator, member, patience)
     }
 
-    /// The auditors' service of a member. A stream may last as long as it likes; other calls are bounded by the caller.
+    /// A client for a member's audit service. It has no request timeout, so that streams can run for any length of
+    /// time; the caller must bound other calls.
     pub(crate) fn audit(&self, member: &Member) -> Result<AuditClient<Channel>, String> {
         Ok(AuditClient::new(self.untimed(member)?).max_decoding_message_size(RECORDS))
     }
 
-    /// The same for a member's history.
+    /// Like `audit`, but for a member's history service.
     pub(crate) fn history(&self, member: &Member) -> Result<HistoryClient<Channel>, String> {
         Ok(HistoryClient::new(self.untimed(member)?).max_decoding_message_size(RECORDS))
     }
@@ -114,12 +114,12 @@ impl Cluster {
         self.operator.channel(member, options).map_err(|error| error.to_string())
     }
 
-    /// How long nothing may come of a stream that was begun: a piece is read while the one before it is written.
+    /// The idle timeout of an open stream. It allows for a chunk being read while the previous one is written.
     pub(crate) fn silence(&self) -> Duration {
         self.patience.max(Duration::from_secs(10)).saturating_mul(3)
     }
 
-    /// Makes one call to the operators' service of each member, all at once.
+    /// Makes one call to the admin service of every member, concurrently.
     pub(crate) async fn each<T>(
         &self,
         call: impl AsyncFn(AdminClient<Channel>) -> Result<T, tonic::Status>,
@@ -127,7 +127,7 @@ impl Cluster {
         self.each_with(|member| self.admin(member), call).await
     }
 
-    /// The same of any service, with a client for each member.
+    /// Like `each`, but for any service: `connect` creates the client for a member.
     pub(crate) async fn each_with<C, T>(
         &self,
         connect: impl Fn(&Member) -> Result<C, String>,
@@ -157,16 +157,17 @@ impl Cluster {
     }
 }
 
-/// The newest trust that any server of this cluster has; this one where nobody answers.
+/// The newest trust file that any server of this cluster has, or `trust` itself if none answers.
 ///
 /// # Errors
 ///
-/// If a member's address is none.
+/// If a member's address is invalid.
 pub async fn latest_trust(trust: Trust) -> Result<Trust, client::Error> {
     Ok(Client::new(trust, client::Options::default())?.latest_trust().await)
 }
 
-/// The same for a command that is about to ask the members: each may take `patience`, and `f` are not waited for.
+/// Like `latest_trust`, but for a command that is about to call the members: each call times out after `patience`, and
+/// the slowest `f` members are not awaited.
 pub async fn newest_trust(mut trust: Trust, patience: Duration) -> Trust {
     loop {
         let (known, bytes, quorum) = (trust.view(), trust.to_bytes(), trust.view().quorum());
@@ -194,7 +195,7 @@ pub async fn newest_trust(mut trust: Trust, patience: Duration) -> Trust {
     }
 }
 
-/// The cluster's level: the view's, unless more than `f` members say that it has been raised since.
+/// The cluster's feature level: that of the view, unless more than `f` members report a higher one.
 pub async fn level(view: &View, patience: Duration) -> u16 {
     let asked = view.members().iter().map(|member| async move {
         let node =
@@ -213,7 +214,7 @@ fn public(member: &Member, patience: Duration) -> Option<ClusterClient<Channel>>
     Some(ClusterClient::new(tls::channel(&member.address.parse().ok()?, config, options)))
 }
 
-/// A call for this epoch, of several that may run at a member's address.
+/// Builds a request addressed to `epoch`, since several epochs may run at one member's address.
 pub(crate) fn in_epoch<T>(epoch: Option<u32>, message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     if let Some(epoch) = epoch {
@@ -222,7 +223,8 @@ pub(crate) fn in_epoch<T>(epoch: Option<u32>, message: T) -> tonic::Request<T> {
     request
 }
 
-/// That the operator's key is none of the cluster's, where so many members may lie: one alone could have an outage taken for that.
+/// Concludes that the operator's key is rejected if no call succeeded and more than `faults` members refused it.
+/// Otherwise a single Byzantine member could make an outage look like a rejected key.
 fn stranger<T>(said: &[(String, Result<T, Failure>)], faults: usize) -> Option<OperatorKeyRejected> {
     let refusals = said.iter().filter_map(|(name, answer)| {
         let failure = answer.as_ref().err().filter(|failure| failure.refused)?;
@@ -237,7 +239,7 @@ fn stranger<T>(said: &[(String, Result<T, Failure>)], faults: usize) -> Option<O
     })
 }
 
-/// The operators' service of a member. It connects when it is first used.
+/// A client for a member's admin service. It connects on first use.
 pub(crate) fn admin(
     operator: &OperatorCredentials,
     member: &Member,

@@ -28,21 +28,21 @@ pub enum Error {
     /// A file can't be read or written.
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: std::io::Error },
-    /// A file is not what it should be.
+    /// A file has unexpected contents.
     #[error("{path}: expected {expected}: {problem}")]
     File {
         path: PathBuf,
-        /// What it should be.
+        /// The expected contents.
         expected: &'static str,
         problem: String,
     },
-    /// A node's card is none.
+    /// A node's card is invalid.
     #[error(transparent)]
     Card(#[from] init::Error),
     /// The proposal would not be valid.
     #[error(transparent)]
     Proposal(#[from] cluster_proposal::Error),
-    /// An approval does not hold.
+    /// An approval is invalid.
     #[error(transparent)]
     Approval(#[from] proposal_approval::Error),
     /// Two files are about different proposals.
@@ -52,31 +52,30 @@ pub enum Error {
     )]
     Other {
         path: PathBuf,
-        /// The digest of the first.
+        /// The digest of the proposal in the first file.
         expected: Digest,
-        /// The digest of this one.
+        /// The digest of the proposal in this file.
         found: Digest,
     },
 }
 
-/// What to propose: files for people's and servers' parts.
+/// The inputs for a new proposal.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The cluster's name.
     pub name: String,
     /// The nodes' cards.
     pub cards: Vec<PathBuf>,
-    /// How many of them may be compromised; none: as many as so many nodes stand.
+    /// How many nodes may be Byzantine; `None` for the maximum that the cluster size allows.
     pub faults: Option<usize>,
     /// The operators' public keys, PEM.
     pub operators: Vec<PathBuf>,
-    /// How many of these must agree; none: more than half.
+    /// How many operator approvals are required; `None` for a majority.
     pub agreeing: Option<u64>,
-    /// The trust anchors' certificates, in PEM, DER or PKCS #7: all that are in these files.
+    /// Files with the certificates of the trusted CAs, in PEM, DER or PKCS #7. Every certificate in them is used.
     pub anchors: Vec<PathBuf>,
     /// The auditors' public keys, PEM.
     pub auditors: Vec<PathBuf>,
-    /// The rules.
     pub parameters: Parameters,
 }
 
@@ -108,7 +107,7 @@ pub fn read(path: &Path) -> Result<ApprovedProposal, Error> {
     })
 }
 
-/// The file's text.
+/// Encodes the proposal as the text of a proposal file.
 pub fn text(approved: &ApprovedProposal) -> String {
     armor::encode(armor::PROPOSAL, &approved.to_bytes())
 }
@@ -122,7 +121,7 @@ pub fn approve(path: &Path, operator: &SigningKey) -> Result<ApprovedProposal, E
     Ok(approved)
 }
 
-/// The approvals of several copies of one proposal, together.
+/// Merges the approvals from several copies of one proposal.
 pub fn merge(paths: &[PathBuf]) -> Result<ApprovedProposal, Error> {
     let mut merged: Option<ApprovedProposal> = None;
     for path in paths {
@@ -145,7 +144,7 @@ pub fn merge(paths: &[PathBuf]) -> Result<ApprovedProposal, Error> {
     })
 }
 
-/// What an operator has to look at before approving.
+/// Describes the proposal for an operator to review before approving it.
 pub fn describe(approved: &ApprovedProposal) -> String {
     let (proposal, quorum) = (approved.proposal(), approved.proposal().quorum());
     let (draft, mut text) = (proposal.draft(), String::new());

@@ -36,18 +36,18 @@ use crate::status::explain;
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long to wait for the last of the participants to have its share on disk, once the key is there.
 const LINGER: Duration = Duration::from_secs(10);
-/// So many characters are shown of what one node alone says.
+/// Maximum number of characters shown of a message that only one node reports.
 const WORDS: usize = 300;
-/// The version of the JSON form.
+/// Version of the JSON schema.
 const VERSION: u32 = 1;
 
-/// Why there is no key, or none yet.
+/// Why the ceremony failed, or has not completed yet.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A node can't be called.
     #[error(transparent)]
     Operator(#[from] operator::Error),
-    /// Whoever is to be left out is no member.
+    /// A name to be excluded is not that of a member.
     #[error("the proposed cluster has no member {found:?}; its members are {}", members.join(", "))]
     NoMember {
         /// The name.
@@ -55,7 +55,7 @@ pub enum Error {
         /// The names in the proposal.
         members: Vec<String>,
     },
-    /// Nobody lets the attempt begin.
+    /// The attempt is not allowed to begin.
     #[error("can't start a key generation attempt: {0}")]
     Refused(String),
     /// The attempt can't finish.
@@ -74,49 +74,49 @@ pub enum Error {
         /// Which attempt.
         attempt: u32,
         why: String,
-        /// The members that are named in it.
+        /// The members that are reported for protocol violations.
         named: Vec<String>,
-        /// Whether its key is fixed: then no other attempt can begin.
+        /// Whether the attempt has already determined the key, in which case no other attempt can begin.
         fixed: bool,
     },
-    /// It takes longer than one wanted to wait.
+    /// The ceremony did not complete within the timeout.
     #[error(
         "the key ceremony is waiting: {waiting}; it resumes automatically when those members are back, and this \
          command can be rerun"
     )]
     Waiting {
-        /// For whom and what.
+        /// Which members and steps it is waiting for.
         waiting: String,
     },
-    /// A transcript does not hold.
+    /// A transcript is invalid.
     #[error("the key ceremony transcript from {node} is invalid: {source}")]
     Transcript {
-        /// Who gave it.
+        /// The source of the transcript.
         node: String,
         source: Box<TranscriptError>,
     },
-    /// A transcript is of another proposal.
+    /// A transcript is for another proposal.
     #[error("the key ceremony transcript from {node} is for proposal {found}, not {expected}")]
     Other {
-        /// Who gave it.
+        /// The source of the transcript.
         node: String,
         /// The digest of this proposal.
         expected: Digest,
-        /// The digest of the other.
+        /// The digest of the transcript's proposal.
         found: Digest,
     },
 }
 
-/// How to go about it.
+/// Settings for running a ceremony.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Names of members to be left out of the attempt.
     pub without: Vec<String>,
-    /// Whether another attempt is to begin though one is running.
+    /// Whether to start a new attempt even if one is running.
     pub again: bool,
-    /// How long a node may take for an answer.
+    /// The timeout for a call to one node.
     pub patience: Duration,
-    /// How long to wait for the end.
+    /// How long to wait for the ceremony to complete.
     pub timeout: Duration,
 }
 
@@ -125,31 +125,31 @@ pub struct Options {
 pub struct ProgressLine {
     /// How many of the six steps are done.
     pub done: u8,
-    /// What is going on, and for whom it waits.
+    /// The current step, and the members that it is waiting for.
     pub text: String,
 }
 
 /// The result of a completed ceremony.
 #[derive(Clone, Debug, Serialize)]
 pub struct GeneratedKey {
-    /// The version of this form.
+    /// Version of the JSON schema.
     pub version: u32,
     /// The cluster's id.
     pub cluster: String,
     /// The digest of the proposal.
     pub proposal: String,
-    /// In which attempt it was made.
+    /// The attempt that produced the key.
     pub attempt: u32,
-    /// The members by name, and how they are.
+    /// The final state of each member.
     pub members: Vec<ParticipantResult>,
-    /// What members did that no honest one does.
+    /// Protocol violations by members.
     pub misdeeds: Vec<ProtocolViolation>,
     /// The trust file's content.
     #[serde(skip)]
     pub trust: Trust,
 }
 
-/// A member at the end.
+/// A member's state at the end of the ceremony.
 #[derive(Clone, Debug, Serialize)]
 pub struct ParticipantResult {
     pub name: String,
@@ -181,18 +181,18 @@ struct Node {
 
 type Answer = Result<CeremonyProgress, Status>;
 
-/// A transcript that holds, and what it made.
+/// A verified transcript, and its results.
 struct Found {
     transcript: Transcript,
     ceremony: Ceremony,
     trust: Trust,
 }
 
-/// Runs it to its end. `tell` hears of every change.
+/// Runs the ceremony to completion. Calls `tell` whenever the progress changes.
 ///
 /// # Errors
 ///
-/// Why there is no key, or none yet. The ceremony goes on all the same where it can.
+/// If the ceremony fails or times out. The servers continue it regardless, if they can.
 pub async fn run(
     proposal: &Proposal,
     operator: &OperatorCredentials,
@@ -357,8 +357,8 @@ fn agreed(proposal: &Proposal, answers: &[Answer]) -> Option<CeremonyProgress> {
     states.iter().filter(alike).max_by_key(|state| (state.attempt, state.step)).cloned()
 }
 
-/// Hands messages to all nodes that have not finished: any of them has them ordered. What comes of it shows when the nodes are
-/// asked next.
+/// Submits messages to all nodes that have not finished, since any of them can get them ordered. The outcome shows in
+/// the next progress query.
 async fn submit(nodes: &[Node], answers: &[Answer], messages: &[&Message], patience: Duration) {
     let waits = |answer: &Answer| answer.as_ref().is_ok_and(|progress| progress.trust.is_empty());
     let handing = nodes.iter().zip(answers).filter(|(_, answer)| waits(answer)).map(|(node, _)| {
@@ -373,7 +373,8 @@ async fn submit(nodes: &[Node], answers: &[Answer], messages: &[&Message], patie
     join_all(handing).await;
 }
 
-/// What is going on, for people; nothing if the nodes do not agree on it, and no problem is known. Those with transcripts are given.
+/// Describes the progress. `problems` starts with the problems concerning transcripts. Returns `None` if the nodes do
+/// not agree on a state and no problem is known.
 fn describe(
     proposal: &Proposal,
     nodes: &[Node],
@@ -501,11 +502,12 @@ async fn transcript(proposal: Digest, node: Node, patience: Duration) -> Result<
     check(&bytes, Some(proposal), &node.name)
 }
 
-/// Checks a transcript, of this proposal if one is given: the ceremony, and the trust file that it made.
+/// Verifies a transcript, and that it is for `proposal` if one is given. Returns the ceremony and the resulting trust
+/// file.
 ///
 /// # Errors
 ///
-/// [`Error::Transcript`] or [`Error::Other`]; `from` is named in it.
+/// [`Error::Transcript`] or [`Error::Other`], naming `from` as the source.
 pub fn verify(bytes: &[u8], proposal: Option<Digest>, from: &str) -> Result<(Ceremony, Trust), Error> {
     check(bytes, proposal, from).map(|Found { ceremony, trust, .. }| (ceremony, trust))
 }

@@ -34,16 +34,16 @@ use crate::operator::{self, OperatorCredentials};
 use crate::settings;
 use crate::status::explain;
 
-/// Why it was not done.
+/// Why an operation on a key share failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The configuration, or a file that it names.
+    /// The configuration, or a file that it names, cannot be used.
     #[error(transparent)]
     Settings(#[from] settings::Error),
-    /// The share's file.
+    /// The share file cannot be used.
     #[error(transparent)]
     File(#[from] keys::Error),
-    /// The share is encrypted, and not with this passphrase.
+    /// The share is already encrypted with a different passphrase.
     #[error(
         "the key share in {path} is already encrypted, and was not changed: {problem}; to change the passphrase, \
          first run `fairpostctl share open --decrypt-file`"
@@ -54,30 +54,30 @@ pub enum Error {
         /// What is wrong with the passphrase.
         problem: String,
     },
-    /// The node's identity key.
+    /// The node's identity key cannot be used.
     #[error(transparent)]
     Key(#[from] operator::Error),
-    /// A file is no copy of a share, or no key part.
+    /// A file is not a share backup or a key part.
     #[error("{path}: {source}")]
     NoCopy { path: PathBuf, source: armor::Error },
-    /// A copy can't be made or opened.
+    /// A share backup cannot be created or decrypted.
     #[error("{path}: {source}")]
     Copy { path: PathBuf, source: key_share_backup::Error },
-    /// The node says no.
+    /// The node rejected the request.
     #[error("{name}: {problem}")]
     Refused { name: String, problem: String },
-    /// It does not answer.
+    /// The node does not answer.
     #[error("{name} does not answer: {problem}")]
     Silent {
         name: String,
-        /// What the network says.
+        /// The connection error.
         problem: String,
     },
 }
 
 /// A server, and the credentials with which to administer it.
 pub struct ServerWithCredentials {
-    /// Whose share is meant; none: that of the current epoch.
+    /// The epoch whose share is meant; `None` for the current one.
     epoch: Option<u32>,
     member: Member,
     operator: OperatorCredentials,
@@ -88,23 +88,23 @@ pub struct ServerWithCredentials {
 pub struct LocalServerKeyShare {
     config: Config,
     trust: Trust,
-    /// Whether it waits for its epoch.
+    /// Whether the server is waiting for its epoch to start.
     joins: bool,
-    /// The node itself.
+    /// The running server, addressed locally with its own identity key.
     pub door: ServerWithCredentials,
 }
 
 impl ServerWithCredentials {
-    /// A member of the cluster, told by an operator.
+    /// Addresses a member with an operator's credentials.
     pub fn new(member: &Member, operator: OperatorCredentials, patience: Duration) -> Self {
         Self { member: member.clone(), operator, patience, epoch: None }
     }
 
-    /// Opens the share in the node.
+    /// Unlocks the share in the running node.
     ///
     /// # Errors
     ///
-    /// [`Error::Silent`], or [`Error::Refused`] where the passphrase is wrong.
+    /// [`Error::Silent`], or [`Error::Refused`] if the passphrase is wrong.
     pub async fn open(&self, passphrase: Option<&Passphrase>) -> Result<(), Error> {
         let passphrase = passphrase.map(|passphrase| passphrase.reveal().as_bytes().to_vec());
         let request = OpenShareRequest { passphrase: passphrase.unwrap_or_default() };
@@ -115,7 +115,7 @@ impl ServerWithCredentials {
             .map_err(|status| self.explain(&status))
     }
 
-    /// Has the node forget its share.
+    /// Locks the share, which clears it from the node's memory.
     ///
     /// # Errors
     ///
@@ -146,11 +146,11 @@ impl ServerWithCredentials {
 }
 
 impl LocalServerKeyShare {
-    /// The node of this configuration, told by its own identity key.
+    /// Loads the local node with this configuration. Calls to it authenticate with its own identity key.
     ///
     /// # Errors
     ///
-    /// If the files do not go together.
+    /// If the node's files are inconsistent.
     pub fn open(config: &Path, patience: Duration) -> Result<Self, Error> {
         let config = settings::validate(config)?;
         let (trust, members, joins) = match joining::due(&config).map_err(settings::Error::from)? {
@@ -171,12 +171,13 @@ impl LocalServerKeyShare {
         Ok(Self { config, trust, joins, door })
     }
 
-    /// Whether the node waits for its epoch: then it needs the share of the epoch before, and has no other.
+    /// Whether the node is waiting for its epoch to start. If so, it needs the previous epoch's share, and has no
+    /// other.
     pub const fn joins(&self) -> bool {
         self.joins
     }
 
-    /// Opens the share of the epoch before in a node that joins.
+    /// Unlocks the previous epoch's share in a joining node.
     ///
     /// # Errors
     ///
@@ -204,7 +205,7 @@ impl LocalServerKeyShare {
             .is_ok_and(|share| share.is_erased())
     }
 
-    /// The file.
+    /// The path of the share file.
     pub fn file(&self) -> &PathBuf {
         &self.config.share
     }
@@ -218,20 +219,21 @@ impl LocalServerKeyShare {
         Ok(KeyShareFile::encrypt(&self.config.share, self.trust.view(), &self.config.name, passphrase)?)
     }
 
-    /// Destroys what crashes have left beside the file while it was written: it may be the share in clear.
+    /// Destroys files that a crash during a write left next to the share file, because they may contain the share in
+    /// plaintext.
     ///
     /// # Errors
     ///
-    /// If something is left, or it can't be told.
+    /// If any such file remains, or that cannot be determined.
     pub fn sweep(&self) -> Result<(), Error> {
         Ok(KeyShareFile::sweep(&self.config.share)?)
     }
 
-    /// That the share is encrypted with this passphrase.
+    /// Checks that the share is encrypted with this passphrase.
     ///
     /// # Errors
     ///
-    /// [`Error::Encrypted`] if it is with another, or the file can't be used.
+    /// [`Error::Encrypted`] if it is encrypted with another one. Also fails if the file cannot be used.
     pub fn check(&self, passphrase: &Passphrase) -> Result<(), Error> {
         let share = KeyShareFile::open(&self.config.share, self.trust.view(), &self.config.name)?;
         match share.unlock(Some(passphrase)) {
@@ -242,7 +244,7 @@ impl LocalServerKeyShare {
         }
     }
 
-    /// Has it in the file without a passphrase again.
+    /// Removes the passphrase from the share file.
     ///
     /// # Errors
     ///
@@ -251,11 +253,12 @@ impl LocalServerKeyShare {
         Ok(KeyShareFile::decrypt(&self.config.share, self.trust.view(), &self.config.name, passphrase)?)
     }
 
-    /// A copy of the identity and the share: under this passphrase, or for the operators. The passphrase also opens the share where that is encrypted.
+    /// Creates a backup of the identity key and the share, encrypted with `passphrase` or to the operators' keys. The
+    /// passphrase also unlocks the share if that is encrypted.
     ///
     /// # Errors
     ///
-    /// If the files can't be used, or the passphrase is another one.
+    /// If the files cannot be used, or the passphrase is wrong.
     pub fn copy(&self, passphrase: Option<&Passphrase>, for_operators: bool) -> Result<String, Error> {
         let share = KeyShareFile::open(&self.config.share, self.trust.view(), &self.config.name)?;
         share.unlock(passphrase)?;
@@ -272,20 +275,21 @@ impl LocalServerKeyShare {
     }
 }
 
-/// The identity and the share in a copy that was made by a member of this view.
+/// Decrypts the identity key and the share from a backup made by a member of this view.
 ///
 /// # Errors
 ///
-/// If the copy is of another cluster or epoch, or the key another one.
+/// If the backup is from another cluster or epoch, or the key is wrong.
 pub fn read_copy(path: &Path, view: &View, key: BackupKey<'_>) -> Result<(SigningKey, KeyShare), Error> {
     with_copy(path, |copy| copy.open(view, key))
 }
 
-/// Writes an operator's part of a copy's key to a file of mode 0600. Gives the member whose copy it is.
+/// Writes an operator's part of a backup's decryption key to a file of mode 0600. Returns the member that the backup
+/// belongs to.
 ///
 /// # Errors
 ///
-/// If the copy is not for this operator, or the file can't be written.
+/// If the backup is not encrypted to this operator, or the file cannot be written.
 pub fn write_key_part<'v>(
     copy: &Path,
     view: &'v View,
@@ -297,11 +301,11 @@ pub fn write_key_part<'v>(
     Ok(member)
 }
 
-/// The key part in this file.
+/// Reads an operator's key part from a file.
 ///
 /// # Errors
 ///
-/// If there is none.
+/// If the file does not contain one.
 pub fn read_key_part(path: &Path) -> Result<OperatorKeyShare, Error> {
     let part = OperatorKeyShare::parse(&unarmored(path, key_share_backup::PART_LABEL)?);
     part.map_err(|source| Error::Copy { path: path.to_owned(), source: source.into() })
@@ -321,7 +325,7 @@ fn unarmored(path: &Path, label: &'static str) -> Result<Zeroizing<Vec<u8>>, Err
     bytes.map(Zeroizing::new).map_err(|source| Error::NoCopy { path: path.to_owned(), source })
 }
 
-/// The member, where its own machine reaches it.
+/// The member, with the address at which it can be reached from its own machine.
 pub(crate) fn at_home(config: &Config, member: &Member) -> Member {
     let mut address = config.listen;
     // `[::]` serves both families, and only IPv4 where the machine has no IPv6.

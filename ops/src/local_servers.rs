@@ -12,25 +12,24 @@ use crate::settings::Error;
 /// A server's stage in its lifecycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LifecycleStage {
-    /// It waits for its epoch.
+    /// Waiting for its epoch to start.
     Joining,
     /// It has a share, or should have one.
     Serving,
-    /// It is over.
+    /// Its epoch has ended, and it no longer runs.
     Retired,
 }
 
 /// A member's server of one epoch on this machine.
 #[derive(Clone, Debug)]
 pub struct LocalServer {
-    /// Its configuration's file.
+    /// The path of its configuration file.
     pub path: PathBuf,
-    /// How far it is.
     pub stage: LifecycleStage,
 }
 
-/// The epoch with this configuration and the later ones, the oldest first. A configuration that can't be read is
-/// listed, for whoever uses it to explain.
+/// The server with this configuration and those of later epochs, oldest first. An unreadable configuration is still
+/// listed, so that the caller can report the error.
 pub fn all(config: &Path) -> Vec<LocalServer> {
     let later = Config::load_from_outside(config)
         .map(|first| directory_layout::later_epochs(&first.data))
@@ -47,7 +46,7 @@ pub fn all(config: &Path) -> Vec<LocalServer> {
     std::iter::once(config.to_owned()).chain(later).map(server).collect()
 }
 
-/// The configurations of those that have not retired, the oldest first.
+/// The configurations of the servers that have not retired, oldest first.
 ///
 /// # Errors
 ///
@@ -58,7 +57,7 @@ pub fn running(config: &Path) -> Result<Vec<PathBuf>, Error> {
     if running.is_empty() { Err(Error::Retired { path: config.to_owned() }) } else { Ok(running) }
 }
 
-/// The same without one that still waits for its epoch, unless there is no other.
+/// Like `running`, but omits a joining server unless there is no other.
 ///
 /// # Errors
 ///
@@ -69,7 +68,7 @@ pub fn serving(config: &Path) -> Result<Vec<PathBuf>, Error> {
     if serving.is_empty() { running(config) } else { Ok(serving) }
 }
 
-/// The configuration of the newest that serves.
+/// The configuration of the newest server that `serving` returns.
 ///
 /// # Errors
 ///

@@ -5,12 +5,12 @@ use fairpost_api::v1::{LogFilter, SetLogFilterRequest};
 use crate::key_share::{Error, ServerWithCredentials};
 
 impl ServerWithCredentials {
-    /// Has the node log what this filter lets through, until it is told otherwise or started again; with an empty one as it was started.
-    /// Gives what it logs then; without a filter, what it logs now.
+    /// Sets the node's log filter until the next change or restart. An empty filter restores the one from startup, and
+    /// `None` changes nothing. Returns the filter now in effect.
     ///
     /// # Errors
     ///
-    /// [`Error::Silent`], or [`Error::Refused`] where it is no filter.
+    /// [`Error::Silent`], or [`Error::Refused`] if the filter is invalid.
     pub async fn set_log_filter(&self, filter: Option<String>) -> Result<LogFilter, Error> {
         let answer = self.admin()?.set_log_filter(SetLogFilterRequest { filter }).await;
         answer.map(tonic::Response::into_inner).map_err(|status| self.explain(&status))

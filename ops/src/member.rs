@@ -12,11 +12,11 @@ use crate::cluster::{Cluster, OperatorKeyRejected};
 use crate::status::{self, MemberStatus, Report, explain};
 use crate::table;
 
-/// How long a leader that stepped down leaves the lead to others.
+/// How long a leader that has stepped down does not stand for election.
 const REST: Duration = Duration::from_secs(10);
-/// How often it is looked whether it is done.
+/// The polling interval while waiting for an operation to complete.
 const EVERY: Duration = Duration::from_millis(100);
-/// The version of the JSON forms.
+/// Version of the JSON schemas.
 const VERSION: u32 = 1;
 
 /// The view has no such member.
@@ -28,7 +28,7 @@ pub struct UnknownMember {
     pub members: Vec<String>,
 }
 
-/// Why it was not done.
+/// Why a leadership transfer or a drain failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The view has no such member.
@@ -37,83 +37,83 @@ pub enum Error {
     /// The members refuse the operator's key.
     #[error(transparent)]
     Stranger(#[from] OperatorKeyRejected),
-    /// Nobody leads, or nobody who answers.
+    /// There is no leader, or the leader does not answer.
     #[error("the cluster has no known leader to step down; see `fairpostctl status`")]
     NoLeader,
-    /// Nobody could be elected.
+    /// Too few members are running to elect another leader.
     #[error(
         "only {running} of {members} members could vote, but an election requires {majority}: no other leader could \
          be elected, so nothing was done"
     )]
     Minority {
-        /// How many run.
+        /// How many members are running.
         running: usize,
-        /// How many there are.
+        /// The size of the cluster.
         members: usize,
-        /// How many it takes.
+        /// How many votes an election requires.
         majority: usize,
     },
-    /// Another leads.
+    /// The named member is not the leader.
     #[error("{name} is not the leader; {leader} is")]
     NotLeader {
-        /// Who should step down.
+        /// The member that was to step down.
         name: String,
-        /// Who leads.
+        /// The actual leader.
         leader: String,
     },
-    /// The member that is to lead does already.
+    /// The chosen successor is already the leader.
     #[error("{name} is already the leader")]
     Leads { name: String },
-    /// The member that is to lead can't, for now.
+    /// The chosen successor cannot take over at the moment.
     #[error(
         "{problem}; {leader} is still the leader. Retry, or let any other member take over: `fairpostctl member \
          step-down`"
     )]
     NotTaken {
-        /// Who leads, and goes on to.
+        /// The leader, which is unchanged.
         leader: String,
         problem: String,
     },
-    /// The leader runs an earlier version.
+    /// The leader runs an older version that cannot transfer leadership to a chosen member.
     #[error(
         "{leader} runs a version that can't transfer leadership to a specific member, and is still the leader; run \
          `fairpostctl member step-down` without --to"
     )]
     NoChoice {
-        /// Who leads.
+        /// The current leader.
         leader: String,
     },
-    /// The member did not do it.
+    /// A call to the member failed.
     #[error("{name}: {problem}")]
     Call {
         name: String,
-        /// What it, or the network, says.
+        /// The member's error, or the connection error.
         problem: String,
     },
-    /// It took too long.
+    /// No other member became leader in time.
     #[error(
         "no other member became leader within {waited:?}; {name} becomes leader again if no other member can; see \
          `fairpostctl status`"
     )]
     NoOther {
-        /// Who stepped down.
+        /// The member that stepped down.
         name: String,
-        /// For how long others were waited for.
+        /// How long the command waited.
         waited: Duration,
     },
-    /// Without it and those that are out of service already there would be no verdict.
+    /// The cluster would lose quorum without this member, given those that are already out of service.
     #[error(
         "draining {name} would leave only {left} members that are ready to sign, but the quorum is {needed}: nothing \
          was done; bring the others back first (`fairpostctl status`), or use --force"
     )]
     Needed {
         name: String,
-        /// How many would be left.
+        /// How many members would be left to sign.
         left: usize,
-        /// How many it takes.
+        /// The quorum size.
         needed: usize,
     },
-    /// What it has begun did not end in time.
+    /// The member's in-flight requests did not finish, or it did not give up leadership, in time.
     #[error(
         "{name} is drained, but after {waited:?} it still has {under_way} requests in flight{}; wait, or stop it \
          anyway: clients retry on another server",
@@ -121,11 +121,11 @@ pub enum Error {
     )]
     UnderWay {
         name: String,
-        /// For how long it was waited.
+        /// How long the command waited.
         waited: Duration,
         /// How many requests are left.
         under_way: u64,
-        /// Whether it leads.
+        /// Whether it is still the leader.
         leads: bool,
     },
 }
@@ -133,11 +133,11 @@ pub enum Error {
 /// Serialised, the JSON form of `fairpostctl member step-down`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct LeaderChange {
-    /// Version of this form: 1.
+    /// Version of the JSON schema: 1.
     pub version: u32,
-    /// Who led.
+    /// The previous leader.
     pub before: String,
-    /// Who leads now.
+    /// The new leader.
     pub leader: String,
     pub term: u64,
 }
@@ -145,18 +145,20 @@ pub struct LeaderChange {
 /// Serialised, the JSON form of `fairpostctl member drain`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct DrainResult {
-    /// Version of this form: 1.
+    /// Version of the JSON schema: 1.
     pub version: u32,
     pub member: String,
-    /// Whether it takes no more requests of parties.
+    /// Whether the member rejects new requests from senders and recipients.
     pub drained: bool,
 }
 
-/// Has the leader make room, only if it is `name` where that is given, and waits for another to lead: `to`, if one is named.
+/// Makes the leader step down, and waits for a new one. With `name`, acts only if that member is the leader. With `to`,
+/// transfers leadership to that member.
 ///
 /// # Errors
 ///
-/// If `name` does not lead, nobody does, or nobody else is elected in time; or if `to` can't take the lead: then all stays as it was.
+/// If `name` is not the leader, there is no leader, or no other member is elected in time; or if `to` cannot take over,
+/// in which case nothing changes.
 pub async fn step_down(
     cluster: &Cluster,
     name: Option<&str>,
@@ -219,12 +221,12 @@ fn leads(report: &Report) -> Option<(String, bool, u64)> {
     Some((leader, node.role.as_deref() == Some("leader"), node.term.unwrap_or_default()))
 }
 
-/// Has a member take no more requests of parties and leave the lead to others, and waits for it, at most `wait`; unless the
-/// cluster could then decide nothing, unless `force` is set.
+/// Makes a member reject new client requests and give up leadership, and waits up to `wait` for it to finish. Refuses
+/// if the cluster would lose quorum, unless `force` is set.
 ///
 /// # Errors
 ///
-/// If it is needed, does not answer, or has not finished in time.
+/// If the member is needed for the quorum, does not answer, or has not finished in time.
 pub async fn drain(cluster: &Cluster, name: &str, force: bool, wait: Duration) -> Result<DrainResult, Error> {
     let member = find(cluster.view(), name)?;
     if !force {
@@ -244,7 +246,8 @@ pub async fn drain(cluster: &Cluster, name: &str, force: bool, wait: Duration) -
     }
 }
 
-/// That there are enough others. One who has just come to follow another leader is ready in a moment: that is waited for.
+/// Checks that the other members form a quorum. Retries for a while, because a member that has just switched to a new
+/// leader needs a moment to become ready.
 async fn can_spare(cluster: &Cluster, name: &str) -> Result<(), Error> {
     let started = Instant::now();
     loop {
@@ -265,10 +268,10 @@ fn left_without(name: &str, nodes: &[MemberStatus]) -> usize {
     nodes.iter().filter(|node| node.name != name && node.ready && node.can_sign()).count()
 }
 
-/// Waits until all members that answer follow one leader, at most [`REST`].
+/// Waits, for at most [`REST`], until all responding members follow the same leader.
 ///
-/// Who stood for the same term as the leader, and lost, is not ready for a few seconds after the election: whoever goes on to the next
-/// member at once would have two out of service.
+/// A candidate that lost the election in the leader's term is not ready for a few seconds afterwards. Moving on to the
+/// next member immediately would put two out of service.
 async fn settle(cluster: &Cluster) -> Result<(), OperatorKeyRejected> {
     let until = Instant::now() + REST;
     while !status::report(cluster).await?.agree() && Instant::now() < until {
@@ -277,7 +280,7 @@ async fn settle(cluster: &Cluster) -> Result<(), OperatorKeyRejected> {
     Ok(())
 }
 
-/// Has a member take requests again, and waits until it knows the leader.
+/// Makes a drained member accept requests again, and waits until it knows the leader.
 ///
 /// # Errors
 ///
@@ -310,7 +313,7 @@ pub fn find<'a>(view: &'a View, name: &str) -> Result<&'a Member, UnknownMember>
 /// Serialised, the JSON form of `fairpostctl member list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct MemberList {
-    /// Version of this form: 1.
+    /// Version of the JSON schema: 1.
     pub version: u32,
     /// The cluster's id.
     pub cluster: String,
@@ -320,7 +323,7 @@ pub struct MemberList {
     pub members: Vec<MemberRow>,
 }
 
-/// A member.
+/// One row of the member list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct MemberRow {
     pub name: String,
@@ -334,7 +337,7 @@ pub struct MemberRow {
 }
 
 impl MemberList {
-    /// The members of `view`, as they say they are.
+    /// The members of `view`, with the state that they report.
     pub fn new(view: &View, report: &Report) -> Self {
         let members = view.members().iter().map(|member| {
             let node = report.nodes.iter().find(|node| node.name == member.name);
@@ -350,7 +353,7 @@ impl MemberList {
         Self { version: VERSION, cluster, epoch, members: members.collect() }
     }
 
-    /// For people.
+    /// Formats the list as text.
     pub fn table(&self) -> String {
         let head = ["MEMBER", "ADDRESS", "ROLE", "READY", "IDENTITY"].map(str::to_owned);
         let rows = self.members.iter().map(|member| {

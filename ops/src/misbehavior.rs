@@ -25,21 +25,22 @@ use crate::cluster::{Cluster, MemberResponse, OperatorKeyRejected};
 pub(crate) use render::silent;
 pub use render::{cleared, refusals_table, table};
 
-/// The version of the JSON forms.
+/// Version of the JSON schemas.
 const VERSION: u32 = 1;
-/// So many records are taken of one node, and so many clearings: more than an honest one has of 64 members.
+/// Maximum number of accusations, and of clearings, accepted from one node. It is more than an honest node has in a
+/// cluster of 64 members.
 const RECORDS: usize = 1024;
 
 /// Serialised, the JSON form of `fairpostctl blame list`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Report {
-    /// Version of this form: 1.
+    /// Version of the JSON schema: 1.
     pub version: u32,
     /// The cluster's id.
     pub cluster: String,
-    /// What each node blames members for.
+    /// Each node's accusations.
     pub blames: Vec<MisbehaviorRecord>,
-    /// The last time that each node was told to clear a member.
+    /// The last time that an operator cleared each member on each node.
     pub cleared: Vec<ClearedByOperator>,
     /// Nodes that did not answer.
     pub unreached: Vec<UnreachableServer>,
@@ -48,18 +49,18 @@ pub struct Report {
 /// One server's accusation of one kind against a member.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct MisbehaviorRecord {
-    /// The node that says so.
+    /// The accusing node.
     pub node: String,
-    /// Whom it blames: a name, or the identity of one who is no member any more.
+    /// The accused member's name, or its identity key's id if it is no longer a member.
     pub member: String,
     pub kind: &'static str,
-    /// When the first was found.
+    /// When the first occurrence was detected.
     pub first: String,
-    /// When the last was found.
+    /// When the last occurrence was detected.
     pub last: String,
-    /// How many were found.
+    /// The number of occurrences.
     pub count: u64,
-    /// What the first was about.
+    /// The subject of the first occurrence.
     pub subject: String,
     /// Whether there is a proof that anybody can verify.
     pub proof: bool,
@@ -70,7 +71,6 @@ pub struct MisbehaviorRecord {
 pub struct ClearedByOperator {
     pub node: String,
     pub member: String,
-    /// When.
     pub time: String,
     /// The operator's key.
     pub by: String,
@@ -86,17 +86,17 @@ pub struct UnreachableServer {
 /// Serialised, the JSON form of `fairpostctl refusals`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct SigningRefusalReport {
-    /// Version of this form: 1.
+    /// Version of the JSON schema: 1.
     pub version: u32,
     /// The cluster's id.
     pub cluster: String,
-    /// What nodes did not sign, the newest first.
+    /// The refusals of all nodes, newest first.
     pub refusals: Vec<SigningRefusal>,
     /// Nodes that did not answer.
     pub unreached: Vec<UnreachableServer>,
 }
 
-/// Something that a node did not sign.
+/// A node's refusal to sign.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct SigningRefusal {
     pub node: String,
@@ -104,23 +104,23 @@ pub struct SigningRefusal {
     pub asked: String,
     pub exchange: String,
     pub round: u32,
-    /// The rule, in a word.
+    /// A short name for the rule that caused the refusal.
     pub reason: String,
-    /// The same in a sentence.
+    /// The reason as a sentence.
     pub message: String,
     /// When it was refused first.
     pub first: String,
     /// When it was refused last.
     pub last: String,
-    /// How often.
+    /// How many times it was refused.
     pub count: u64,
 }
 
-/// Asks all members whom they blame: everybody, or one, with the evidence.
+/// Fetches every member's accusations. With `member`, fetches only those against it, including the evidence.
 ///
 /// # Errors
 ///
-/// If they refuse the operator's key, as for all calls here.
+/// If the members reject the operator's key, as for all calls in this module.
 pub async fn ask(
     cluster: &Cluster,
     member: Option<&str>,
@@ -136,8 +136,8 @@ pub async fn ask(
         .await
 }
 
-/// Of an answer, one record for each member and kind, and one clearing of each member: an honest node has no more. A liar may send any
-/// number, and it takes time to look at a proof.
+/// Trims a response to one record per member and kind, and one clearing per member, which is all that an honest node
+/// has. A Byzantine node could send any number, and verifying a proof is expensive.
 fn bounded(mut answer: Blames) -> Blames {
     let mut seen = BTreeSet::new();
     answer.blames.retain(|blame| {
@@ -152,7 +152,7 @@ fn bounded(mut answer: Blames) -> Blames {
     answer
 }
 
-/// Has all members clear one; gives how many kinds of blame went with it on each.
+/// Clears the blame against `member` on every node. Returns how many kinds each node removed.
 pub async fn clear(cluster: &Cluster, member: &str) -> Result<Vec<MemberResponse<u64>>, OperatorKeyRejected> {
     cluster
         .each(async |mut client| {
@@ -162,7 +162,7 @@ pub async fn clear(cluster: &Cluster, member: &str) -> Result<Vec<MemberResponse
         .await
 }
 
-/// Asks all members why they did not sign.
+/// Fetches every member's recent refusals to sign.
 pub async fn refusals(
     cluster: &Cluster,
 ) -> Result<Vec<MemberResponse<Vec<RefusalMessage>>>, OperatorKeyRejected> {
@@ -174,7 +174,7 @@ pub async fn refusals(
 }
 
 impl Report {
-    /// What these answers amount to.
+    /// Builds the report from the members' responses.
     pub fn new(view: &View, said: &[MemberResponse<Blames>]) -> Self {
         let (mut blames, mut clearings) = (Vec::new(), Vec::new());
         for (node, answer) in answers(said) {
@@ -201,7 +201,7 @@ impl Report {
 }
 
 impl SigningRefusalReport {
-    /// What these answers amount to.
+    /// Builds the report from the members' responses.
     pub fn new(view: &View, said: &[MemberResponse<Vec<RefusalMessage>>]) -> Self {
         let mut newest: Vec<(u64, SigningRefusal)> = Vec::new();
         for (node, answer) in answers(said) {
@@ -228,7 +228,7 @@ impl SigningRefusalReport {
     }
 }
 
-/// The first proof among these answers that convicts the member of this name, and of what.
+/// The first proof in these responses that convicts `member`, with the misconduct that it proves.
 pub fn proof_against(
     trust: &Trust,
     member: &str,
@@ -247,8 +247,8 @@ pub fn proof_against(
     })
 }
 
-/// The proofs of misconduct that nodes keep against those whom they blame in `said`, each with its node. Whom they convict is
-/// yet to be seen.
+/// Fetches the proofs of misconduct that nodes store against the members accused in `said`, each with the name of its
+/// node. The proofs are not verified yet.
 pub async fn kept_proofs(
     cluster: &Cluster,
     said: &[MemberResponse<Blames>],
@@ -287,7 +287,7 @@ fn named(name: &str, identity: &[u8]) -> String {
     KeyId::from_slice(identity).map_or_else(|| hex::encode(identity), |key| key.to_string())
 }
 
-/// What a node said, without what steers a terminal.
+/// Replaces control characters, so that text from a node cannot manipulate the terminal.
 pub(crate) fn printable(text: &str) -> String {
     text.chars().map(|char| if char.is_control() { '?' } else { char }).collect()
 }

@@ -52,54 +52,54 @@ pub const CARD: &str = "node.card";
 pub const CHANGE: &str = "cluster.change";
 /// The name of the trust file from before that change.
 const BEFORE: &str = "before.trust";
-/// The name of a share of before that comes from a copy.
+/// The name of the previous epoch's share file, when it is restored from a share backup.
 const BEFORE_SHARE: &str = "before.share.toml";
 
-/// What server to prepare.
+/// The settings of a new server.
 #[derive(Clone, Debug)]
 pub struct InitOptions {
-    /// The folder for everything; it must be empty, or not exist.
+    /// The output directory; it must be empty or not exist.
     pub folder: PathBuf,
     /// Its name in the cluster.
     pub name: String,
     /// Where members and clients reach it: host and port.
     pub address: String,
-    /// Where it listens; none: on all IPv4 and IPv6 addresses of the machine, at the port of `address`.
+    /// The listen address; `None` for all IPv4 and IPv6 addresses of the machine, at the port of `address`.
     pub listen: Option<SocketAddr>,
-    /// The folder for what the server writes itself, if not `folder`; it need not exist.
+    /// The directory for the files that the server writes itself, if different from `folder`; it need not exist.
     pub state: Option<PathBuf>,
 }
 
 /// How a new server joins an existing cluster.
 #[derive(Clone, Debug)]
 pub enum JoinMode {
-    /// The cluster with this trust file, as a new member.
+    /// As a new member of the cluster with this trust file.
     New(PathBuf),
-    /// The cluster of the server with this configuration, as the same member.
+    /// As the same member as the server with this configuration.
     Stays(PathBuf),
-    /// The cluster with this trust file, as the member of which there is a copy.
+    /// As a lost member, restored from its share backup.
     Restored {
         /// The trust file.
         trust: PathBuf,
-        /// The sealed copy of its identity and share.
+        /// The encrypted backup of its identity key and share.
         copy: PathBuf,
-        /// The copy's passphrase; none if it is under the operators' keys.
+        /// The file with the backup's passphrase; `None` if it is encrypted to the operators' keys.
         passphrase: Option<PathBuf>,
-        /// The operators' parts of its key.
+        /// The files with the operators' parts of the decryption key.
         key_parts: Vec<PathBuf>,
     },
 }
 
-/// Makes the keys and files. Gives the member that the card asks for.
+/// Creates the keys and files. Returns the member that the card describes.
 ///
 /// # Errors
 ///
-/// If the address is none, the folder is not empty, or a file can't be written.
+/// If the address is invalid, the directory is not empty, or a file cannot be written.
 pub fn init(options: &InitOptions, now: Timestamp) -> Result<Member, Error> {
     make(options, None, now)
 }
 
-/// The same for a server that joins a cluster which has a key already.
+/// Like `init`, but for a server that joins a cluster which already has a key.
 ///
 /// # Errors
 ///
@@ -154,18 +154,19 @@ pub(crate) struct NewServer<'a> {
     pub(crate) address: &'a str,
     pub(crate) listen: SocketAddr,
     pub(crate) metrics: Option<SocketAddr>,
-    /// For the TLS certificate.
+    /// The host names and IP addresses for the TLS certificate.
     pub(crate) names: &'a [String],
-    /// Where its files are, if not where a configuration looks by default: proposal and trust beside its folder.
+    /// Explicit file paths. With `None` the defaults apply, which put the proposal and the trust file next to the
+    /// node's directory.
     pub(crate) own: Option<ServerPaths>,
-    /// What it has of a cluster that it joins.
+    /// The state of the cluster that it joins, if any.
     pub(crate) joins: Option<PreviousClusterState>,
 }
 
 /// What a joining server has from the epoch before the change.
 pub(crate) struct PreviousClusterState {
     trust: Trust,
-    /// Of a member that stays: its identity key, and its share.
+    /// The identity key and share of a member that stays.
     member: Option<(SigningKey, Share)>,
 }
 
@@ -201,7 +202,8 @@ impl PreviousClusterState {
         }
     }
 
-    /// Writes what is new of it into the folder of the server that joins; gives what its configuration says.
+    /// Writes the previous trust file, and any restored share, into the joining server's directory. Returns the paths
+    /// for its configuration.
     fn write(&self, files: &mut CreatedFiles, folder: &Path) -> Result<config::ClusterJoinFiles, Error> {
         let text = armor::encode(armor::TRUST, &self.trust.to_bytes());
         CreatedFiles::public(&files.file(folder, BEFORE), &text)?;
@@ -220,7 +222,7 @@ impl PreviousClusterState {
     }
 }
 
-/// Where the files are of a node that has a machine to itself.
+/// The file paths of a node that has a machine to itself.
 pub(crate) struct ServerPaths {
     data: Option<PathBuf>,
     share: Option<PathBuf>,
@@ -228,7 +230,7 @@ pub(crate) struct ServerPaths {
     proposal: &'static str,
 }
 
-/// Writes a node's files into this folder, which is there.
+/// Writes a node's files into this existing directory.
 pub(crate) fn write(
     files: &mut CreatedFiles,
     folder: &Path,
@@ -294,7 +296,7 @@ fn configuration(new: &NewServer<'_>, joins: Option<config::ClusterJoinFiles>) -
     ))
 }
 
-/// Reads a card from its file, or from a mail that was saved there, and checks it.
+/// Reads a card from its file or from a saved mail, and verifies it.
 pub fn read_card(path: &Path) -> Result<Member, Error> {
     let io = |source| Error::Io { path: path.to_owned(), source };
     let text = file_import::text(File::open(path).map_err(io)?).map_err(|error| match error {

@@ -29,10 +29,10 @@ pub enum Error {
     /// No TLS credentials can be made of it.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
-    /// TLS does not take the credentials.
+    /// TLS cannot be configured with the credentials.
     #[error("cannot set up TLS: {0}")]
     Tls(#[from] rustls::Error),
-    /// A member's address is none.
+    /// A member's address is invalid.
     #[error("the address of member {member} is invalid: {source}")]
     Address {
         member: String,
@@ -41,20 +41,20 @@ pub enum Error {
     },
 }
 
-/// Who asks: TLS credentials that speak for an operator's key.
+/// TLS client credentials that are bound to an operator's key.
 #[derive(Clone)]
 pub struct OperatorCredentials {
     credentials: Credentials,
 }
 
 impl OperatorCredentials {
-    /// The operator whose key lies in the file `key`.
+    /// Creates credentials from the private key in the file `key`.
     pub fn open(key: &Path) -> Result<Self, Error> {
         let identity = read_key(key)?;
         Ok(Self { credentials: Credentials::generate(&identity, &[], now())? })
     }
 
-    /// A channel to `member`, and to nobody else. It connects when it is first used.
+    /// A channel that is pinned to `member`'s identity key. It connects on first use.
     pub fn channel(&self, member: &Member, options: ChannelOptions) -> Result<Channel, Error> {
         let target: Target = member
             .address
@@ -65,7 +65,7 @@ impl OperatorCredentials {
     }
 }
 
-/// Reads an identity key from its file, if nobody but its owner may.
+/// Reads an identity key from a file. Fails if anybody but the owner may read the file.
 pub fn read_key(path: &Path) -> Result<SigningKey, Error> {
     let text = read_private(path)?;
     SigningKey::from_pkcs8_pem(&text).map_err(|source| Error::Key { path: path.to_owned(), source })
@@ -80,12 +80,12 @@ pub fn write_key(path: &Path, key: &SigningKey) -> Result<(), Error> {
     Ok(write_private(path, &pem.map_err(|source| Error::Key { path: path.to_owned(), source })?)?)
 }
 
-/// What this machine's clock says.
+/// The current time on this machine's clock.
 pub fn now() -> Timestamp {
     timestamp(SystemTime::now())
 }
 
-/// This time of the machine's clock.
+/// Converts a system time, falling back to the Unix epoch if it is out of range.
 pub(crate) fn timestamp(time: SystemTime) -> Timestamp {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).ok().and_then(Timestamp::from_millis).unwrap_or(Timestamp::EPOCH)

@@ -9,16 +9,16 @@ use fairpost_node::reconfiguration::joining;
 
 use crate::settings;
 
-/// Why it would not.
+/// Why the server would not start or sign.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The files do not go together.
+    /// The server's files are unusable or inconsistent.
     #[error(transparent)]
     Settings(#[from] settings::Error),
-    /// Its databases are not there.
+    /// Its databases are missing.
     #[error(transparent)]
     Data(keys::Error),
-    /// It would start, and sign nothing.
+    /// The server would start, but could not unlock its key share.
     #[error(
         "the passphrase in {path} does not unlock the key share, so the server could not sign: {problem}; correct the \
          file, or remove `passphrase` from the configuration and unlock the share after each start: `fairpostctl \
@@ -31,7 +31,8 @@ pub enum Error {
     },
 }
 
-/// Reads the configuration at `path` and all that it names, and checks that a node with it would do its work.
+/// Reads the configuration at `path` and every file that it names, and checks that a node would start and sign with
+/// them.
 ///
 /// # Errors
 ///

@@ -12,31 +12,31 @@ use crate::evidence::Progress;
 use crate::local_servers::{self, LifecycleStage};
 use crate::settings;
 
-/// Why the epoch does not retire.
+/// Why the epoch cannot be retired.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A configuration, or a file that it names.
+    /// A configuration, or a file that it names, cannot be used.
     #[error(transparent)]
     Settings(#[from] settings::Error),
-    /// What a server knows of other epochs.
+    /// A server's records of other epochs cannot be read or written.
     #[error(transparent)]
     Epochs(#[from] epoch_files::Error),
     #[error(transparent)]
     Backup(#[from] backup::Error),
-    /// It is the newest epoch.
+    /// The epoch has not ended.
     #[error(
         "this member has no record that epoch {0} ended: only a cluster configuration (epoch) that a reconfiguration \
          has replaced can be retired"
     )]
     NotEnded(u32),
-    /// Its mails may still be accepted.
+    /// Recipients may still accept the epoch's pending mails.
     #[error(
         "the old cluster configuration has not yet transferred its pending mails to the new one, and recipients may \
          accept them until {0}: keep its members running until `fairpostctl health` says fine. With --force, those \
          mails may stay pending forever"
     )]
     TooEarly(Timestamp),
-    /// The member's history does not have it yet.
+    /// The member has not archived the epoch yet.
     #[error(
         "the data of the old cluster configuration (epoch {0}) is not archived on this member yet: start the server, \
          which archives it automatically"
@@ -44,24 +44,24 @@ pub enum Error {
     NotArchived(u32),
 }
 
-/// What is to retire.
+/// Settings for retiring an epoch.
 pub struct RetirementOptions<'a> {
     /// The member's configuration.
     pub config: &'a Path,
     pub epoch: u32,
     /// The directory of a backup.
     pub backup: Option<&'a Path>,
-    /// Whether mails are given up that may still be accepted.
+    /// Whether to abandon mails that recipients may still accept.
     pub force: bool,
-    /// Whether nothing is changed.
+    /// Whether to check only, without changing anything.
     pub dry_run: bool,
 }
 
-/// Makes sure that the epoch needs nothing more on this machine. Returns what was restored for that, if anything.
+/// Ensures that the epoch needs nothing more on this machine. Returns what was restored from the backup, if anything.
 ///
 /// # Errors
 ///
-/// Why it can't retire. Nothing is changed then.
+/// If the epoch cannot be retired, in which case nothing is changed.
 pub fn retire(
     plan: &RetirementOptions<'_>,
     now: Timestamp,

@@ -28,10 +28,10 @@ pub enum Error {
     /// A file is neither a certificate nor a revocation.
     #[error("{path}: expected a certificate or an approved revocation: {problem}")]
     File { path: PathBuf, problem: String },
-    /// The approvals don't go together, or are too few.
+    /// The approvals are inconsistent, or too few.
     #[error(transparent)]
     Revocation(#[from] revocation::Error),
-    /// A server says no.
+    /// A server rejected the revocation.
     #[error("{name}: {problem}")]
     Refused {
         /// The server.
@@ -45,16 +45,17 @@ pub enum Error {
     )]
     Silent {
         epoch: u32,
-        /// Why not, one by one.
+        /// The error from each server.
         problems: String,
     },
 }
 
-/// What these files make together: a certificate or its revocation, others' approvals, and perhaps the revocation list (CRL) of the authority that issued it.
+/// Combines these files into one revocation: a certificate or its revocation, other operators' approvals, and
+/// optionally the issuing CA's certificate revocation list (CRL).
 ///
 /// # Errors
 ///
-/// If a file is something else, or they don't go together.
+/// If a file is none of these, or the files do not match.
 pub fn read_all(paths: &[PathBuf], cluster: ClusterId) -> Result<Option<ApprovedRevocation>, Error> {
     let (mut approved, mut list): (Option<ApprovedRevocation>, _) = (None, None);
     for path in paths {
@@ -75,11 +76,11 @@ pub fn read_all(paths: &[PathBuf], cluster: ClusterId) -> Result<Option<Approved
     }))
 }
 
-/// The revocation of the certificate in this file, or the one that this file is, with its approvals.
+/// Reads a revocation with its approvals or, if the file is a certificate, creates a revocation for it.
 ///
 /// # Errors
 ///
-/// If it is neither.
+/// If the file is neither.
 pub fn read(path: &Path, cluster: ClusterId) -> Result<ApprovedRevocation, Error> {
     parse(path, &load(path)?, cluster)
 }
@@ -101,16 +102,16 @@ fn parse(path: &Path, file: &[u8], cluster: ClusterId) -> Result<ApprovedRevocat
     Ok(ApprovedRevocation::new(cluster, certificate.clone())?)
 }
 
-/// The text of a file with approvals.
+/// Encodes the revocation and its approvals as the text of a file.
 pub fn text(approved: &ApprovedRevocation) -> String {
     armor::encode(LABEL, &approved.to_bytes())
 }
 
-/// Has the members of this view record nothing new under the certificate.
+/// Submits the revocation to the members of this view, which then accept no new statements signed with the certificate.
 ///
 /// # Errors
 ///
-/// If too few have approved it, or no member does it.
+/// If it has too few approvals, or no member accepts it.
 pub async fn revoke(
     view: &View,
     operator: &OperatorCredentials,
@@ -169,8 +170,8 @@ pub async fn list(view: &View, operator: &OperatorCredentials) -> Result<Vec<App
     Err(Error::Silent { epoch: view.epoch(), problems: problems.join("; ") })
 }
 
-/// Names the revocations that don't count in the next epoch. The members that stay forward the others, so this
-/// command only has to where all of those may be faulty.
+/// Reports, through `tell`, the revocations that are not in effect in the next epoch. Members that stay forward the
+/// others, so this command submits those itself only if all such members could be faulty.
 pub(crate) async fn carry_over(
     revocations: Vec<ApprovedRevocation>,
     before: &View,

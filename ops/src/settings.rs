@@ -26,19 +26,19 @@ const PREFIX: &str = fairpost_node::config::ENVIRONMENT;
 const SEPARATOR: &str = "__";
 /// The value of what has none.
 const UNSET: &str = "none";
-/// The version of the JSON form.
+/// Version of the JSON schema.
 const VERSION: u32 = 1;
 
 /// What is wrong with a configuration, or with a file that it names.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The configuration itself.
+    /// The configuration itself is invalid.
     #[error(transparent)]
     Config(#[from] config::Error),
     /// A file can't be read.
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: std::io::Error },
-    /// There is no trust file, but the proposal that it is made from.
+    /// The trust file does not exist yet, but the proposal for its key ceremony does.
     #[error(
         "{path}: {source}; the key ceremony creates this file: start the servers, and run `fairpostctl key ceremony \
          --dir {folder}`"
@@ -47,10 +47,10 @@ pub enum Error {
         /// The trust file.
         path: PathBuf,
         source: std::io::Error,
-        /// Where the proposal is.
+        /// The directory with the proposal.
         folder: PathBuf,
     },
-    /// It can't be shown.
+    /// The configuration cannot be converted for display.
     #[error("can't show the configuration {path}: {problem}")]
     Toml { path: PathBuf, problem: String },
     /// The member has left, and its last epoch is over.
@@ -65,13 +65,13 @@ pub enum Error {
     /// The server can't join a cluster.
     #[error(transparent)]
     Joining(#[from] joining::Error),
-    /// The proposal is not one, or not approved.
+    /// The proposal is invalid or not approved.
     #[error(transparent)]
     Proposal(#[from] cluster_proposal::Error),
-    /// The trust file is not one, is of several clusters, or not to be believed.
+    /// The trust file is malformed, mixes several clusters, or fails verification.
     #[error("{path}: {source}")]
     Trust { path: PathBuf, source: trust::Error },
-    /// The view knows no such member.
+    /// The configured name is not that of a member.
     #[error("the configuration is for member {name:?}, but {trust} lists only {}", members.join(", "))]
     Stranger {
         /// The name in the configuration.
@@ -84,7 +84,7 @@ pub enum Error {
     /// The identity key can't be read.
     #[error(transparent)]
     Key(#[from] operator::Error),
-    /// The identity key is another's.
+    /// The identity key is not this member's.
     #[error(
         "{path} is not the identity key of {name}: the trust file has {expected}, but this file has {found}"
     )]
@@ -99,7 +99,7 @@ pub enum Error {
     /// The TLS credentials can't be read.
     #[error("{path}: {source}")]
     Credentials { path: PathBuf, source: CredentialsError },
-    /// The TLS credentials speak for another.
+    /// The TLS certificate is not bound to this member's identity key.
     #[error("{path} is not a valid TLS certificate for this server's identity key: {source}")]
     Binding { path: PathBuf, source: tls_binding::Error },
     /// A secret file can't be read, or the share can't be used.
@@ -112,15 +112,15 @@ pub fn exported() -> Vec<String> {
     std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()).collect()
 }
 
-/// Where a value comes from. What stands first here wins.
+/// Where a value comes from, in order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ValueSource {
-    /// A variable of the environment.
+    /// An environment variable.
     Environment,
     /// The configuration file.
     File,
-    /// Neither sets it.
+    /// The built-in default.
     Default,
 }
 
@@ -148,7 +148,7 @@ pub struct Setting {
 /// All values of a configuration. Serialised, this is the JSON form of `fairpostctl config show`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Settings {
-    /// Version of this form: 1.
+    /// Version of the JSON schema: 1.
     pub version: u32,
     pub config: PathBuf,
     /// The values by key; those in tables follow the others.
@@ -156,7 +156,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Every value in force for the configuration at `path`; `variables` are the names in the environment.
+    /// Collects every effective value of the configuration at `path`. `variables` are the names of the environment
+    /// variables that are set.
     pub fn read(path: &Path, variables: &[String]) -> Result<Self, Error> {
         let toml = |problem: String| Error::Toml { path: path.to_owned(), problem };
         let config = Config::load_from_outside(path)?;
@@ -192,7 +193,7 @@ impl Settings {
         Ok(Self { version: VERSION, config: path.to_owned(), values })
     }
 
-    /// A table for people; without `defaults` only what somebody has set.
+    /// Formats the values as a table. Default values are included only with `defaults`.
     pub fn table(&self, defaults: bool) -> String {
         let shown = || self.values.iter().filter(|value| defaults || value.source != ValueSource::Default);
         let width = |cell: fn(&Setting) -> &str| {
@@ -230,7 +231,7 @@ fn source(key: &[String], file: &Table, variables: &[String]) -> ValueSource {
     if place.is_some_and(|table| table.contains_key(last)) { ValueSource::File } else { ValueSource::Default }
 }
 
-/// Reads the configuration at `path` and every file that it names, and checks that they are one node's.
+/// Reads the configuration at `path` and every file that it names, and checks that they all belong to the same node.
 pub fn validate(path: &Path) -> Result<Config, Error> {
     let config = Config::load_from_outside(path)?;
     // Before the key ceremony, the proposal says who the members are.
@@ -266,7 +267,8 @@ pub(crate) fn read_credentials(tls: &Path) -> Result<Credentials, Error> {
     Credentials::from_pem(&pem).map_err(|source| Error::Credentials { path: tls.to_owned(), source })
 }
 
-/// Which of these members, whom the file `named_in` names, this configuration is for; and its identity key.
+/// Finds the member that this configuration is for, and loads and checks its identity key. `named_in` is the file that
+/// lists `members`, for error messages.
 pub(crate) fn identify<'m>(
     config: &Config,
     members: &'m [Member],
@@ -288,7 +290,7 @@ pub(crate) fn identify<'m>(
     Ok((member, key))
 }
 
-/// The trust by which the server with this configuration goes: as it was in its own epoch.
+/// The trust file of the server with this configuration, as of that server's own epoch.
 ///
 /// # Errors
 ///
@@ -309,7 +311,7 @@ pub fn read_trust(path: &Path) -> Result<Trust, Error> {
     })
 }
 
-/// The folder where a key ceremony would make this trust file, if there is a proposal for one.
+/// The directory in which a key ceremony would create this trust file, if it contains a proposal.
 fn to_be_made_in(trust: &Path) -> Option<PathBuf> {
     let folder = trust.parent().filter(|_| trust.ends_with("cluster.trust"))?;
     let folder = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };

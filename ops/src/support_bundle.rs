@@ -40,16 +40,16 @@ use crate::{cert, doctor, misbehavior};
 
 pub use redaction::RedactionRules;
 
-/// How much of each log is taken: its end.
+/// How many bytes from the end of each log are included.
 const LOG: u64 = 4 << 20;
 
-/// Why there is no bundle.
+/// Why the bundle was not created.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file can't be read or written.
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: io::Error },
-    /// What must not get out can't be looked for.
+    /// The secrets cannot be read, so they cannot be redacted from logs.
     #[error(
         "can't include logs, because the servers' secrets can't be read and so can't be redacted: {problem}; fix \
          that, or omit --log"
@@ -58,13 +58,13 @@ pub enum Error {
         /// Which file can't be read, and why.
         problem: String,
     },
-    /// The file is there already.
+    /// The output file already exists.
     #[error("{path} already exists, and was not changed; choose another file")]
     Exists { path: PathBuf },
     /// The members refuse the operator's key.
     #[error(transparent)]
     Stranger(#[from] OperatorKeyRejected),
-    /// A report can't be written down.
+    /// A report cannot be serialized.
     #[error("can't write {name}: {source}")]
     Json {
         /// The report.
@@ -73,11 +73,11 @@ pub enum Error {
     },
 }
 
-/// What to put in.
+/// Settings for a support bundle.
 pub struct Options {
-    /// The new file.
+    /// The file to create.
     pub out: PathBuf,
-    /// Log files.
+    /// The log files to include.
     pub logs: Vec<PathBuf>,
 }
 
@@ -89,16 +89,16 @@ struct About {
     kernel: String,
     processors: usize,
     memory: String,
-    /// Members that did not give their metrics, and why.
+    /// Members whose metrics could not be fetched, and why.
     unreached: Vec<String>,
 }
 
-/// Makes the bundle of what the doctor has checked; gives the names of the files in it.
+/// Writes the bundle for the targets that `doctor` has checked. Returns the names of the files in it.
 ///
 /// # Errors
 ///
-/// If the file is there already or can't be written, a log can't be read, or not cleaned of secrets, or the members refuse the operator's
-/// key. What is half written is removed.
+/// If the file already exists or cannot be written, a log cannot be read or redacted, or the members reject the
+/// operator's key. A partial bundle is removed.
 pub async fn make(
     options: &Options,
     subject: &CheckTargets,

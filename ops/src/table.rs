@@ -1,6 +1,6 @@
 //! Text tables with aligned columns.
 
-/// Rows of cells, the first being the head, in columns as wide as their widest cell.
+/// Formats rows, starting with the header row, in columns as wide as their widest cell.
 pub(crate) fn text<const N: usize>(rows: impl IntoIterator<Item = [String; N]>) -> String {
     let rows: Vec<[String; N]> = rows.into_iter().collect();
     let mut widths = [0; N];

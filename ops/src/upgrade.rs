@@ -17,15 +17,15 @@ use serde::Serialize;
 use crate::cluster::{Cluster, MemberResponse, OperatorKeyRejected};
 use crate::table;
 
-/// The version of the JSON form.
+/// Version of the JSON schema.
 const VERSION: u32 = 1;
 /// How long the members may take to have an upgrade ordered: as long as an election, and more.
 const ORDERED: Duration = Duration::from_secs(30);
 
-/// Why a level is not raised.
+/// Why the feature level was not raised.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// There is no higher one.
+    /// No higher level is supported by all servers.
     #[error(
         "the cluster is at feature level {level}, and no higher level is supported by all of its servers"
     )]
@@ -33,36 +33,36 @@ pub enum Error {
         /// The cluster's level.
         level: u16,
     },
-    /// It is not known whether all are able.
+    /// Some servers did not answer, so it is unknown whether they support the level.
     #[error(
         "{} did not answer: the feature level can be raised only when all servers are known to support it. If a \
          server is permanently lost, exclude it with --without",
         members.join(", ")
     )]
     Silent {
-        /// Who.
+        /// The members that did not answer.
         members: Vec<String>,
     },
-    /// Somebody is named who is no member.
+    /// A name to be excluded is not that of a member.
     #[error("there is no member {name:?}")]
     NoMember { name: String },
-    /// A file has no approval.
+    /// A file does not contain a matching approval.
     #[error("{file}: {source}")]
     File {
         /// Which file.
         file: String,
         source: upgrade::Error,
     },
-    /// Too few have agreed, or others than those who are asked.
+    /// There are too few approvals, or some are not from this cluster's operators.
     #[error(
         "{0}. Ask the other operators to run `fairpostctl upgrade approve` and send you the output; pass those files \
          with --approval"
     )]
     Approvals(upgrade::Error),
-    /// No member has done it.
+    /// No member accepted the upgrade.
     #[error("no server accepted the upgrade: {0}")]
     Refused(String),
-    /// The operator's key is none of the cluster's.
+    /// The cluster does not know the operator's key.
     #[error(transparent)]
     Stranger(#[from] OperatorKeyRejected),
 }
@@ -70,25 +70,25 @@ pub enum Error {
 /// Serialised, the JSON form of `fairpostctl upgrade status`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Report {
-    /// Version of this form: 1.
+    /// Version of the JSON schema: 1.
     pub version: u32,
     /// The cluster's id.
     pub cluster: String,
-    /// By the rules of which level it judges; null if nobody answered.
+    /// The cluster's active feature level; null if no server answered.
     pub level: Option<u16>,
-    /// The highest level that the programs of all who answered know.
+    /// The highest level that all responding servers support.
     pub known: Option<u16>,
     /// Its servers.
     pub members: Vec<MemberVersion>,
 }
 
-/// A server, by what it says of itself.
+/// A server's version and levels, as it reports them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct MemberVersion {
     pub name: String,
-    /// Its program's version.
+    /// Its software version.
     pub version: Option<String>,
-    /// The highest level that its program knows.
+    /// The highest level that its software supports.
     pub known: Option<u16>,
     /// The cluster's level in its ledger.
     pub level: Option<u16>,
@@ -136,11 +136,11 @@ impl Report {
         Self { version: VERSION, cluster: view.cluster().to_string(), level, known, members }
     }
 
-    /// The level to which the cluster can go now, where these members are gone for good.
+    /// The level to which the cluster can be raised now, ignoring the permanently lost members in `without`.
     ///
     /// # Errors
     ///
-    /// If there is none, or somebody else did not answer.
+    /// If there is no higher level, or another member did not answer.
     pub fn next(&self, without: &[String]) -> Result<FeatureLevel, Error> {
         let known = |name: &String| self.members.iter().any(|member| member.name == *name);
         if let Some(name) = without.iter().find(|name| !known(name)) {
@@ -158,7 +158,7 @@ impl Report {
         next.and_then(FeatureLevel::new).ok_or(Error::Nothing { level })
     }
 
-    /// For people.
+    /// Formats the report as text.
     pub fn table(&self) -> String {
         let cell = |value: Option<u16>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
         let head = ["MEMBER", "VERSION", "SUPPORTS LEVEL", "ACTIVE LEVEL"].map(str::to_owned);
@@ -183,16 +183,17 @@ impl Report {
     }
 }
 
-/// The approval of whoever has this key.
+/// Signs an approval of the upgrade to `level` with this operator's key.
 pub fn approve(view: &View, level: FeatureLevel, key: &SigningKey) -> ApprovedUpgrade {
     ApprovedUpgrade::new(Upgrade::new(view, level), key)
 }
 
-/// Has the cluster go to this level, with the approval of the operator who asks and these files of others'. Gives the level that it is at then.
+/// Raises the cluster to `level`, with this operator's approval and those in the files `others`. Returns the resulting
+/// level.
 ///
 /// # Errors
 ///
-/// If too few approve it, or no member does it.
+/// If there are too few approvals, or no member accepts the upgrade.
 pub async fn finish(
     cluster: &Cluster,
     level: FeatureLevel,

@@ -19,7 +19,7 @@ use rustls::{ClientConfig, ClientConnection};
 
 use crate::settings;
 
-/// Why no certificate is shown.
+/// Why a certificate cannot be shown.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ShowError {
@@ -28,33 +28,33 @@ pub enum ShowError {
     NoMember {
         /// The name that was given.
         name: String,
-        /// Those that there are.
+        /// The names of all members.
         members: Vec<String>,
     },
-    /// The view's address is none.
+    /// The member's address in the view is invalid.
     #[error("the address of {name} is invalid: {source}")]
     Address { name: String, source: TargetError },
-    /// Nobody answers there, or in time.
+    /// The connection failed or timed out.
     #[error("{name} does not answer at {address}: {problem}")]
     Silent {
         name: String,
-        /// Where it was asked.
+        /// The address that was tried.
         address: String,
-        /// What happened.
+        /// The connection error.
         problem: String,
     },
-    /// Who answers is not the member, or there is no TLS.
+    /// The server at the address is not the member, or does not speak TLS.
     #[error("the server at {address} did not present a certificate of {name}: {problem}")]
     Other {
         name: String,
-        /// Where it was asked.
+        /// The address that was tried.
         address: String,
         problem: String,
     },
-    /// The configuration, or a file that it names.
+    /// The configuration, or a file that it names, cannot be used.
     #[error(transparent)]
     Settings(#[from] settings::Error),
-    /// The member's identity does not vouch for the certificate in the file.
+    /// The certificate in the file is not bound to the member's identity key.
     #[error(
         "{path}: the certificate does not belong to {name}: {source}. Create a new one: fairpostctl cert renew"
     )]
@@ -64,8 +64,8 @@ pub enum ShowError {
     Credentials(#[from] CredentialsError),
 }
 
-/// The certificate, PEM, that the member with this name shows at its address in the view, checked against the view. It takes no
-/// key: anybody may ask.
+/// Fetches the certificate (PEM) that the named member presents at its address in the view, and verifies it against the
+/// view. No operator key is required.
 ///
 /// # Errors
 ///
@@ -93,11 +93,12 @@ pub fn ask(view: &View, name: &str, patience: Duration) -> Result<String, ShowEr
     }
 }
 
-/// The certificate, PEM, in the file of the node on this machine that has this configuration, checked against its trust file.
+/// Reads the certificate (PEM) of the local node with this configuration, and verifies it against the node's trust
+/// file.
 ///
 /// # Errors
 ///
-/// If a file can't be read, or the certificate is not the node's.
+/// If a file cannot be read, or the certificate is not the node's.
 pub fn of_node(config: &Path) -> Result<String, ShowError> {
     let config = Config::load_from_outside(config).map_err(settings::Error::from)?;
     let trust = settings::own_trust(&config)?;
@@ -119,7 +120,8 @@ fn named<'v>(view: &'v View, name: &str) -> Result<&'v Member, ShowError> {
     })
 }
 
-/// The certificate that a server shows, DER. The handshake has proved that it holds its key, and `config` has checked whose it is.
+/// Performs a TLS handshake and returns the server's certificate (DER). The handshake proves that the server has the
+/// private key, and `config` verifies its identity.
 fn shake_hands(target: &Target, config: Arc<ClientConfig>, patience: Duration) -> io::Result<Vec<u8>> {
     let name = ServerName::try_from(target.host().to_owned()).map_err(io::Error::other)?;
     let mut socket = connect(target, patience)?;

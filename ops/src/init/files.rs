@@ -8,13 +8,13 @@ use fairpost_api::files_and_env;
 
 use super::Error;
 
-/// What was created, newest last.
+/// The paths created so far, newest last. They are removed on drop.
 pub(crate) struct CreatedFiles {
     created: Vec<PathBuf>,
 }
 
 impl CreatedFiles {
-    /// For the folder `root`, which must be empty or not exist.
+    /// Starts tracking in the directory `root`, which must be empty or not exist.
     pub(crate) fn in_empty(root: &Path) -> Result<Self, Error> {
         let io = |source| Error::Io { path: root.to_owned(), source };
         let mut files = Self { created: vec![] };
@@ -29,12 +29,12 @@ impl CreatedFiles {
         Ok(files)
     }
 
-    /// Everything is made: let it stay.
+    /// Keeps everything that was created.
     pub(crate) fn keep(mut self) {
         self.created.clear();
     }
 
-    /// A new folder that only its owner may look into. Fails if it is there already.
+    /// Creates a directory that only its owner can access. Fails if it already exists.
     pub(crate) fn folder(&mut self, path: PathBuf) -> Result<PathBuf, Error> {
         DirBuilder::new()
             .mode(0o700)
@@ -44,14 +44,14 @@ impl CreatedFiles {
         Ok(path)
     }
 
-    /// The path of a new file.
+    /// Registers a file that is about to be created, and returns its path.
     pub(crate) fn file(&mut self, folder: &Path, name: &str) -> PathBuf {
         let path = folder.join(name);
         self.created.push(path.clone());
         path
     }
 
-    /// Writes a file that everybody may read.
+    /// Writes a file that is not secret.
     pub(crate) fn public(path: &Path, text: &str) -> Result<(), Error> {
         fs::write(path, text).map_err(|source| Error::Io { path: path.to_owned(), source })
     }

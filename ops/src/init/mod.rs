@@ -52,10 +52,10 @@ pub const PROPOSAL: &str = "cluster.proposal";
 /// How far a node's metrics port lies above its gRPC port.
 pub const METRICS_OFFSET: u16 = 100;
 
-/// Why no cluster was made.
+/// Why the cluster was not created.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// So many nodes can't stand so many compromised ones.
+    /// This number of nodes cannot tolerate this number of faults.
     #[error(transparent)]
     Quorum(#[from] quorum::Error),
     /// The ports do not fit below 65536.
@@ -65,16 +65,16 @@ pub enum Error {
         nodes: usize,
         /// The base port.
         base: u16,
-        /// The highest port that it would take.
+        /// The highest port that would be needed.
         last: usize,
     },
-    /// Nobody can connect to this address.
+    /// The address is unspecified or multicast, so clients cannot connect to it.
     #[error("clients can't connect to {host}; specify an address of this machine, such as 127.0.0.1")]
     Host {
         /// The address.
         host: IpAddr,
     },
-    /// The addresses are not one for each node.
+    /// The number of addresses differs from the number of nodes.
     #[error("{found} addresses for {expected} servers; give one for each, or one host for all")]
     Hosts {
         /// How many nodes.
@@ -82,20 +82,20 @@ pub enum Error {
         /// How many addresses.
         found: usize,
     },
-    /// There is something in the folder.
+    /// The directory is not empty.
     #[error(
         "{folder} is not empty (it contains {found}); nothing was changed: choose another directory, or remove this \
          one first"
     )]
     NotEmpty {
         folder: PathBuf,
-        /// One of the things in it.
+        /// One of its entries.
         found: String,
     },
-    /// A file or folder can't be read or written.
+    /// A file or directory cannot be read or written.
     #[error("{path}: {source}")]
     Io {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         source: std::io::Error,
     },
@@ -105,26 +105,26 @@ pub enum Error {
     /// The proposal can't be approved, or read back.
     #[error(transparent)]
     Approval(#[from] proposal_approval::Error),
-    /// A file is no armored block.
+    /// A file is not a valid armored block.
     #[error("{path}: {source}")]
     Armor { path: PathBuf, source: armor::Error },
-    /// A node's address is none.
+    /// A node's address is invalid.
     #[error("{address:?} is not a valid address: {source}; expected host:port, such as n1.example.org:7400")]
     Address {
-        /// What was given.
+        /// The address as it was specified.
         address: String,
         source: TargetError,
     },
-    /// Name or address can't stand on a card.
+    /// The name or address is not valid in a card.
     #[error(transparent)]
     Card(#[from] node_identity_card::Error),
-    /// A file is no node's card.
+    /// A file is not a valid node card.
     #[error("{path}: {source}")]
     CardFile { path: PathBuf, source: node_identity_card::Error },
     /// The development CA can't be made.
     #[error("can't create the development CA: {0}")]
     Ca(#[from] ca::Error),
-    /// The development CA is no trust anchor.
+    /// The development CA cannot be used as a trust anchor.
     #[error("can't use the development CA as a trust anchor: {0}")]
     Anchor(#[from] cert_chain::Error),
     /// A node's TLS key can't be made.
@@ -139,35 +139,34 @@ pub enum Error {
     /// A member's configuration can't be read.
     #[error(transparent)]
     Member(#[from] config::Error),
-    /// The copy of a lost member can't be used.
+    /// The share backup of a lost member cannot be used.
     #[error(transparent)]
     Copy(#[from] Box<crate::key_share::Error>),
     /// The trust file of the cluster to join can't be read.
     #[error(transparent)]
     Trust(#[from] fairpost::trust::Error),
-    /// A configuration can't be written down.
+    /// A configuration cannot be serialized or read back.
     #[error("can't write the configuration of {name}: {problem}")]
     Config { name: String, problem: String },
 }
 
-/// What cluster to make.
+/// The settings of a new cluster.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The folder for everything; it must be empty, or not exist.
+    /// The output directory; it must be empty or not exist.
     pub folder: PathBuf,
     /// The cluster's name.
     pub name: String,
     /// How many nodes.
     pub nodes: usize,
-    /// How many of them may be compromised; none: as many as so many nodes stand.
+    /// How many nodes may be Byzantine; `None` for the maximum that the cluster size allows.
     pub faults: Option<usize>,
     /// The address at which all nodes listen.
     pub host: IpAddr,
-    /// An address for each node in turn, for machines or network namespaces of their own; none: all at `host`.
+    /// One address per node, in order, for separate machines or network namespaces. If empty, all nodes use `host`.
     pub hosts: Vec<IpAddr>,
     /// Node `i` (from 1) serves gRPC at this port + i, and metrics [`METRICS_OFFSET`] above.
     pub base_port: u16,
-    /// The rules.
     pub parameters: Parameters,
 }
 
@@ -187,19 +186,17 @@ impl Options {
     }
 }
 
-/// A cluster that was made.
 #[derive(Clone, Debug)]
 pub struct CreatedCluster {
     pub folder: PathBuf,
     /// The digest of its proposal.
     pub proposal: Digest,
-    /// How many nodes it has, and how many it takes.
+    /// The number of nodes, and the quorum size.
     pub quorum: Quorum,
     /// Its nodes, by name.
     pub nodes: Vec<CreatedNode>,
 }
 
-/// A node that was made.
 #[derive(Clone, Debug)]
 pub struct CreatedNode {
     pub name: String,
@@ -211,7 +208,7 @@ pub struct CreatedNode {
     pub config: PathBuf,
 }
 
-/// Makes all of the cluster but its key.
+/// Creates the whole cluster, except for its threshold key.
 pub fn run(options: &Options, now: Timestamp) -> Result<CreatedCluster, Error> {
     let faults = options.faults.unwrap_or(Quorum::most_faults(options.nodes));
     let quorum = Quorum::new(options.nodes, faults)?;
@@ -305,7 +302,7 @@ fn make(
 }
 
 impl Error {
-    /// What the command exits with: it tells wrong options from what they met with.
+    /// The exit code, which distinguishes usage errors from other failures.
     pub const fn exit_code(&self) -> u8 {
         match self {
             Self::Quorum(_)

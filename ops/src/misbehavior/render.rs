@@ -5,7 +5,7 @@ use fairpost_api::v1::BlameKind;
 use super::{MemberResponse, Report, SigningRefusalReport, UnreachableServer};
 use crate::table;
 
-/// Whom the nodes blame, as a table.
+/// Formats the accusations as a table.
 pub fn table(report: &Report) -> String {
     let head = ["NODE", "BLAMES", "FOR", "COUNT", "FIRST", "LAST", "PROOF", "FIRST SUBJECT"];
     let mut rows = vec![head.map(str::to_owned)];
@@ -32,7 +32,7 @@ pub fn table(report: &Report) -> String {
     text + &silent(&report.unreached)
 }
 
-/// Why nodes did not sign, as a table.
+/// Formats the refusals to sign as a table.
 pub fn refusals_table(report: &SigningRefusalReport) -> String {
     let head = ["NODE", "LAST", "COUNT", "ASKED FOR", "EXCHANGE", "ROUND", "WHY"];
     let mut rows = vec![head.map(str::to_owned)];
@@ -55,7 +55,7 @@ pub fn refusals_table(report: &SigningRefusalReport) -> String {
     text + &silent(&report.unreached)
 }
 
-/// What came of clearing a member.
+/// Formats each node's result of clearing a member.
 pub fn cleared(member: &str, said: &[MemberResponse<u64>]) -> String {
     let mut text = String::new();
     for (node, answer) in said {

@@ -42,58 +42,58 @@ use crate::status::explain;
 /// Why a reconfiguration failed, or has not completed yet.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The change was not agreed to, or can't follow.
+    /// The change is not approved, or is not a valid successor of the current view.
     #[error(transparent)]
     Change(#[from] config_change::Error),
     /// A server can't be called.
     #[error(transparent)]
     Operator(#[from] operator::Error),
-    /// The log of the resharing does not hold.
+    /// The resharing transcript is invalid.
     #[error("{path}: {source}; move the file away to restart the key resharing")]
     Log { path: PathBuf, source: Box<TranscriptError> },
     /// A file can't be read or written.
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: std::io::Error },
-    /// It takes longer than one wanted to wait.
+    /// The reconfiguration is blocked, or did not complete within the timeout.
     #[error("the reconfiguration is blocked: {0}; fix that and rerun this command")]
     Waiting(String),
-    /// The servers have signed what comes of another change.
+    /// The servers have already signed the result of another change.
     #[error(
         "the current servers have already committed to another reconfiguration, change {found}: apply that one first"
     )]
     Other {
-        /// The other one.
+        /// The digest of the other change.
         found: Digest,
     },
-    /// The trust file has the epoch to which the change leads.
+    /// The epoch that the change leads to has already started.
     #[error(
         "the new cluster configuration (epoch {epoch}) has already started, through this reconfiguration or another: \
          see `fairpostctl status`"
     )]
     Begun { epoch: u32 },
-    /// What a server was asked with has no new shares.
+    /// The record of the new shares in a signing request is invalid.
     #[error(transparent)]
     Shares(#[from] NewSharesError),
-    /// What the servers have signed makes no epoch.
+    /// The servers' signatures do not establish the next epoch.
     #[error(transparent)]
     Words(#[from] next_config_signatures::Error),
-    /// The servers' shares make no token.
+    /// The servers' signature shares cannot be combined into a token.
     #[error("can't combine the threshold signature on the new configuration: {0}")]
     Token(#[from] threshold_signing::Error),
-    /// The next view does not follow.
+    /// The next view is not a valid successor in the trust file.
     #[error(transparent)]
     Trust(#[from] trust::Error),
-    /// The servers don't say the same.
+    /// The servers' confirmations do not establish the next epoch's start time.
     #[error(transparent)]
     Start(#[from] epoch::Error),
 }
 
-/// How to go about it.
+/// Settings for applying a change.
 pub struct ApplyOptions<'a> {
-    /// The cluster, as it is.
+    /// The cluster's trust file before the change.
     pub trust: &'a Trust,
     pub change: &'a ApprovedChange,
-    /// Where the log of the resharing lies.
+    /// The path of the resharing transcript.
     pub log: &'a Path,
     /// How long to wait for servers.
     pub timeout: Duration,
@@ -101,11 +101,11 @@ pub struct ApplyOptions<'a> {
     pub force: bool,
 }
 
-/// A cluster in its next epoch.
+/// The cluster after a reconfiguration.
 pub struct ReconfigurationResult {
     /// The new trust file's content.
     pub trust: Trust,
-    /// From when on its servers decide.
+    /// The start time of the new epoch, from which its servers decide new mails.
     pub from: Timestamp,
 }
 
@@ -119,11 +119,11 @@ fn connect_newest(
     connect(trust.view().members(), trust.view().epoch(), operator)
 }
 
-/// Applies the change. `tell` hears how far it is.
+/// Applies the change, reporting progress through `tell`.
 ///
 /// # Errors
 ///
-/// Why there is no next epoch, or none yet. The old one serves on.
+/// If the next epoch cannot start, or has not started yet. The old epoch keeps serving.
 pub async fn apply(
     plan: &ApplyOptions<'_>,
     operator: &OperatorCredentials,
@@ -195,7 +195,8 @@ async fn applied_before(
     Ok(from.copied().map(|from| ReconfigurationResult { trust, from }))
 }
 
-/// Has the servers of the next epoch started, and make their shares. Nothing has begun by that: it can be left so.
+/// Starts the next epoch's servers, and has them generate their key shares. This commits to nothing, so the change can
+/// still be abandoned.
 ///
 /// # Errors
 ///
@@ -214,11 +215,12 @@ pub async fn make_shares(
     Box::pin(reshare(plan, key, &new, &mut tell)).await
 }
 
-/// Has the servers of this epoch never sign the next view by this change. Gives for each of them whether that is too late, or why it does not answer.
+/// Tells the current servers never to sign the next view for this change. Returns, for each server, whether it has
+/// already signed, or why the call failed.
 ///
 /// # Errors
 ///
-/// If the change is none of this cluster, or a server can't be called.
+/// If the change is not for this cluster, or a server cannot be called.
 pub async fn cancel(
     trust: &Trust,
     change: &Change,

@@ -22,7 +22,7 @@ struct Size {
     has_closings: bool,
 }
 
-/// Lines for an operator, from the statuses of the members that answer.
+/// Describes the expected cost, based on the statuses of the responding members.
 pub(super) fn describe(view: &View, change: &Change, statuses: &[NodeStatus]) -> Vec<String> {
     if change.loss().is_some() {
         return Vec::new();

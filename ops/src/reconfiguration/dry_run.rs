@@ -12,11 +12,12 @@ use super::{cost_estimate, replica_check};
 use crate::cluster;
 use crate::operator::{self, OperatorCredentials};
 
-/// What an application would meet now: a line for each server, and whether all are there. Nothing is changed.
+/// Checks whether the change could be applied now, without changing anything. Returns the report's lines, including one
+/// per server, and whether everything is ready.
 ///
 /// # Errors
 ///
-/// If the change was not agreed to, or can't follow.
+/// If the change is not approved, or is not a valid successor of the current view.
 pub async fn check(
     plan: &ApplyOptions<'_>,
     operator: &OperatorCredentials,

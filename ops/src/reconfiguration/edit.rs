@@ -22,44 +22,46 @@ use crate::node::read_card;
 use crate::operator::OperatorCredentials;
 use crate::status::explain;
 
-/// How long a server may take for its card.
+/// The timeout for fetching a server's card.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// One edit to the cluster's configuration.
 #[derive(Clone, Debug)]
 pub enum ConfigEdit {
-    /// The same members get new shares.
+    /// Gives the same members new key shares.
     Refresh,
-    /// The server with this card takes the place of this member.
+    /// Replaces the named member with the server that has this card.
     Replace(String, PathBuf),
-    /// The servers with these cards are members as well.
+    /// Adds the servers with these cards.
     Add(Vec<PathBuf>),
-    /// These are members no more.
+    /// Removes the named members.
     Remove(Vec<String>),
-    /// The operator with this public key, PEM, is one as well.
+    /// Adds the operator with this public key (PEM).
     AddOperator(PathBuf),
-    /// The operator whose key has this id is one no more.
+    /// Removes the operator whose key has this id.
     RemoveOperator(String),
-    /// The authority with this certificate certifies people as well.
+    /// Trusts the CA with this certificate to issue user certificates.
     AddAuthority(PathBuf),
-    /// The one with this certificate does no more.
+    /// Stops trusting the CA with this certificate.
     RemoveAuthority(PathBuf),
 }
 
-/// How many may be compromised, and how many operators agree; none: as many as so many servers stand, and as before.
+/// Optional overrides of the thresholds in a change.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FaultAndApprovalThresholds {
-    /// Compromised servers.
+    /// How many servers may be Byzantine. `None` keeps the value, or selects the maximum if members are added or
+    /// removed.
     pub faults: Option<usize>,
-    /// Operators.
+    /// How many operator approvals are required. `None` keeps the value, capped at the number of operators.
     pub agreeing: Option<u64>,
 }
 
-/// Makes the change of the cluster's newest view that differs so, which nobody has approved yet. Members that stay say where their next servers will be.
+/// Builds an unapproved change that applies `edit` to the cluster's newest view. Each member that stays is asked for
+/// the card of its next server.
 ///
 /// # Errors
 ///
-/// If one of them does not answer, a file is not what it should be, or the change may not follow.
+/// If one of them does not answer, a file is invalid, or the change is not a valid successor of the view.
 pub async fn edit(
     trust: &Trust,
     operator: &OperatorCredentials,

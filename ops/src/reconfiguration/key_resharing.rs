@@ -21,7 +21,7 @@ use super::servers::{RETRY_INTERVAL, ServerConnection, prepare, timed, why};
 /// Servers that have just been given the change take a moment: only what lasts longer is reported.
 const QUIET: Duration = Duration::from_secs(2);
 
-/// Keeps the log of the resharing until there are new shares.
+/// Relays messages and maintains the resharing transcript until the new shares exist.
 pub(super) async fn reshare(
     plan: &ApplyOptions<'_>,
     key: &SigningKey,

@@ -35,7 +35,7 @@ pub enum Error {
     /// A file can't be read or written.
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: std::io::Error },
-    /// A file is no change.
+    /// A file is not a change file.
     #[error("{path}: expected a change file (a proposed reconfiguration): {problem}")]
     File { path: PathBuf, problem: String },
     /// There is no such member.
@@ -52,48 +52,48 @@ pub enum Error {
         /// The id that was given.
         key: String,
     },
-    /// There is no such authority.
+    /// The cluster does not trust this CA.
     #[error("{path} is not the certificate of a CA that this cluster trusts")]
     NoAuthority {
         /// The file that was given.
         path: PathBuf,
     },
-    /// A member does not say where its next server will be.
+    /// The card of a member's next server cannot be fetched.
     #[error(
         "can't get the server card (its public key and address) of {name} for the new cluster configuration: \
          {problem}. Start that server, or replace it first"
     )]
     NoCard { name: String, problem: String },
-    /// A card, a key or a certificate is none.
+    /// A card, a key or a certificate is invalid.
     #[error(transparent)]
     Part(#[from] cluster_proposal::Error),
-    /// The change may not be made so.
+    /// The change is invalid.
     #[error(transparent)]
     Change(#[from] config_change::Error),
 }
 
-/// What is to be otherwise. What is left empty stays as it is.
+/// The new configuration. If `operators` or `anchors` is empty, it stays unchanged.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     /// The cards of all servers of the next epoch.
     pub cards: Vec<PathBuf>,
-    /// How many of them may be compromised; none: as many as so many servers stand.
+    /// How many of them may be Byzantine; `None` for the maximum that the cluster size allows.
     pub faults: Option<usize>,
     /// The public keys of all operators, PEM.
     pub operators: Vec<PathBuf>,
-    /// How many of these must agree.
+    /// How many operator approvals are required.
     pub agreeing: Option<u64>,
-    /// The certificates of all authorities.
+    /// The certificates of all trusted CAs.
     pub anchors: Vec<PathBuf>,
-    /// Until when a server of this epoch can have run, where too few are left.
+    /// After a permanent loss of quorum: the latest time at which a server of this epoch may have run.
     pub loss: Option<Timestamp>,
 }
 
-/// Makes a change of the newest view of a cluster at this level, which nobody has approved yet.
+/// Builds an unapproved change to the newest view, for a cluster at feature level `level`.
 ///
 /// # Errors
 ///
-/// If a file is not what it should be, or the change may not follow.
+/// If a file is invalid, or the change is not a valid successor of the view.
 pub fn new(trust: &Trust, level: u16, options: &Options, until: Timestamp) -> Result<ApprovedChange, Error> {
     let mut draft = trust.view().constitution().draft();
     draft.parameters.feature_level = level;
@@ -121,7 +121,7 @@ pub fn new(trust: &Trust, level: u16, options: &Options, until: Timestamp) -> Re
 ///
 /// # Errors
 ///
-/// If the file is none.
+/// If the file cannot be read, or is not a change file.
 pub fn read(path: &Path) -> Result<ApprovedChange, Error> {
     let bytes = fs::read(path).map_err(|source| Error::Io { path: path.to_owned(), source })?;
     let wrong = |problem: String| Error::File { path: path.to_owned(), problem };
@@ -130,7 +130,7 @@ pub fn read(path: &Path) -> Result<ApprovedChange, Error> {
     ApprovedChange::parse(&bytes).map_err(|error| wrong(error.to_string()))
 }
 
-/// The file's text.
+/// Encodes the change as the text of a change file.
 pub fn text(approved: &ApprovedChange) -> String {
     armor::encode(armor::CHANGE, &approved.to_bytes())
 }
@@ -139,7 +139,7 @@ pub fn text(approved: &ApprovedChange) -> String {
 ///
 /// # Errors
 ///
-/// If this operator is not asked, or the file can't be written.
+/// If this operator is not entitled to approve the change, or the file can't be written.
 pub fn approve(path: &Path, trust: &Trust, operator: &SigningKey) -> Result<ApprovedChange, Error> {
     let mut approved = read(path)?;
     approved.approve(trust, operator)?;
@@ -148,11 +148,11 @@ pub fn approve(path: &Path, trust: &Trust, operator: &SigningKey) -> Result<Appr
     Ok(approved)
 }
 
-/// The approvals of several copies of one change, together.
+/// Merges the approvals from several copies of one change.
 ///
 /// # Errors
 ///
-/// If they are of different ones.
+/// If the files are for different changes.
 pub fn merge(paths: &[PathBuf]) -> Result<ApprovedChange, Error> {
     let mut copies = paths.iter().map(|path| read(path));
     let nothing = || Error::File { path: PathBuf::new(), problem: "no file was specified".into() };

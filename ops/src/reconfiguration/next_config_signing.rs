@@ -22,7 +22,7 @@ use super::apply::{ApplyOptions, Error};
 use super::servers::{ServerConnection, statuses, timed, why};
 use crate::operator;
 
-/// What the servers of this epoch were asked when they signed, as most of them say; none if none has signed.
+/// The request that the current servers have already signed, as most of them report it; `None` if none has signed.
 pub(super) async fn signed(
     plan: &ApplyOptions<'_>,
     servers: &[ServerConnection],
@@ -57,7 +57,7 @@ pub(super) async fn signed(
     }
 }
 
-/// Has the epoch end: gives the next one, as a quorum says.
+/// Asks the current servers to end their epoch. Returns the next configuration, as signed by a quorum.
 pub(super) async fn end(
     plan: &ApplyOptions<'_>,
     servers: &[ServerConnection],
@@ -99,7 +99,8 @@ struct SigningResponses<'s> {
     problems: Vec<String>,
 }
 
-/// Asks these servers to end their epoch so. What the first that answers has signed, the others are asked for: also where two operators do this at a time.
+/// Sends the request to end the epoch to these servers. The others are asked to sign whatever the first responder has
+/// signed, so that they converge even if two operators do this concurrently.
 async fn ask<'s>(
     view: &View,
     servers: &[(u16, &'s ServerConnection)],
@@ -146,7 +147,7 @@ async fn ask<'s>(
     said
 }
 
-/// After a loss: has the servers of the next epoch give its view the token.
+/// After a loss of quorum: has the next epoch's servers sign their own view. Returns the extended trust file.
 pub(super) async fn found(
     plan: &ApplyOptions<'_>,
     servers: &[ServerConnection],
@@ -188,11 +189,13 @@ pub(super) async fn found(
     Ok(trust)
 }
 
-/// What to ask the servers for: the next view behind the log as it is now, and the earliest time that all can keep.
+/// Builds the signing request: the next view, following the log as it is now, and the earliest start time that all
+/// servers can meet.
 ///
 /// # Errors
 ///
-/// If fewer are there than have to sign: those that did would wait for the others, and decide nothing that is sealed later.
+/// If fewer servers are available than must sign. Those that signed would wait for the others, and decide no mail that
+/// is sealed later.
 pub(super) async fn propose(
     plan: &ApplyOptions<'_>,
     servers: &[ServerConnection],
@@ -220,11 +223,12 @@ pub(super) async fn propose(
     Ok(end_request((plan.trust, plan.change), shares, (log.evidence_log_size, root), from, key)?)
 }
 
-/// This operator's request for the next view after a log of this size and root, and for its start.
+/// Builds this operator's signed request for the next view, following a log of this size and root, and starting at
+/// `from`.
 ///
 /// # Errors
 ///
-/// If the change makes no view with these shares.
+/// If the change and these shares do not form a valid view.
 pub fn end_request(
     (trust, change): (&Trust, &ApprovedChange),
     shares: &NewShares,

@@ -31,7 +31,7 @@ pub(super) async fn objection(plan: &ApplyOptions<'_>, operator: &OperatorCreden
     }
 }
 
-/// Waits until there is no objection, for as long as the plan allows.
+/// Waits until there is no objection, for at most the timeout in `plan`.
 pub(super) async fn wait(
     plan: &ApplyOptions<'_>,
     operator: &OperatorCredentials,

@@ -17,9 +17,9 @@ use crate::operator::OperatorCredentials;
 
 /// How long one server may take for its part.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long to wait for a machine that may be gone.
+/// The connection timeout, since a machine may be gone.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long to wait before servers are asked again that had nothing to say.
+/// How long to wait before polling again when servers have made no progress.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
 pub(super) struct ServerConnection {
@@ -50,7 +50,8 @@ pub(super) fn timed<T>(message: T) -> Request<T> {
     request
 }
 
-/// Has the servers of the next epoch started. Whoever does not do it now is named as missing later.
+/// Sends the change to all servers, so that those of the next epoch start. Failures are ignored here, because a missing
+/// server is reported later.
 pub(super) async fn prepare(plan: &ApplyOptions<'_>, old: &[ServerConnection], new: &[ServerConnection]) {
     let change = plan.change.to_bytes();
     let told = old.iter().chain(new).map(|server| {
@@ -60,7 +61,7 @@ pub(super) async fn prepare(plan: &ApplyOptions<'_>, old: &[ServerConnection], n
     join_all(told).await;
 }
 
-/// How each of these servers is.
+/// Queries the status of each server concurrently.
 pub(super) async fn statuses(servers: &[ServerConnection]) -> Vec<Result<NodeStatus, Status>> {
     let asked = servers.iter().map(|server| {
         let mut admin = server.admin.clone();

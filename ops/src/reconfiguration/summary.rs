@@ -13,7 +13,7 @@ use serde::Serialize;
 use self::differences::{ConfigDifference, differences};
 use super::Error;
 
-/// A change beside the view before it. Serialised, this is the JSON form of `fairpostctl change show`.
+/// A change, compared with the view before it. Serialised, this is the JSON form of `fairpostctl change show`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ReconfigurationSummary {
     version: u32,
@@ -23,19 +23,19 @@ pub struct ReconfigurationSummary {
     epoch: u32,
     /// Until when it may be applied.
     until: String,
-    /// After a loss: what was sealed until then, and has no verdict, never gets one.
+    /// After a loss of quorum: mails sealed up to this time that have no verdict never get one.
     frozen_until: Option<String>,
     quorum: usize,
     faults: usize,
     members: Vec<Member>,
     leaves: Vec<Member>,
-    /// The operators who are asked, and how many of them must approve.
+    /// The operators who may approve the change, and how many of them must.
     approvals: Vec<Approval>,
     approvals_needed: u64,
-    /// The operators from then on.
+    /// The operators after the change.
     operators: Vec<Operator>,
     authorities: Vec<Authority>,
-    /// All that differs from the view before.
+    /// All differences from the previous view.
     differences: Vec<ConfigDifference>,
 }
 
@@ -80,11 +80,11 @@ fn members(all: &[cluster_view::Member], others: &[cluster_view::Member]) -> Vec
 }
 
 impl ReconfigurationSummary {
-    /// Of this change of the cluster.
+    /// Summarizes a change to this cluster.
     ///
     /// # Errors
     ///
-    /// If it is none of this cluster.
+    /// If the change is not for this cluster.
     pub fn new(approved: &ApprovedChange, trust: &Trust) -> Result<Self, Error> {
         let change = approved.change();
         let before: &View = change.check(trust)?;
@@ -122,7 +122,7 @@ impl ReconfigurationSummary {
         })
     }
 
-    /// For people.
+    /// Formats the summary as text.
     pub fn table(&self) -> String {
         let mut text = String::new();
         let mut line = |what: &str, value: String| {

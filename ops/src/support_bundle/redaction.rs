@@ -12,14 +12,15 @@ use crate::settings;
 const SECRET: u64 = 64 << 10;
 /// The shortest word of a secret that is looked for: shorter ones stand everywhere.
 const WORD: usize = 24;
-/// The shortest base64 that is taken for a line of a PEM block wherever it stands: such lines have 64 characters, the last one fewer.
+/// The minimum length of base64 text that is treated as a line of a PEM block wherever it occurs. Such lines have 64
+/// characters, except for the last.
 const LINE: usize = 40;
 /// What the first line of a PEM block begins with.
 const BEGIN: &str = "-----BEGIN ";
 /// What its last line begins with.
 const END: &str = "-----END ";
 
-/// What must not get out.
+/// The secrets to redact from text.
 #[derive(Default)]
 pub struct RedactionRules {
     secrets: Vec<Zeroizing<String>>,
@@ -28,7 +29,7 @@ pub struct RedactionRules {
 }
 
 impl RedactionRules {
-    /// Knows the secrets of these nodes.
+    /// Collects the secrets of these nodes from their files.
     pub fn of<'c>(configs: impl IntoIterator<Item = &'c Config>) -> Self {
         let (mut secrets, mut unknown) = (Vec::new(), Vec::new());
         for config in configs {
@@ -59,7 +60,7 @@ impl RedactionRules {
         Self { secrets, unknown }
     }
 
-    /// The text without what must not get out.
+    /// Returns the text with secrets, PEM blocks and mail addresses replaced.
     pub fn redact(&self, text: &str) -> String {
         let mut clean = text.to_owned();
         for secret in &self.secrets {
@@ -93,7 +94,8 @@ fn begun(line: &str) -> Option<&str> {
     begun.split_once("-----").filter(|(_, more)| more.trim().is_empty()).map(|(label, _)| label)
 }
 
-/// How many of these lines the rest of a block with this label has, if it comes to its end. In a log, each may have other words before it.
+/// How many of `lines` make up the rest of the PEM block with this label; `None` if it is not terminated. In a log,
+/// each line may have a prefix.
 fn block(label: &str, lines: &[&str]) -> Option<usize> {
     let base64 =
         |line: &str| line.split_whitespace().next_back().is_none_or(|word| word.chars().all(is_base64));
@@ -111,8 +113,8 @@ const fn is_base64(char: char) -> bool {
     char.is_ascii_alphanumeric() || matches!(char, '+' | '/' | '=')
 }
 
-/// The line with every word replaced that may be a part of a key, whatever a log has put around it. `open` says that the line before it was
-/// one of a key, or the first of a block.
+/// Replaces every word in the line that may be part of a key, whatever a log has put around it. `open` says that the
+/// previous line was part of a key, or began a PEM block.
 fn without_keys(line: &str, open: bool) -> String {
     let (mut clean, mut rest) = (String::with_capacity(line.len()), line);
     while !rest.is_empty() {

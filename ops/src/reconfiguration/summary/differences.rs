@@ -23,7 +23,7 @@ pub(super) struct ConfigDifference {
 }
 
 impl ConfigDifference {
-    /// For people.
+    /// Formats the difference as one line.
     pub(super) fn line(&self) -> String {
         let what = self.what;
         match (&self.before, &self.after) {
@@ -34,7 +34,7 @@ impl ConfigDifference {
     }
 }
 
-/// What `change` makes different from `view`.
+/// The differences between `view` and the configuration that `change` proposes.
 pub(super) fn differences(view: &View, change: &Change) -> Vec<ConfigDifference> {
     let before = values(&view.constitution().draft(), view.quorum());
     let after = values(change.next().draft(), change.next().quorum());
