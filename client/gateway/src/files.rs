@@ -24,10 +24,10 @@ pub use encrypted::EncryptedFiles;
 use s3::{Bucket, Keys};
 pub use spooled_buffer::SpooledBuffer;
 
-/// The longest part of a name between slashes, in bytes: file systems take 255.
+/// The maximum length of a path component, in bytes. File systems allow 255.
 const MAX_PART: usize = 200;
 
-/// Where files lie. A clone is cheap.
+/// File storage: a local directory or an S3 bucket. A clone is cheap.
 #[derive(Clone, Debug)]
 pub struct Files(Arc<Place>);
 
@@ -38,11 +38,11 @@ enum Place {
 }
 
 impl Files {
-    /// Opens a directory, which is made if it is missing, or `s3://BUCKET?endpoint=URL&region=REGION`.
+    /// Opens a directory, which is created if it is missing, or `s3://BUCKET?endpoint=URL&region=REGION`.
     ///
-    /// `s3://BUCKET/PREFIX?…` keeps to names that begin with `PREFIX/`. Without an endpoint the bucket is Amazon's. The
-    /// keys are in `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, or in a credentials file as Amazon's own tools have
-    /// it.
+    /// `s3://BUCKET/PREFIX?…` uses only names that begin with `PREFIX/`. Without an endpoint the bucket is on AWS. The
+    /// credentials come from `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, or from a credentials file in the format
+    /// of Amazon's tools.
     ///
     /// # Errors
     ///
@@ -62,7 +62,7 @@ impl Files {
         Self(Arc::new(Place::Folder(LocalDirectory(directory.to_owned()))))
     }
 
-    /// Stores a file under this name, synced, whole or not at all. One that is there is replaced.
+    /// Writes a file atomically and syncs it, replacing any file of that name.
     ///
     /// A name is made of letters, digits and `.`, `_`, `-`, with slashes between its parts.
     ///
@@ -85,7 +85,7 @@ impl Files {
         written.with_context(|| format!("the file {name} can't be written"))
     }
 
-    /// A copy of the file of this name, ready to be read from its start; none if there is none.
+    /// Returns a temporary copy of the file, positioned at its start; `None` if it does not exist.
     ///
     /// # Errors
     ///
@@ -95,7 +95,7 @@ impl Files {
         Ok(Some(spawn_blocking(move || content.into_spool()).await??))
     }
 
-    /// The same without a copy, where the file is on this machine.
+    /// Like `get`, but without a temporary copy if the file is local.
     ///
     /// # Errors
     ///
@@ -112,7 +112,7 @@ impl Files {
         read.with_context(|| format!("the file {name} can't be read"))
     }
 
-    /// Whether files lie elsewhere, so that the start of a long one takes as long as all of it.
+    /// Whether the files are remote, so that reading the start of a large one costs as much as reading all of it.
     pub fn are_far(&self) -> bool {
         matches!(*self.0, Place::Bucket(_))
     }
@@ -135,7 +135,7 @@ impl Files {
     }
 }
 
-/// Takes only names that mean the same in every file system and bucket, and lead down.
+/// Accepts only names that mean the same in every file system and bucket, and can't escape the root.
 fn check(name: &str) -> anyhow::Result<()> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let is_part = |part: &str| {

@@ -31,7 +31,7 @@ impl Vault {
     ///
     /// # Errors
     ///
-    /// When the file is missing, is open to others, or holds no age identity; when a recipient is none.
+    /// When the file is missing, is open to others, or holds no age identity; when a recovery recipient is invalid.
     pub fn open(keys: &Path, recovery: &[String]) -> anyhow::Result<Self> {
         let path = keys.display();
         let text = secret_file::read(keys).map_err(|error| {
@@ -65,7 +65,7 @@ impl Vault {
     ///
     /// # Errors
     ///
-    /// When the system gives no random numbers.
+    /// When the system's random number generator fails.
     pub fn encrypt(&self, secret: &[u8]) -> anyhow::Result<Vec<u8>> {
         let mut encrypted = Vec::with_capacity(secret.len() + 1024);
         self.encrypt_stream(secret, &mut encrypted)?;
@@ -81,7 +81,7 @@ impl Vault {
         Ok(())
     }
 
-    /// A reader of what `input` holds, which decrypts as it goes.
+    /// Returns a reader that decrypts `input` as a stream.
     pub(crate) fn decrypt_stream<R: BufRead>(&self, input: R) -> anyhow::Result<StreamReader<R>> {
         let identities = self.identities.iter().map(|identity| identity as &dyn age::Identity);
         let opened = Decryptor::new_buffered(input).and_then(|decryptor| decryptor.decrypt(identities));
@@ -90,11 +90,11 @@ impl Vault {
         )
     }
 
-    /// Decrypts what [`Vault::encrypt`] gave.
+    /// Decrypts the output of [`Vault::encrypt`].
     ///
     /// # Errors
     ///
-    /// When it was encrypted for another key, or changed.
+    /// When it was encrypted for another key, or was modified.
     pub fn decrypt(&self, encrypted: &[u8]) -> anyhow::Result<Zeroizing<Vec<u8>>> {
         let mut reader = self.decrypt_stream(encrypted)?;
         // Room for all of it: growing would leave copies behind.
@@ -104,7 +104,7 @@ impl Vault {
     }
 }
 
-/// A new key as `age-keygen` writes it, and its public part.
+/// Generates a key in `age-keygen`'s format, and returns it with its public key.
 pub fn generate_key() -> (Zeroizing<String>, String) {
     let key = Identity::generate();
     let public = key.to_public().to_string();

@@ -1,8 +1,8 @@
 //! The gateway's configuration: one TOML file.
 //!
-//! Relative paths are relative to the file's own directory. An unknown key is an error, so that a typo can't pass for a
-//! default. A value is taken from the environment (`FAIRPOST_GATEWAY_…`, a double underscore between table and key)
-//! before the file.
+//! Relative paths are relative to the file's own directory. An unknown key is an error, so that a typo can't silently
+//! select a default. Environment variables (`FAIRPOST_GATEWAY_…`, with a double underscore between table and key)
+//! override the file.
 
 mod branding_and_defaults;
 mod services;
@@ -26,36 +26,31 @@ pub use tables::{
     RecipientKeySources, Relay, Submission,
 };
 
-/// What the names of environment variables for the configuration begin with.
+/// The prefix of environment variables that override the configuration.
 pub const ENVIRONMENT: &str = "FAIRPOST_GATEWAY_";
 /// Variables with that prefix that stand for flags.
 const FLAGS: &[&str] = &["config", "log", "log_format"];
 /// The largest file that is read at all.
 const MAX_FILE_BYTES: u64 = 64 * 1024;
 
-/// Why a configuration is not taken.
+/// Why a configuration was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The file can't be read.
     #[error("the configuration {path} can't be read: {source}")]
     Io {
-        /// The file.
         path: PathBuf,
-        /// What the system says.
         source: std::io::Error,
     },
     /// A key or value is wrong.
     #[error("the configuration {path}: {source}")]
     Invalid {
-        /// The file.
         path: PathBuf,
-        /// What is wrong.
         source: Box<figment::Error>,
     },
-    /// Values do not go together.
+    /// Settings conflict with each other.
     #[error("the configuration {path}: {problem}")]
     Conflict {
-        /// The file.
         path: PathBuf,
         /// What is wrong, and what to do.
         problem: String,
@@ -66,24 +61,25 @@ pub enum Error {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// The gateway's own mail domain: receipts come from it, and bounces go to it.
+    /// The gateway's own mail domain: notifications come from it, and bounces go to it.
     pub domain: String,
-    /// The domains whose people send through this gateway. It makes identities for them, and for nobody else.
+    /// The domains whose users send through this gateway. It creates identities for nobody else.
     pub customers: Vec<String>,
-    /// The language of mails and pages where the reader has named none.
+    /// The default language of mails and pages.
     #[serde(default = "default_language")]
     pub language: String,
-    /// The directory for the database and the sealed mails, where they are not elsewhere.
+    /// The data directory, and the default location of the database and the sealed mails.
     #[serde(default = "default_data")]
     pub data: PathBuf,
-    /// `postgres://…`; none: SQLite in `data`. Gateways that share a database share the work.
+    /// `postgres://…`; by default SQLite in `data`. Gateways that share a database share the work.
     pub database: Option<String>,
-    /// `s3://BUCKET?endpoint=URL&region=REGION`; none: a directory in `data`.
+    /// `s3://BUCKET?endpoint=URL&region=REGION`; by default a directory in `data`.
     pub files: Option<String>,
-    /// How many days after their deadline mails are removed, with their certificates. Both sides have had them by mail.
+    /// How many days after their deadline mails are removed, with their delivery certificates. Both parties have
+    /// already received them by mail.
     #[serde(default = "default_keep_days")]
     pub keep_days: u32,
-    /// The age identity (`age-keygen`) that opens the secrets in the database; mode 0600.
+    /// The age identity (`age-keygen`) that decrypts the secrets in the database; mode 0600.
     #[serde(default = "default_keys")]
     pub keys: PathBuf,
     /// Further age recipients (`age1…`) for whom secrets are encrypted, so that the provider can recover them without
@@ -93,24 +89,24 @@ pub struct Config {
     /// The directory with `ca.crt` and `ca.key` of the CA that certifies customers.
     #[serde(default = "default_authority")]
     pub authority: PathBuf,
-    /// The clusters that decide; new mails go to them by weight.
+    /// New mails are distributed among these by weight.
     pub clusters: Vec<Cluster>,
-    /// Takes mails from Postfix.
+    /// The LMTP server that receives mails from Postfix.
     pub submission: Option<Submission>,
-    /// Hands mails to Postfix.
+    /// The SMTP client that submits mails to Postfix.
     #[serde(default)]
     pub relay: Relay,
-    /// Tells senders what became of their mails.
+    /// Notifications to senders.
     #[serde(default)]
     pub receipts: NotificationMailLimits,
-    /// The recipient's pages.
+    /// The pickup pages for recipients.
     pub pickup: Option<PickupPagesConfig>,
-    /// Cards for other providers.
+    /// The key directory that serves customers' cards to other providers.
     pub directory: Option<KeyDirectoryConfig>,
-    /// Where recipients' cards are looked for.
+    /// Where recipients' cards are looked up.
     #[serde(default)]
     pub cards: RecipientKeySources,
-    /// HTTP for programs.
+    /// The HTTP API.
     pub api: Option<Api>,
     /// Where metrics and `/healthz` are served over plain HTTP.
     pub metrics_listen: Option<SocketAddr>,
@@ -122,13 +118,13 @@ pub struct Config {
     /// The provider's identity, and the defaults for all mails.
     #[serde(default)]
     pub provider: BrandingAndMailDefaults,
-    /// The same for single customer domains.
+    /// Overrides of `provider` for individual customer domains.
     #[serde(default)]
     pub domains: BTreeMap<String, BrandingAndMailDefaults>,
     /// Proofs of posting, and how long evidence is kept.
     #[serde(default)]
     pub evidence: DeliveryEvidenceConfig,
-    /// The seal on certificates; none: they have none.
+    /// The seal on delivery certificates; without it they are not sealed.
     pub seal: Option<PdfSigningConfig>,
     /// The service that sends codes by SMS.
     pub sms: Option<Sms>,
@@ -158,7 +154,7 @@ fn default_authority() -> PathBuf {
 }
 
 impl Config {
-    /// Reads the file at `path`, and what the environment says instead.
+    /// Reads the file at `path`, and applies overrides from the environment.
     ///
     /// # Errors
     ///
@@ -187,24 +183,24 @@ impl Config {
         }
     }
 
-    /// The database's address.
+    /// The database URL.
     pub fn database(&self) -> String {
         let own = || format!("sqlite://{}?mode=rwc", self.data.join("gateway.db").display());
         self.database.clone().unwrap_or_else(own)
     }
 
-    /// Where sealed mails and proofs lie.
+    /// The directory or S3 URL where sealed mails and proofs are stored.
     pub fn files(&self) -> String {
         self.files.clone().unwrap_or_else(|| self.data.join("files").display().to_string())
     }
 
-    /// Whether people of this address's domain are customers.
+    /// Whether this address is in a customer domain.
     pub fn is_customer(&self, address: &fairpost::Address) -> bool {
         let domain = domain(address);
         self.customers.iter().any(|customer| customer.eq_ignore_ascii_case(domain))
     }
 
-    /// A setting for this sender's mails: that of her domain, else the provider's.
+    /// A setting for this sender's mails: that of the sender's domain, or else the provider's.
     pub fn setting<'c, T>(
         &'c self,
         sender: &fairpost::Address,
@@ -219,24 +215,24 @@ impl Config {
         self.setting(sender, |profile| profile.keep_content.then_some(())).is_some()
     }
 
-    /// All profiles, each with the name of its table.
+    /// The provider's and all domains' settings, each with the name of its table.
     pub fn profiles(&self) -> impl Iterator<Item = (String, &BrandingAndMailDefaults)> {
         let domains = self.domains.iter().map(|(name, profile)| (format!("domains.{name:?}"), profile));
         std::iter::once(("provider".to_owned(), &self.provider)).chain(domains)
     }
 
-    /// The public address of the recipients' pages, without a slash at its end.
+    /// The public URL of the pickup pages, without a trailing slash.
     pub fn pickup_url(&self) -> Option<&str> {
         let url = self.relay.pickup_url.as_ref().or(self.pickup.as_ref().map(|pickup| &pickup.url))?;
         Some(url.trim_end_matches('/'))
     }
 
-    /// The public address of the verification page.
+    /// The public URL of the verification page.
     pub fn verification_page(&self) -> Option<String> {
         self.pickup_url().map(|url| format!("{url}/verify"))
     }
 
-    /// Whether Postfix has a port for the gateway that signs nothing. It is optional without incoming mail.
+    /// Whether Postfix has a re-injection port that does not sign mail. It is optional without incoming mail.
     pub fn has_unsigned_relay(&self) -> bool {
         self.submission.as_ref().is_some_and(|submission| submission.inbound_listen.is_some())
             || self.relay.inbound_address != Relay::default().inbound_address

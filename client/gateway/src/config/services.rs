@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct DeliveryEvidenceConfig {
-    /// Whether each mail gets a proof of posting. Servers of version 0.1.0 can't give one.
+    /// Whether each mail gets a proof of posting. Servers of version 0.1.0 can't issue one.
     pub posting: bool,
-    /// How many days after a mail's deadline its evidence without content is kept; none: as long as the mail.
+    /// How many days after a mail's deadline its evidence is kept without the content; by default as long as the mail.
     pub keep_days: Option<u32>,
 }
 
@@ -20,7 +20,7 @@ impl Default for DeliveryEvidenceConfig {
     }
 }
 
-/// The table `[seal]`: the provider's PAdES seal on certificates.
+/// The table `[seal]`: the provider's PAdES seal on delivery certificates.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct PdfSigningConfig {
@@ -60,7 +60,7 @@ pub struct Sms {
 pub struct Oidc {
     /// The OpenID provider's issuer URL.
     pub issuer: String,
-    /// What recipients know it as.
+    /// The provider's name as shown to recipients.
     pub label: String,
     /// The gateway's client id there.
     pub client_id: String,

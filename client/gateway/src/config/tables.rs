@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
-    /// Its name here. It stands in the database: it must stay.
+    /// A local name for it. It is stored in the database, so it must not change.
     pub name: String,
     /// Its trust file.
     pub trust: PathBuf,
-    /// Its part of the new mails. 0: it gets none, and those that it has reach their end.
+    /// Its share of new mails. At 0 it gets none, but its existing mails are still completed.
     #[serde(default = "default_weight")]
     pub weight: u32,
 }
@@ -26,28 +26,28 @@ const fn default_weight() -> u32 {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Submission {
-    /// Where it takes customers' mails, and bounces, from Postfix. A port that nobody else reaches.
+    /// The LMTP address for customers' mails and for bounces. It must be reachable only by Postfix.
     pub listen: SocketAddr,
-    /// Where it takes mails for customers from Postfix; none: it takes none.
+    /// The LMTP address for incoming mail to customers. Without it, the gateway accepts none.
     pub inbound_listen: Option<SocketAddr>,
-    /// The longest mail that is certified, in bytes. Sealing adds 37 %: Postfix must take so much more on the way back.
+    /// The size limit for mails to be certified, in bytes. Sealing adds 37 %, which Postfix must allow on re-injection.
     #[serde(default = "default_max_bytes")]
     pub max_bytes: u64,
-    /// The longest mail for a customer that is taken, in bytes. No less than Postfix takes, or such mails come back.
+    /// The size limit for incoming mail, in bytes. It must not be below Postfix's limit, or larger mails bounce.
     #[serde(default = "default_inbound_max_bytes")]
     pub inbound_max_bytes: u64,
-    /// How many recipients one mail may have at a time; Postfix comes again for the others.
+    /// The maximum number of recipients per transaction; Postfix retries the others.
     #[serde(default = "default_recipients")]
     pub recipients: usize,
-    /// How many connections there may be at a time.
+    /// The maximum number of concurrent connections.
     #[serde(default = "default_connections")]
     pub connections: usize,
-    /// How long a connection may be silent.
+    /// The idle timeout of a connection.
     #[serde(default = "default_idle_seconds")]
     pub idle_seconds: u64,
 }
 
-/// The largest mail where nothing is configured.
+/// The default size limit for a mail.
 pub const MAX_BYTES: u64 = 18_000_000;
 
 const fn default_max_bytes() -> u64 {
@@ -73,16 +73,16 @@ const fn default_idle_seconds() -> u64 {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Relay {
-    /// Where Postfix takes what the gateway sends: a port of this machine, or one that only this machine reaches.
+    /// Postfix's SMTP address for the gateway's mails: a local port, or one that only this machine can reach.
     pub address: SocketAddr,
-    /// Where Postfix takes incoming mail back that the gateway has looked through. Nothing may be signed there:
-    /// strangers wrote it.
+    /// Postfix's SMTP address for re-injecting incoming mail. It must not sign anything, since outsiders wrote that
+    /// mail.
     pub inbound_address: SocketAddr,
-    /// How long Postfix may take for an answer.
+    /// The timeout for a reply from Postfix.
     pub timeout_seconds: u64,
-    /// How many connections there are at most. Fewer than the port in Postfix's `master.cf` takes.
+    /// The maximum number of connections. Keep it below the limit of that port in Postfix's `master.cf`.
     pub connections: usize,
-    /// The address of the recipients' pages, where they run on another machine; none: that of `[pickup]`.
+    /// The URL of the pickup pages, if they run on another machine; by default that of `[pickup]`.
     pub pickup_url: Option<String>,
 }
 
@@ -102,8 +102,8 @@ impl Default for Relay {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct NotificationMailLimits {
-    /// The largest receipt that is mailed, in bytes. A certificate that would make it larger is sent without the mail
-    /// inside.
+    /// The size limit for a notification, in bytes. A delivery certificate that would exceed it is sent without the
+    /// embedded mail.
     pub max_bytes: usize,
 }
 
@@ -116,9 +116,8 @@ impl Default for NotificationMailLimits {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct PickupPagesConfig {
-    /// Where it listens.
     pub listen: SocketAddr,
-    /// The address under which recipients reach it, as it stands in mails: `https://pickup.example.org`.
+    /// The public URL, as it appears in mails: `https://pickup.example.org`.
     pub url: String,
     /// The directory with `ca.crt` and `ca.key` of the CA that certifies recipients.
     pub authority: PathBuf,
@@ -127,22 +126,22 @@ pub struct PickupPagesConfig {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeyDirectoryConfig {
-    /// Where it listens.
     pub listen: SocketAddr,
-    /// A file with the customers' mailboxes, one a line: a list, Postfix's `virtual_mailbox_maps` or Dovecot's
-    /// `passwd-file`. Who is in it has a card from the first question on; others have one once they have sent or
-    /// accepted a mail. Strangers can't have others made.
+    /// A file with the customers' mailboxes, one per line: a list, Postfix's `virtual_mailbox_maps` or Dovecot's
+    /// `passwd-file`. Listed addresses get a card on the first lookup; others once they have sent or accepted a mail.
+    /// Outsiders can't cause any other card to be created.
     pub mailboxes: Option<PathBuf>,
 }
 
-/// The table `[cards]`: where recipients' cards are looked for, after those of this provider's own customers.
+/// The table `[cards]`: where recipients' cards are looked up, after those of this provider's own customers.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RecipientKeySources {
     /// A directory with cards, in files of any names. It may be missing.
     pub folder: PathBuf,
-    /// Whether other providers' directories are asked at `https://fairpost.DOMAIN`. If not, mails to people without a
-    /// card in the directory are sealed to the address alone, unless `directories` names their provider.
+    /// Whether other providers' key directories are queried at `https://fairpost.DOMAIN`. If not, mails to people
+    /// without a card in the local directory are sealed to the address alone, unless `directories` names their
+    /// provider.
     pub ask_providers: bool,
     /// Directories of other providers that are not at `https://fairpost.DOMAIN`, by domain:
     /// `"example.net" = "https://10.0.0.5:8443"`. Only what is named here may be in a private network.
@@ -158,16 +157,16 @@ impl Default for RecipientKeySources {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Api {
-    /// Where it listens, for the provider's web server, which speaks TLS.
+    /// The plain HTTP address behind the provider's reverse proxy, which terminates TLS.
     pub listen: SocketAddr,
-    /// The largest mail in bytes. Postfix must take 37 % more on the way out.
+    /// The size limit for a mail, in bytes. Postfix must accept 37 % more, which sealing adds.
     #[serde(default = "default_max_bytes")]
     pub max_bytes: u64,
-    /// How often one key may ask each minute, on each gateway.
+    /// The rate limit per API key and gateway.
     #[serde(default = "default_requests_per_minute")]
     pub requests_per_minute: u32,
-    /// Places in the provider's own network that webhooks may call as well, each with scheme, host and port:
-    /// `http://crm.internal:8080`. Any customer can have them called.
+    /// Origins (scheme, host and port) in the provider's own network that webhooks may also call:
+    /// `http://crm.internal:8080`. Any customer can register them.
     #[serde(default)]
     pub internal_webhooks: Vec<String>,
 }

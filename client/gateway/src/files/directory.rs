@@ -65,8 +65,8 @@ impl LocalDirectory {
     }
 }
 
-/// Writes a file that is not there yet, which most are not: it has no name before it is whole. Gives `false` if there
-/// is one, or the file system has no files without names.
+/// Creates a new file, the usual case, with `O_TMPFILE`, so that it has no name until it is complete. Returns `false`
+/// if the file exists, or the file system lacks `O_TMPFILE`.
 fn add(path: &Path, parent: &Path, content: &mut SpooledBuffer) -> io::Result<bool> {
     let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
     let Ok(file) = open(parent, flags, Mode::RUSR | Mode::WUSR) else { return Ok(false) };

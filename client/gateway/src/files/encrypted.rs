@@ -17,7 +17,6 @@ pub struct EncryptedFiles {
 }
 
 impl EncryptedFiles {
-    /// These files under this vault's keys.
     pub const fn new(files: Files, vault: Vault) -> Self {
         Self { files, vault }
     }
@@ -39,11 +38,11 @@ impl EncryptedFiles {
         self.files.put(name, encrypted.with_context(|| format!("the file {name} can't be encrypted"))?).await
     }
 
-    /// A file's content, ready to be read from its start; none if there is no such file.
+    /// Returns a file's decrypted content, positioned at its start; `None` if it does not exist.
     ///
     /// # Errors
     ///
-    /// When it can't be read, or no key opens it.
+    /// When it can't be read, or no key decrypts it.
     pub async fn read(&self, name: &str) -> anyhow::Result<Option<SpooledBuffer>> {
         let Some(mut stored) = self.files.read(name).await? else { return Ok(None) };
         let vault = self.vault.clone();
@@ -60,7 +59,7 @@ impl EncryptedFiles {
             .with_context(|| format!("the file {name} can't be decrypted"))
     }
 
-    /// The same as a temporary copy, which is authenticated as a whole before anybody reads from it.
+    /// Like `read`, but returns a temporary copy, which is authenticated as a whole before anybody reads from it.
     ///
     /// # Errors
     ///

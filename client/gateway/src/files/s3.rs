@@ -21,13 +21,12 @@ use tokio::task::spawn_blocking;
 pub(super) use credentials::Keys;
 use upload::Upload;
 
-/// So long one request may take, with the largest mail over a slow line.
+/// The timeout of one request, which allows for the largest mail over a slow link.
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// So long the server may take to take a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a signature is good for.
+/// How long a request's signature is valid.
 const VALIDITY: Duration = Duration::from_secs(900);
-/// The pauses before further tries, where the server has too much to do or a connection was lost.
+/// The delays before retries, after a server error, throttling or a lost connection.
 const PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_millis(1000)];
 /// How much of a file is in memory while it is read.
 const PIECE: usize = 256 * 1024;
@@ -183,7 +182,7 @@ fn read(place: &str) -> anyhow::Result<(rusty_s3::Bucket, String)> {
     Ok((bucket, format!("{prefix}/")))
 }
 
-/// The answer, if it is a good one; else the server's words.
+/// Returns a successful response, and turns any other into an error with the server's message.
 async fn check(mut answer: Response) -> anyhow::Result<Response> {
     let status = answer.status();
     if status.is_success() {

@@ -7,10 +7,10 @@ use std::io::{self, BufReader, Cursor, Read, Seek, SeekFrom, Write};
 use age::stream::StreamReader;
 use fairpost::spool::Spool;
 
-/// So many bytes are kept in memory. Most mails are shorter, and a file for each step would take longer than the step.
+/// How many bytes are kept in memory. Most mails are smaller, and a file for each step would cost more than the step.
 const MOST: usize = 128 << 10;
 
-/// A mail, or what becomes of it. To be written, and read as often as one likes.
+/// A seekable buffer for a mail, or for data derived from it.
 #[derive(Debug)]
 pub struct SpooledBuffer(Place);
 
@@ -18,7 +18,7 @@ pub struct SpooledBuffer(Place);
 enum Place {
     Memory(Cursor<Vec<u8>>),
     Spool(Spool),
-    /// As it is stored: to be read only.
+    /// A stored file, which is read-only.
     File(File),
     Decrypted(Box<Decrypted>),
 }
@@ -36,16 +36,16 @@ impl fmt::Debug for Decrypted {
 }
 
 impl SpooledBuffer {
-    /// Nothing yet.
+    /// An empty buffer.
     pub const fn new() -> Self {
         Self(Place::Memory(Cursor::new(Vec::new())))
     }
 
-    /// All of `input`, ready to be read from its start.
+    /// Copies all of `input` into a buffer, positioned at its start.
     ///
     /// # Errors
     ///
-    /// When `input` can't be read, or the bytes find no room.
+    /// When `input` can't be read, or the temporary file can't be written.
     pub fn of(mut input: impl Read) -> io::Result<Self> {
         let mut content = Self::new();
         io::copy(&mut input, &mut content)?;
@@ -53,7 +53,7 @@ impl SpooledBuffer {
         Ok(content)
     }
 
-    /// What is in a file, ready to be read from its start.
+    /// A buffer with a file's content, positioned at its start.
     pub(super) fn stored(mut file: File) -> io::Result<Self> {
         let size = file.metadata()?.len();
         if size > MOST as u64 {
@@ -64,7 +64,7 @@ impl SpooledBuffer {
         Ok(bytes.into())
     }
 
-    /// What this reader decrypts, ready to be read from its start.
+    /// A buffer with the plaintext of `reader`, positioned at its start.
     pub(super) fn decrypted(
         mut reader: StreamReader<BufReader<Self>>,
         encrypted_size: u64,
@@ -77,21 +77,21 @@ impl SpooledBuffer {
         Ok(Self(Place::Decrypted(Box::new(Decrypted { reader, size }))))
     }
 
-    /// A copy of all of it, ready to be read from its start.
+    /// Returns a complete copy, positioned at its start.
     ///
     /// # Errors
     ///
-    /// When it can't be read, or the copy finds no room.
+    /// When it can't be read, or the copy can't be written.
     pub fn copy(&mut self) -> io::Result<Self> {
         self.rewind()?;
         Self::of(self)
     }
 
-    /// How many bytes there are.
+    /// The size in bytes.
     ///
     /// # Errors
     ///
-    /// When the system can't tell.
+    /// When the size of the underlying file can't be read.
     pub fn size(&self) -> io::Result<u64> {
         match &self.0 {
             Place::Memory(bytes) => Ok(bytes.get_ref().len() as u64),
@@ -101,7 +101,7 @@ impl SpooledBuffer {
         }
     }
 
-    /// The same on disk, ready to be read from its start.
+    /// Converts it to a temporary file, positioned at its start.
     pub(super) fn into_spool(mut self) -> io::Result<Spool> {
         self.rewind()?;
         match self.0 {

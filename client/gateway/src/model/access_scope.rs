@@ -1,4 +1,4 @@
-//! Whose mails an API key or a webhook is for.
+//! The scope of an API key or a webhook: one sender, or a whole domain.
 
 use std::fmt;
 
@@ -6,18 +6,18 @@ use fairpost::{Address, Timestamp};
 
 use super::{domain, is_same};
 
-/// Whose mails a key is for.
+/// The senders whose mails an API key or a webhook can access.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 
 pub enum AddressOrDomain {
-    /// One sender's.
+    /// A single sender.
     Address(Address),
-    /// Those of all senders in a domain.
+    /// All senders in a domain.
     Domain(String),
 }
 
 impl AddressOrDomain {
-    /// Whether the mails of this sender are its own.
+    /// Whether this sender is in scope.
     pub fn owns(&self, sender: &Address) -> bool {
         match self {
             Self::Address(address) => is_same(address, sender),
@@ -25,7 +25,7 @@ impl AddressOrDomain {
         }
     }
 
-    /// The sender that a mail names, if it is an own one: with the letters in capitals that the owner's address has.
+    /// Returns the sender that a mail names, if it is in scope. For a single address, the scope's letter case is used.
     pub(crate) fn own(&self, named: Address) -> Option<Address> {
         match self {
             Self::Address(address) if is_same(address, &named) => Some(address.clone()),
@@ -43,18 +43,17 @@ impl fmt::Display for AddressOrDomain {
     }
 }
 
-/// A key, without its secret.
+/// An API key, without its secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 
 pub struct ApiKey {
     /// Its id: `key_` and 12 hexadecimal digits.
     pub id: String,
-    /// Whose mails it is for.
+    /// The senders whose mails it can access.
     pub owner: AddressOrDomain,
-    /// What it is for, in the words of whoever made it.
+    /// A description, chosen by its creator.
     pub name: String,
-    /// When it was made.
     pub created: Timestamp,
-    /// When it was used last, to the hour; none: never.
+    /// When it was last used, to the hour; `None` if never.
     pub used: Option<Timestamp>,
 }

@@ -1,15 +1,15 @@
-//! News about a mail other than its verdict, such as a delay, of which its sender is notified.
+//! Events other than a mail's verdict, such as a delay, of which its sender is notified.
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-/// What has happened to a mail on its way.
+/// An event during a mail's delivery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DeliveryReport {
     /// A mail server is still trying to deliver the invitation, and gives this reason.
     Delayed(String),
-    /// A mail server gave up for this reason, after the mail had reached its end.
+    /// A mail server gave up for this reason, after the mail had reached a final stage.
     FailedLate(String),
     /// The recipient's address is an alias or a list, and one of the addresses behind it failed.
     BranchFailed {
@@ -22,7 +22,7 @@ pub enum DeliveryReport {
     AutoReply,
     /// A report by a mail server that the gateway does not understand.
     Unknown,
-    /// The recipient answered, and the cluster rejected the sender's certificate or his.
+    /// The recipient answered, but the cluster rejected the sender's or the recipient's certificate.
     CertificateRejected,
 }
 
@@ -39,7 +39,8 @@ impl DeliveryReport {
         }
     }
 
-    /// The same for all repeats, so that the sender hears of each thing once. `original` is the mail that brought it.
+    /// An id that all duplicates share, so that the sender is notified only once. `original` is the mail that carried
+    /// the report.
     pub fn id(&self, original: Option<&[u8]>) -> String {
         let mut hash = Sha256::new().chain_update(self.kind());
         if let Self::BranchFailed { address, .. } = self {

@@ -73,7 +73,7 @@ pub(crate) struct MailObject {
 }
 
 impl MailObject {
-    /// A mail as it stands.
+    /// Describes the mail's current state.
     pub(crate) fn new(mail: &Mail) -> Self {
         let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         Self {
@@ -126,7 +126,7 @@ pub(crate) struct Event {
 }
 
 impl Event {
-    /// The id of the event that a mail has come to this stage.
+    /// The id of the event for a mail reaching this stage.
     pub(crate) fn id(mail: &str, stage: Stage) -> String {
         format!("evt_{mail}_{}", stage.name())
     }
@@ -140,7 +140,7 @@ impl Event {
         Stage::ALL.into_iter().filter(|stage| *stage != Stage::Sealed).map(Self::kind).collect()
     }
 
-    /// `noted`: when it was known first.
+    /// `noted` is when the event was first recorded. It is the event's time unless a final stage has its own.
     pub(crate) fn new(mail: &Mail, stage: Stage, noted: Timestamp) -> Self {
         let mut then = mail.clone();
         if !stage.is_end() {

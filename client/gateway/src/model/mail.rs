@@ -4,7 +4,7 @@ use fairpost::{Address, Protocol, Timestamp};
 
 use super::MailOptions;
 
-/// Where a certified mail stands. All but the first two are ends: each mail reaches one of them, once.
+/// The state of a certified mail. All but the first two are final: each mail reaches exactly one of those, once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Stage {
     /// Sealed and stored; Postfix does not have it yet.
@@ -17,9 +17,9 @@ pub enum Stage {
     Refused,
     /// Nobody accepted it in time.
     Expired,
-    /// The sender has called it off.
+    /// The sender has withdrawn it.
     Withdrawn,
-    /// It could not be delivered, and was withdrawn for that.
+    /// It could not be delivered, and was therefore withdrawn.
     Undeliverable,
 }
 
@@ -47,12 +47,12 @@ impl Stage {
         }
     }
 
-    /// The stage of this name.
+    /// The inverse of `name`.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|stage| stage.name() == name)
     }
 
-    /// Whether nothing can follow.
+    /// Whether this stage is final.
     pub const fn is_end(self) -> bool {
         !matches!(self, Self::Sealed | Self::Sent)
     }
@@ -61,35 +61,32 @@ impl Stage {
 /// A certified mail: one recipient, one exchange.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mail {
-    /// Its id here: 32 hexadecimal digits.
+    /// The gateway's id for it: 32 hexadecimal digits.
     pub id: String,
-    /// What is the same when the same mail is submitted again: of sender, recipient, Message-ID and content.
+    /// A hash of sender, recipient, Message-ID and content, which detects duplicate submissions.
     pub fingerprint: String,
-    /// Who sends.
     pub sender: Address,
-    /// Who receives.
     pub recipient: Address,
-    /// The subject of the sender's own mail, for receipts.
+    /// The subject of the original mail, for notifications.
     pub subject: String,
-    /// The Message-ID of the sender's own mail, with its brackets; empty if it has none.
+    /// The Message-ID of the original mail, with angle brackets; empty if it has none.
     pub message_id: String,
     pub language: String,
     /// The name of its cluster in the configuration.
     pub cluster: String,
     pub exchange: String,
-    /// How it is locked.
+    /// The protocol variant, which determines who can decrypt it.
     pub protocol: Protocol,
     /// When it was sealed.
     pub created: Timestamp,
-    /// Until when it can be accepted.
+    /// The deadline for accepting it.
     pub expires: Timestamp,
-    /// Where it stands.
     pub stage: Stage,
-    /// When its end was recorded.
+    /// When its final stage was recorded.
     pub decided: Option<Timestamp>,
-    /// Why it could not be delivered, in the words of a mail server; else empty.
+    /// The mail server's reason if it could not be delivered; otherwise empty.
     pub detail: String,
-    /// By when it was posted, once the cluster has confirmed that.
+    /// The time by which it was posted, once the cluster has confirmed it.
     pub posted: Option<Timestamp>,
     /// Whether its content, subject and options are gone, and only its evidence is kept.
     pub is_archived: bool,
@@ -108,12 +105,13 @@ impl Mail {
         format!("proofs/{}", self.exchange)
     }
 
-    /// The name of the file with its certificate, once there is one.
+    /// The name of the file with its delivery certificate, once there is one.
     pub fn certificate_file(&self) -> String {
         format!("certificates/{}.pdf", self.exchange)
     }
 
-    /// The name of the file with its sealed header, which is kept beside a remote file while the mail is open.
+    /// The name of the file with its sealed header, which is stored separately while the mail is open if files are in a
+    /// bucket.
     pub fn header_file(&self) -> String {
         format!("headers/{}", self.exchange)
     }
@@ -123,12 +121,12 @@ impl Mail {
         opening_file(&self.exchange)
     }
 
-    /// The name of the file with its certificate without content, once that was needed.
+    /// The name of the file with its delivery certificate without the mail's content, which is created on demand.
     pub fn evidence_file(&self) -> String {
         format!("evidence/{}.pdf", self.exchange)
     }
 
-    /// The names of the files that go when it is archived.
+    /// The names of the files that are deleted when it is archived.
     pub fn content_files(&self) -> [String; 4] {
         [self.sealed_file(), self.certificate_file(), self.header_file(), self.opening_file()]
     }
@@ -139,7 +137,7 @@ impl Mail {
     }
 }
 
-/// A sender's display name with her verified address, or that alone.
+/// The sender's display name followed by the verified address, or only the address if there is no name.
 pub(crate) fn sender_label(sender: &Address, options: &MailOptions) -> String {
     match options.sender_name.as_str() {
         "" => sender.to_string(),
@@ -159,26 +157,24 @@ pub fn sealed_file(exchange: &str) -> String {
     format!("sealed/{exchange}")
 }
 
-/// A sealed mail for somebody who picks it up here.
+/// A sealed mail whose recipient opens it on this gateway's pickup pages. The store calls it a *delivery*.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MailForPickup {
-    /// The secret part of the link: 32 hexadecimal digits. Whoever knows it sees who writes to whom, and may ask for a
-    /// code.
+    /// The secret part of the link: 32 hexadecimal digits. Anyone who knows it can see sender and recipient, and
+    /// request a one-time code.
     pub link: String,
     pub exchange: String,
     /// The name of its cluster in the configuration.
     pub cluster: String,
-    /// Who sends.
     pub sender: Address,
-    /// Who receives.
     pub recipient: Address,
-    /// The language in which the recipient was written to.
+    /// The language of the invitation.
     pub language: String,
-    /// How it is locked: under CMP2 the recipient is a customer, whose identity opens it.
+    /// The protocol variant. Under CMP2 the recipient is a customer, whose identity decrypts the mail.
     pub protocol: Protocol,
     /// When it was sealed.
     pub created: Timestamp,
-    /// Until when it can be accepted.
+    /// The deadline for accepting it.
     pub expires: Timestamp,
     /// The identity made for this recipient and this mail, encrypted by the vault, once there is one.
     pub identity: Option<Vec<u8>>,
@@ -189,7 +185,7 @@ pub struct MailForPickup {
 }
 
 impl MailForPickup {
-    /// The name of the file with the recipient's certificate, for a mail from another provider.
+    /// The name of the file with the recipient's delivery certificate, for a mail from another provider.
     pub fn certificate_file(&self) -> String {
         format!("certificates/{}.pdf", self.exchange)
     }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq as _;
 use unicode_normalization::UnicodeNormalization as _;
 
-/// The most scheduled reminders of one mail.
+/// The maximum number of scheduled reminders per mail.
 pub const MAX_REMINDERS: usize = 5;
 
 /// A mail's options. They are stored as encrypted JSON.
@@ -25,7 +25,7 @@ pub struct MailOptions {
     pub reply_to: Option<String>,
     /// When reminders go out, in ascending order.
     pub reminders: Vec<DelayAfterSubmission>,
-    /// What the recipient needs besides his mailbox.
+    /// The second factor that the recipient needs in addition to mailbox access.
     pub factor: Option<SecondFactor>,
     /// Whether the sender gets no notifications by mail.
     pub is_silent: bool,
@@ -39,11 +39,11 @@ pub struct MailOptions {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SecondFactor {
-    /// A passphrase that the sender passes on herself.
+    /// A passphrase that the sender shares with the recipient out of band.
     Passphrase {
-        /// As she wrote it.
+        /// Not normalized.
         passphrase: String,
-        /// Whether the gateway chose it, and so has to tell her.
+        /// Whether the gateway generated it, and therefore has to tell the sender.
         is_generated: bool,
     },
     /// A code by SMS.
@@ -55,13 +55,13 @@ pub enum SecondFactor {
     Oidc {
         /// The name of its table in the configuration.
         provider: String,
-        /// What the provider must say about the recipient.
+        /// The claims that the recipient's login must have.
         claims: BTreeMap<String, String>,
     },
 }
 
 impl SecondFactor {
-    /// Its name in the API and in the time line.
+    /// Its name in the API and in the timeline.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Passphrase { .. } => "passphrase",
@@ -87,7 +87,7 @@ impl fmt::Debug for SecondFactor {
     }
 }
 
-/// What counts of a passphrase. It is passed on by voice, so letter case, spaces and hyphens don't.
+/// Normalizes a passphrase for comparison. It is passed on by voice, so letter case, spaces and hyphens are ignored.
 pub(crate) fn normalize_passphrase(typed: &str) -> String {
     typed
         .nfkc()

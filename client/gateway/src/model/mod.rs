@@ -24,12 +24,12 @@ pub(crate) use sanitize::display_line;
 pub use task::{Task, TaskOutcome};
 pub use timeline::{TimelineEntry, TimelineEventKind};
 
-/// The part behind the `@`.
+/// The part after the `@`.
 pub fn domain(address: &Address) -> &str {
     address.as_str().rsplit_once('@').map_or("", |(_, domain)| domain)
 }
 
-/// Whether two addresses differ in letter case at most.
+/// Whether two addresses are equal, ignoring ASCII case.
 pub fn is_same(one: &Address, other: &Address) -> bool {
     one.as_str().eq_ignore_ascii_case(other.as_str())
 }
@@ -39,18 +39,18 @@ pub fn address_hash(address: &Address) -> String {
     hex::encode(Sha256::digest(address.as_str().to_ascii_lowercase()))
 }
 
-/// 32 hexadecimal digits that nobody can guess.
+/// An unguessable id of 32 hexadecimal digits.
 pub(crate) fn random_id() -> String {
     let mut bytes = [0; 16];
     rand::rngs::OsRng.fill_bytes(&mut bytes);
     hex::encode(bytes)
 }
 
-/// Reads a time in RFC 3339, or a day, which begins at midnight UTC.
+/// Parses an RFC 3339 time, or a date, which stands for midnight UTC.
 ///
 /// # Errors
 ///
-/// Says what is expected.
+/// A message that shows the expected formats.
 pub fn parse_time(text: &str) -> Result<fairpost::Timestamp, String> {
     // A `+` in a query string arrives as a space.
     let whole = if text.len() == 10 { format!("{text}T00:00:00Z") } else { text.replace(' ', "+") };

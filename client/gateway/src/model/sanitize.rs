@@ -1,4 +1,4 @@
-//! Other people's text, made safe to show.
+//! Sanitizes untrusted text for display.
 
 /// The text in one line of at most `max_chars` characters, without control, bidirectional or invisible characters.
 pub(crate) fn display_line(text: &str, max_chars: usize) -> String {

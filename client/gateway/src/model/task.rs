@@ -4,16 +4,15 @@ use fairpost::Timestamp;
 
 use super::Stage;
 
-/// Something to be done, once. Its name says all of it: where one of that name is there already, no second one is
-/// added.
+/// A background task. Its name identifies it completely, so a task that is already queued is not added twice.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Task {
-    /// Hand a sealed mail to Postfix.
+    /// Submit a sealed mail to Postfix.
     Deliver {
         /// The mail's id.
         mail: String,
     },
-    /// Have the cluster confirm that a mail was posted.
+    /// Get a proof of posting from the cluster.
     Post {
         /// The mail's id.
         mail: String,
@@ -27,32 +26,33 @@ pub enum Task {
     Remind {
         /// The mail's id.
         mail: String,
-        /// The index of a scheduled reminder; from [`MAX_REMINDERS`](super::MAX_REMINDERS) on, one that was asked for.
+        /// The index of a scheduled reminder. Numbers from [`MAX_REMINDERS`](super::MAX_REMINDERS) up are reminders on
+        /// request.
         number: usize,
     },
-    /// Ask the cluster what became of a mail.
+    /// Poll the cluster for a mail's verdict.
     Follow {
         /// The mail's id.
         mail: String,
     },
-    /// Call a mail off, for its sender or because it could not be delivered.
+    /// Withdraw a mail, at its sender's request or because it could not be delivered.
     Withdraw {
         /// The mail's id.
         mail: String,
     },
-    /// Write to the sender that a mail has come to this stage.
+    /// Notify the sender by mail that a mail has reached this stage.
     Notify {
         /// The mail's id.
         mail: String,
         stage: Stage,
     },
-    /// Pass a [report](super::DeliveryReport) about a mail on to its sender.
+    /// Forward a [report](super::DeliveryReport) about a mail to its sender.
     Report {
         /// The mail's id.
         mail: String,
         report: String,
     },
-    /// Tell a program that a mail has come to this stage.
+    /// Call the webhooks for a mail that has reached this stage.
     Call {
         /// The mail's id.
         mail: String,
@@ -76,7 +76,7 @@ impl Task {
         }
     }
 
-    /// The task of this name; none if another version wrote it.
+    /// Parses a task's name; `None` if it is unknown, as when another version wrote it.
     pub fn from_name(name: &str) -> Option<Self> {
         let mut words = name.split(':');
         let (kind, mail) = (words.next()?, words.next()?.to_owned());
@@ -108,7 +108,7 @@ impl Task {
         }
     }
 
-    /// The mail that it is about.
+    /// The id of its mail.
     pub fn mail(&self) -> &str {
         match self {
             Self::Deliver { mail }
@@ -124,16 +124,16 @@ impl Task {
     }
 }
 
-/// What came of a task.
+/// The result of running a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TaskOutcome {
     Done,
-    /// It is done, and its mail has come to this stage. Sender and programs are told, each by a task of its own.
+    /// The task is done, and its mail has reached this stage. Separate tasks notify the sender and call the webhooks.
     Reached {
         stage: Stage,
-        /// When it was recorded, if it is an end.
+        /// When the verdict was recorded, if the stage is final.
         at: Option<Timestamp>,
     },
-    /// It is to be done again, not before this time.
+    /// The task must run again, not before this time.
     Again(Timestamp),
 }

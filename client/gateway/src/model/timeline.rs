@@ -1,13 +1,11 @@
-//! What happened to a mail on its way, as the gateway saw it.
+//! The timeline of a mail's delivery, as the gateway observed it.
 
 use fairpost::Timestamp;
 
-/// One line of a mail's time line.
+/// One entry in a mail's timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TimelineEntry {
-    /// When it happened.
     pub at: Timestamp,
-    /// What happened.
     pub step: TimelineEventKind,
     /// A mail server's reason, a reminder's number, or the second factor's name; else empty.
     pub detail: String,
@@ -24,9 +22,9 @@ pub enum TimelineEventKind {
     Bounced,
     /// Postfix accepted a reminder.
     Reminded,
-    /// Postfix accepted a mail with a code.
+    /// Postfix accepted a mail with a one-time code.
     CodeSent,
-    /// The SMS service accepted a code.
+    /// The SMS service accepted a one-time code.
     SmsSent,
     /// The recipient passed all checks on the pickup pages, and answered.
     Authenticated,

@@ -12,11 +12,11 @@ use crate::model::address_hash;
 
 pub struct Customer {
     pub address: Address,
-    /// When the identity was made.
+    /// When the identity was created.
     pub created: Timestamp,
-    /// When it was certified last.
+    /// When its certificate was last issued.
     pub renewed: Timestamp,
-    /// When that certificate ends.
+    /// When that certificate expires.
     pub ends: Timestamp,
     /// The identity, encrypted.
     pub identity: Vec<u8>,
@@ -35,8 +35,8 @@ impl Customer {
 }
 
 impl Store {
-    /// The customers whose address is this one, letter case aside. Version 0.1.0-2 made one for each spelling: the
-    /// exact one comes first, then the oldest.
+    /// The customers with this address, ignoring case. Version 0.1.0-2 created one for each spelling: the exact match
+    /// comes first, then the oldest.
     pub(crate) async fn customers_at(&self, address: &Address) -> sqlx::Result<Vec<Customer>> {
         let mut customers = self.customers_by_hash(&address_hash(address)).await?;
         customers.sort_by_key(|customer| customer.address != *address);

@@ -49,7 +49,7 @@ impl Database {
         Self::connect(address, true, TIMEOUT).await
     }
 
-    /// Opens the database read-only, with the schema that it has; none if no gateway has created it yet.
+    /// Opens the database read-only, with the schema that it has; `None` if no gateway has created it yet.
     ///
     /// # Errors
     ///
@@ -101,7 +101,7 @@ impl Database {
         Ok(Self(Arc::new(Connections { pool, sqlite, timeout })))
     }
 
-    /// Asks whether it answers.
+    /// Checks that the database responds.
     ///
     /// # Errors
     ///
@@ -168,7 +168,7 @@ impl Database {
         Ok(self.bounded(&pool, self.0.timeout, query.execute(writer)).await?.rows_affected())
     }
 
-    /// Makes a change in a transaction, and returns once it is synced. Concurrent changes share the wait for the disk.
+    /// Runs `change` in a transaction, and returns once it is synced. Concurrent changes share one sync.
     pub(super) async fn change<T: Send + 'static>(
         &self,
         change: impl for<'c> FnOnce(&'c mut AnyConnection) -> BoxFuture<'c, Result<T>> + Send + 'static,
@@ -226,7 +226,7 @@ impl Database {
     }
 }
 
-/// The address of the SQLite database in this file, which is created if it is missing.
+/// The URL of the SQLite database in this file, which is created if it is missing.
 pub(super) fn sqlite_address(path: &Path) -> String {
     let path = path.display().to_string().replace('%', "%25").replace('?', "%3F").replace('#', "%23");
     format!("sqlite://{path}?mode=rwc")

@@ -6,12 +6,12 @@ use sqlx::any::AnyRow;
 use super::{Error, Result, Store, tasks};
 use crate::model::{DeliveryReport, Task};
 
-/// So many reports of one kind are kept for a mail: whoever knows its bounce address must not flood its sender.
+/// The limit on reports of one kind per mail, so that someone who knows its bounce address can't flood its sender.
 const MAX_PER_KIND: i64 = 20;
 
 impl Store {
-    /// Stores a report, with the mail that brought it if the sender is to get that, and has the sender told. Returns
-    /// `false`, and changes nothing, for a repeat or one too many.
+    /// Stores a report, with the mail that carried it if the sender is to get that, and queues a notification. Returns
+    /// `false`, and changes nothing, for a duplicate or a report over the limit.
     ///
     /// # Errors
     ///
@@ -44,7 +44,7 @@ impl Store {
         Ok(is_new)
     }
 
-    /// A report, and the mail that brought it if that was kept.
+    /// A report, and the mail that carried it if that was kept.
     pub(crate) async fn report(
         &self,
         mail: &str,

@@ -8,7 +8,7 @@ use super::retention::BATCH;
 use crate::model::{Mail, MailForPickup};
 use crate::vault;
 
-/// So many mails are encrypted at a time: each waits for the disk or the bucket.
+/// How many mails are encrypted concurrently, since each waits for the disk or the bucket.
 const CONCURRENCY: usize = 4;
 
 impl Store {

@@ -1,4 +1,4 @@
-//! Proofs of posting and time lines.
+//! Proofs of posting and timelines.
 
 use fairpost::Timestamp;
 use sqlx::{AnyConnection, Row as _};
@@ -6,7 +6,7 @@ use sqlx::{AnyConnection, Row as _};
 use super::{Result, Store, millis, tasks, time};
 use crate::model::{Mail, TimelineEntry, TimelineEventKind};
 
-/// Whoever has a link can ask for codes without end. Only the newest so many entries of one kind are kept.
+/// Anyone with a link can request any number of codes, so only this many of the newest entries of a kind are kept.
 const MAX_PER_STEP: i64 = 20;
 
 impl Store {
@@ -38,7 +38,7 @@ impl Store {
         row.map(|row| self.decrypt(&row.try_get::<Vec<u8>, _>("proof")?)).transpose()
     }
 
-    /// Adds what has just happened to an exchange's time line.
+    /// Adds an entry with the current time to an exchange's timeline.
     pub(crate) async fn record(&self, exchange: &str, step: TimelineEventKind, detail: &str) -> Result<()> {
         let (exchange, detail) = (exchange.to_owned(), detail.to_owned());
         let change = self.database.change(move |connection| {
@@ -53,7 +53,7 @@ impl Store {
         change.await
     }
 
-    /// An exchange's time line, the oldest entry first.
+    /// An exchange's timeline, the oldest entry first.
     pub(crate) async fn timeline(&self, exchange: &str) -> Result<Vec<TimelineEntry>> {
         let query =
             sqlx::query("SELECT * FROM timeline WHERE exchange = $1 ORDER BY happened").bind(exchange);

@@ -12,24 +12,24 @@ use futures::future::BoxFuture;
 use sqlx::{Acquire as _, AnyConnection, AnyPool};
 use tokio::sync::{mpsc, oneshot};
 
-/// So many changes are committed together at most: the first one waits for all of them.
+/// The maximum number of changes per commit, since the first one waits for all the others.
 const MOST: usize = 64;
 
-/// The way to the one task that writes. A clone is cheap; the task ends with the last of them.
+/// A handle to the single writer task. A clone is cheap; the task ends when the last one is dropped.
 #[derive(Clone)]
 pub(super) struct GroupCommit {
     waiting: mpsc::UnboundedSender<Box<dyn Change>>,
 }
 
 impl GroupCommit {
-    /// Begins to write with this pool's connection.
+    /// Spawns the writer task, which uses this pool's connection.
     pub(super) fn new(pool: AnyPool) -> Self {
         let (waiting, changes) = mpsc::unbounded_channel();
         tokio::spawn(work(pool, changes));
         Self { waiting }
     }
 
-    /// Makes a change, and returns what it gives once it is synced.
+    /// Applies a change, and returns its result once it is synced.
     pub(super) async fn make<T: Send + 'static>(
         &self,
         change: impl for<'c> FnOnce(&'c mut AnyConnection) -> BoxFuture<'c, sqlx::Result<T>> + Send + 'static,
@@ -41,7 +41,7 @@ impl GroupCommit {
     }
 }
 
-/// Makes changes until nobody is left who could ask for one.
+/// Applies changes until all handles are dropped.
 async fn work(pool: AnyPool, mut waiting: mpsc::UnboundedReceiver<Box<dyn Change>>) {
     let mut changes = Vec::new();
     while waiting.recv_many(&mut changes, MOST).await > 0 {
@@ -62,16 +62,16 @@ async fn commit(pool: &AnyPool, changes: &mut [Box<dyn Change>]) -> sqlx::Result
     transaction.commit().await
 }
 
-/// Begins a transaction that may write from its first statement on: else two that have read would each wait for the
-/// other to write.
+/// Begins a transaction that takes the write lock at once. Otherwise two transactions that have both read would
+/// deadlock when they write.
 pub(super) const IMMEDIATELY: &str = "BEGIN IMMEDIATE";
 
-/// A change, and somebody who waits for it.
+/// A queued change, with the channel to its caller.
 trait Change: Send {
-    /// Makes the change. Gives `false` if it failed, and is to be undone.
+    /// Applies the change. Returns `false` if it failed and must be rolled back.
     fn make<'c>(&'c mut self, connection: &'c mut AnyConnection) -> BoxFuture<'c, bool>;
 
-    /// Says what came of it. `error`: why nothing was committed.
+    /// Sends the result to the caller. `error` is set if the whole transaction failed.
     fn answer(self: Box<Self>, error: Option<&sqlx::Error>);
 }
 

@@ -1,4 +1,4 @@
-//! Requests that came with an `Idempotency-Key`, and their answers.
+//! Requests that came with an `Idempotency-Key`, and their responses.
 
 use fairpost::{Span, Timestamp};
 use sqlx::Row as _;
@@ -8,11 +8,11 @@ use super::{Result, Store, millis, time};
 /// How long a request is remembered.
 const KEPT: Span = Span::from_seconds(86_400);
 
-/// A request that was begun before.
+/// An earlier request with the same key.
 pub(crate) struct StoredRequest {
     pub(crate) digest: String,
     pub(crate) created: Timestamp,
-    /// Until when a gateway works on it.
+    /// When the lease of the gateway that processes it expires.
     pub(crate) lease: Timestamp,
     pub(crate) answer: Option<Vec<u8>>,
 }
@@ -66,7 +66,7 @@ impl Store {
         self.database.execute(query).await.map(drop)
     }
 
-    /// Stores the answer, encrypted: it may hold a subject or a webhook's secret.
+    /// Stores the response, encrypted: it may hold a subject or a webhook's secret.
     pub(crate) async fn answer_request(&self, name: &str, answer: &[u8]) -> Result<()> {
         let query = sqlx::query("UPDATE api_requests SET answer = $2 WHERE name = $1").bind(name);
         self.database.execute(query.bind(self.encrypt(answer)?)).await.map(drop)

@@ -7,7 +7,7 @@ use super::mails::reference_hash;
 use super::{Result, Store, millis, time, unreadable};
 use crate::model::{AddressOrDomain, Mail, Stage};
 
-/// A position in a list: the time in milliseconds and the id of the last item before it.
+/// A pagination cursor: the time in milliseconds and the id of the last item of the previous page.
 pub(crate) type Cursor = (i64, String);
 
 /// Which mails are listed. Each field that is set narrows the list.
@@ -25,7 +25,7 @@ pub struct MailFilter {
     pub created_before: Option<Timestamp>,
 }
 
-/// That a mail reached a stage.
+/// The event of a mail reaching a stage.
 pub(crate) struct EventRecord {
     pub(crate) mail: String,
     pub(crate) stage: Stage,

@@ -5,7 +5,7 @@ use sqlx::Row as _;
 
 use super::{Result, Store, millis};
 
-/// Only a link's newest so many are kept.
+/// Only this many of a link's newest logins are kept.
 const MAX_PER_LINK: i64 = 20;
 
 impl Store {
@@ -25,7 +25,7 @@ impl Store {
         self.database.execute(insert).await.map(drop)
     }
 
-    /// The link and content of a login that has not ended.
+    /// The link and content of a login that has not expired.
     pub(crate) async fn login(&self, digest: &str, now: Timestamp) -> Result<Option<(String, Vec<u8>)>> {
         let query = sqlx::query("SELECT link, content FROM pickup_logins WHERE digest = $1 AND ends > $2");
         let row = self.database.fetch_optional(query.bind(digest).bind(millis(now))).await?;

@@ -9,8 +9,8 @@ use super::{Store, address, evidence, mails_for_pickup, millis, protocol, tasks,
 use crate::model::{Mail, MailForPickup, MailOptions, SecondFactor, Stage, Task, TimelineEventKind, domain};
 
 impl Store {
-    /// Stores a mail that was sealed, and what is to be done with it. Gives `false`, and changes nothing, if a mail
-    /// with its fingerprint is there already.
+    /// Stores a sealed mail with its tasks. Returns `false`, and changes nothing, if a mail with its fingerprint
+    /// exists.
     ///
     /// # Errors
     ///
@@ -19,7 +19,7 @@ impl Store {
         self.add_mail_for(mail, None, tasks).await
     }
 
-    /// The same for a mail that its recipient picks up here.
+    /// Like `add_mail`, and also stores the `delivery` if the recipient picks the mail up here.
     ///
     /// # Errors
     ///
@@ -102,8 +102,8 @@ impl Store {
         Ok(self.fetch_mails(sqlx::query(query).bind(value)).await?.pop())
     }
 
-    /// Records why a mail could not be delivered, and has it withdrawn. Returns `false`, and changes nothing, if the
-    /// mail has reached its end.
+    /// Records why a mail could not be delivered, and queues its withdrawal. Returns `false`, and changes nothing, if
+    /// the mail has reached a final stage.
     ///
     /// # Errors
     ///
@@ -201,8 +201,8 @@ pub(super) fn reference_hash(reference: &str) -> String {
     hex::encode(Sha256::digest(reference))
 }
 
-/// Brings a mail to a later stage, and records that as an event. Returns the mail without subject and options; none if
-/// it is there already, or at its end.
+/// Advances a mail to a later stage, and records an event. Returns the mail without subject and options; `None` if it
+/// is already at that stage or at a final one.
 pub(super) async fn advance(
     connection: &mut AnyConnection,
     id: &str,

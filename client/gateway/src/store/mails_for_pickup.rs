@@ -1,4 +1,4 @@
-//! Sealed mails as their recipients see them: behind a link.
+//! Deliveries: the recipient's side of a sealed mail, addressed by its pickup link.
 
 use fairpost::Span;
 use sqlx::any::AnyRow;
@@ -9,12 +9,12 @@ use super::{Store, address, millis, protocol, tasks, time};
 use crate::model::MailForPickup;
 use crate::vault;
 
-/// So long the recipient, who waits for the opened mail, comes before the sender and his certificate, which takes much
-/// computing.
+/// The head start of the recipient, who is waiting for the opened mail, over the sender's delivery certificate, which
+/// is expensive to compute.
 const READING: Span = Span::from_seconds(1);
 
 impl Store {
-    /// Stores a delivery. If there is one of its exchange already, that one stays, and `false` is given.
+    /// Stores a delivery. Returns `false`, and changes nothing, if its exchange already has one.
     ///
     /// # Errors
     ///
@@ -57,8 +57,8 @@ impl Store {
         self.database.fetch_all(query).await?.iter().map(from_row).collect()
     }
 
-    /// Keeps the identity with which the recipient accepts in place of `replaced`, unless another request was first.
-    /// Returns the one that stands.
+    /// Stores the identity with which the recipient accepts, in place of `replaced`, unless another request was first.
+    /// Returns the identity that is stored afterwards.
     ///
     /// # Errors
     ///
@@ -83,7 +83,7 @@ impl Store {
         change.await
     }
 
-    /// Keeps the verdict and its token, and has the mail followed, if its sender is a customer.
+    /// Stores the verdict and its token. If the sender is a customer, also schedules a poll of the mail's outcome.
     ///
     /// # Errors
     ///
@@ -104,7 +104,7 @@ impl Store {
         change.await
     }
 
-    /// Has the mail of this exchange followed at once, if its sender is a customer, and it is not at its end.
+    /// Schedules an immediate poll of this exchange's outcome, if its sender is a customer and the mail is still open.
     ///
     /// # Errors
     ///

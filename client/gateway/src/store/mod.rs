@@ -58,7 +58,7 @@ use crate::files::{EncryptedFiles, Files};
 use crate::vault::Vault;
 pub use database::Database;
 
-/// The gateway's database and files, with the key that opens them. A clone is cheap.
+/// The gateway's database and files, with the key that decrypts them. A clone is cheap.
 #[derive(Clone)]
 pub struct Store {
     database: Database,
@@ -79,7 +79,6 @@ impl Store {
         Ok(Self { database, files, vault, task_added: watch::Sender::new(()) })
     }
 
-    /// The database alone.
     pub const fn database(&self) -> &Database {
         &self.database
     }
@@ -107,12 +106,12 @@ impl Store {
     }
 }
 
-/// A time as the database has it.
+/// Converts a time to the database's format.
 pub(crate) fn millis(time: Timestamp) -> i64 {
     i64::try_from(time.millis()).unwrap_or(i64::MAX)
 }
 
-/// The time that the database has as this number.
+/// The inverse of `millis`.
 fn time(millis: i64) -> Timestamp {
     u64::try_from(millis).ok().and_then(Timestamp::from_millis).unwrap_or(Timestamp::EPOCH)
 }

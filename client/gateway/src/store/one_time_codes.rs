@@ -1,4 +1,4 @@
-//! The one-time code of each link, and how many were sent and tried.
+//! The one-time code of each link, and counters of codes sent and of wrong attempts.
 
 use fairpost::Timestamp;
 use sqlx::Row as _;
@@ -6,7 +6,7 @@ use sqlx::any::AnyRow;
 
 use super::{Result, Store, millis, time};
 
-/// What is known of one link's codes.
+/// The state of one link's one-time codes.
 #[derive(Clone, Debug)]
 pub(crate) struct CodeRecord {
     /// The code, encrypted; empty if there is none.
@@ -16,7 +16,7 @@ pub(crate) struct CodeRecord {
     pub(crate) return_id: String,
     /// Whether that mail has bounced.
     pub(crate) is_bounced: bool,
-    /// When the hour began for which `sent` counts.
+    /// The start of the one-hour window that `sent` counts.
     pub(crate) counted_from: Timestamp,
     pub(crate) sent: u32,
     /// How many wrong codes were typed since the last right one or the last lockout.
@@ -30,7 +30,7 @@ impl Store {
         self.database.fetch_optional(query).await?.as_ref().map(from_row).transpose()
     }
 
-    /// Changes a link's record, or a new one, while no other gateway does. After an error nothing is written.
+    /// Updates a link's record under a lock, creating it if needed. If `change` fails, its changes are not written.
     pub(crate) async fn change_code_record<T: Send + 'static>(
         &self,
         link: &str,

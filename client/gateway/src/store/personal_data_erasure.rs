@@ -14,7 +14,7 @@ pub struct PersonalData {
     pub identities: u64,
     /// Mails that the customer sent, with their proofs and certificates.
     pub sent_mails: u64,
-    /// Those of them that have no verdict yet.
+    /// Sent mails that have no verdict yet.
     pub open_mails: u64,
     /// Links to mails that the customer received.
     pub received_mails: u64,
@@ -52,7 +52,8 @@ impl Store {
         })
     }
 
-    /// Erases all of it but the mails of others. It can be repeated after a failure.
+    /// Erases all data about this address, except mails that other customers sent to it. It can be repeated after a
+    /// failure.
     ///
     /// # Errors
     ///

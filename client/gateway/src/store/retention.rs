@@ -1,14 +1,14 @@
-//! Removes mails some time after their deadline, or all of them but their evidence. An open mail stays, whatever its
-//! age.
+//! Removes mails some time after their deadline, or archives them, which keeps only their evidence. An open mail is
+//! kept regardless of its age.
 
 use fairpost::{Span, Timestamp};
 
 use super::{Store, millis};
 use crate::model::{Event, Mail, MailForPickup, Stage};
 
-/// So many are removed at a time, so that others can write meanwhile.
+/// How many mails are removed per batch, so that others can write in between.
 pub(super) const BATCH: i64 = 100;
-/// So much longer a mail stays whose sender has not got its last notification yet.
+/// How much longer a mail is kept while its final notification is pending.
 const NOTIFICATION_GRACE: Span = Span::from_seconds(365 * 86_400);
 
 /// Mails that have ended, with a deadline before `$1`; of those whose last notification is pending, before `$2`.
@@ -35,7 +35,7 @@ impl Store {
         }
     }
 
-    /// The same for mails from other providers alone, which have no row in `mails`.
+    /// Like `remove_old`, but only for mails from other providers, which have no row in `mails`.
     pub(crate) async fn remove_old_inbound(&self, before: Timestamp) -> anyhow::Result<usize> {
         let query = "SELECT * FROM deliveries WHERE expires < $1 AND NOT EXISTS \
                      (SELECT 1 FROM mails WHERE mails.exchange = deliveries.exchange) ORDER BY expires LIMIT $2";
@@ -53,7 +53,7 @@ impl Store {
         }
     }
 
-    /// Some of the mails with a deadline before this time that still have their content.
+    /// One batch of the mails with a deadline before this time that still have their content.
     pub(crate) async fn mails_to_archive(&self, before: Timestamp) -> sqlx::Result<Vec<Mail>> {
         self.old_mails("archived = 0 AND", before).await
     }
@@ -64,8 +64,8 @@ impl Store {
         self.fetch_mails(sqlx::query(&query).bind(millis(before)).bind(long_before).bind(BATCH)).await
     }
 
-    /// Removes all of a mail but its evidence: addresses, times, proofs, time line, and the certificate without
-    /// content.
+    /// Removes everything of a mail except its evidence: addresses, times, proofs, timeline, and the delivery
+    /// certificate without content.
     pub(crate) async fn archive(&self, mail: &Mail) -> anyhow::Result<()> {
         for file in mail.content_files() {
             self.files.remove(&file).await?;
@@ -78,7 +78,7 @@ impl Store {
         Ok(())
     }
 
-    /// The rows go last: as long as they exist, a crash leaves no file behind.
+    /// Deletes the files before the rows, so that a crash leaves no orphaned file.
     pub(super) async fn remove_mail(&self, mail: &Mail) -> anyhow::Result<()> {
         for file in mail.files() {
             self.files.remove(&file).await?;
@@ -90,7 +90,7 @@ impl Store {
         self.delete(deletions).await
     }
 
-    /// Removes the recipient's side of a mail. The sealed file stays if the sender is a customer, whose it is.
+    /// Removes the recipient's side of a mail. The sealed file stays if the sender is a customer, who owns it.
     pub(super) async fn remove_delivery(&self, delivery: &MailForPickup) -> anyhow::Result<()> {
         let mut deletions = delivery_deletions(&delivery.exchange);
         if self.mail_by_exchange(&delivery.exchange).await?.is_none() {

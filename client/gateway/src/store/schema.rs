@@ -20,7 +20,7 @@ const MIGRATIONS: [&str; 6] = [
 ];
 /// The schema version that this program uses.
 pub const CURRENT: usize = MIGRATIONS.len();
-/// The advisory lock by which gateways on PostgreSQL take turns at migrating.
+/// The PostgreSQL advisory lock that serializes migrations across gateways.
 const LOCK: i64 = 0x6661_6972;
 
 impl Database {

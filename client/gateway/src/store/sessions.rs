@@ -5,7 +5,7 @@ use fairpost::Timestamp;
 use super::{Result, Store, millis};
 
 impl Store {
-    /// Adds a session, and removes those that have ended.
+    /// Adds a session, and removes those that have expired.
     pub(crate) async fn add_session(
         &self,
         digest: &str,

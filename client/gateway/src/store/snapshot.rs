@@ -11,7 +11,7 @@ use super::database::sqlite_address;
 use super::{Database, Result, mails, schema};
 use crate::model::sealed_file;
 
-/// So many mails' files are listed at a time.
+/// How many mails' files are listed per page.
 const PAGE: i64 = 1000;
 
 /// A file that a snapshot refers to.
@@ -23,7 +23,7 @@ pub(crate) struct FileReference {
 }
 
 impl Database {
-    /// Writes the state of one moment into a new SQLite file with the same schema version. Writers are not blocked.
+    /// Writes a consistent snapshot into a new SQLite file with the same schema version. Writers are not blocked.
     pub(crate) async fn snapshot(&self, path: &Path) -> anyhow::Result<Self> {
         let snapshot = Self::connect(&sqlite_address(path), true, std::time::Duration::MAX).await?;
         schema::migrate(&snapshot, self.schema_version().await?).await?;
@@ -62,7 +62,7 @@ impl Database {
         copy(snapshot, self, snapshot).await
     }
 
-    /// The files of the next exchanges after `after`, in the order of their exchanges; none at the end.
+    /// The files of the next page of exchanges after `after`, ordered by exchange; empty at the end.
     pub(crate) async fn files_after(&self, after: &str) -> Result<Vec<FileReference>> {
         let query = "SELECT exchange FROM mails WHERE exchange > $1 \
                      UNION SELECT exchange FROM deliveries WHERE exchange > $1 ORDER BY exchange LIMIT $2";
@@ -102,7 +102,7 @@ impl Database {
         Ok(self.fetch_optional(delivery).await?.is_some())
     }
 
-    /// Closes a snapshot, so that its one file holds all of it.
+    /// Checkpoints and closes a snapshot, so that its main file is complete without the write-ahead log.
     pub(crate) async fn close_snapshot(self) -> anyhow::Result<()> {
         ensure!(self.checkpoint().await?, "another process is reading the backup's database");
         self.close().await;

@@ -6,7 +6,7 @@ use sqlx::Row as _;
 use super::{Database, Result, mails, millis, number};
 use crate::model::{Mail, Stage};
 
-/// A task that should have been done so long ago is overdue.
+/// A task is overdue this long after it was due.
 const OVERDUE: Span = Span::from_seconds(300);
 
 /// How many tasks there are.
@@ -14,7 +14,7 @@ const OVERDUE: Span = Span::from_seconds(300);
 pub struct TaskBacklog {
     /// All of them, due now or later.
     pub all: u64,
-    /// Those that should have been done five minutes ago.
+    /// Those that were due more than five minutes ago.
     pub overdue: u64,
     /// Those that have failed, and are being retried.
     pub failing: u64,
@@ -89,7 +89,7 @@ impl Database {
         Ok(number(&self.scan(sqlx::query(&query)).await?)?)
     }
 
-    /// The encrypted identities that were written first and last, to try keys with.
+    /// The encrypted identities that were written first and last, for testing whether a key decrypts them.
     ///
     /// # Errors
     ///

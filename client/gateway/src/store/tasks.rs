@@ -7,14 +7,14 @@ use sqlx::{AnyConnection, Row as _};
 use super::{Store, mails, millis};
 use crate::model::{MAX_REMINDERS, Stage, Task, TaskOutcome};
 
-/// How long whoever takes a task has for it, unless he [renews](Store::renew) it. After that another may take it.
+/// The lease on a task, unless the worker [renews](Store::renew) it. Afterwards another worker may take the task.
 pub const LEASE: Span = Span::from_seconds(30);
 
 /// How long the first notification waits for the proof of posting.
 const POSTING_WAIT: Span = Span::from_seconds(60);
 
-/// How long nobody asks what became of a mail that has just gone out. Most recipients without a card answer on a page
-/// here, which says so at once.
+/// The delay before the first poll of a mail that was just sent. Most recipients without a card answer on this
+/// gateway's pickup pages, which trigger a poll themselves.
 const fn first(protocol: Protocol) -> Span {
     match protocol {
         Protocol::Cmp1 => Span::from_seconds(60),
@@ -22,16 +22,16 @@ const fn first(protocol: Protocol) -> Span {
     }
 }
 
-/// A task that was taken, and how often it was before.
+/// A task that a worker has leased.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeasedTask {
     pub task: Task,
-    /// How often it was tried.
+    /// The number of attempts, including this one.
     pub tries: u32,
 }
 
 impl Store {
-    /// Takes the tasks that are due, at most `limit`: nobody else gets them within [`LEASE`].
+    /// Leases up to `limit` tasks that are due: no other worker gets them within [`LEASE`].
     ///
     /// # Errors
     ///
@@ -56,12 +56,11 @@ impl Store {
         change.await
     }
 
-    /// Writes what came of a task, in one transaction: the mail's new stage, the tasks that follow from it, and that
-    /// this one is over.
+    /// Records a task's outcome in one transaction: the mail's new stage, the follow-up tasks, and the task's removal.
     ///
     /// # Errors
     ///
-    /// When the database can't be written. Then the task is done again once its lease is over.
+    /// When the database can't be written. The task then runs again once its lease expires.
     pub async fn complete(&self, task: &Task, progress: &TaskOutcome) -> sqlx::Result<()> {
         let (task, progress) = (task.clone(), progress.clone());
         self.database
@@ -71,7 +70,7 @@ impl Store {
         Ok(())
     }
 
-    /// Keeps a task that was taken for another [`LEASE`].
+    /// Extends a task's lease by another [`LEASE`].
     ///
     /// # Errors
     ///
@@ -80,18 +79,17 @@ impl Store {
         self.put_off(taken, now.plus(LEASE), taken.tries).await
     }
 
-    /// Puts a task back that is to be done again, not before `at`. If it was [hurried](Store::hurry) since it was
-    /// taken, it stays due at once: what it looked at may have changed meanwhile. Only failures in a row count as
-    /// tries.
+    /// Reschedules a task to run again, not before `at`. If it was [hurried](Store::hurry) since it was leased, it
+    /// stays due at once, because what it read may have changed. Only consecutive failures count as tries.
     ///
     /// # Errors
     ///
-    /// When the database can't be written. Then the task is done again once its lease is over.
+    /// When the database can't be written. The task then runs again once its lease expires.
     pub async fn put_back(&self, taken: &LeasedTask, at: Timestamp, is_failed: bool) -> sqlx::Result<()> {
         self.put_off(taken, at, if is_failed { taken.tries } else { 0 }).await
     }
 
-    /// Sets a task's time and tries, unless it was taken or hurried since.
+    /// Sets a task's due time and tries, unless it was leased or hurried since.
     async fn put_off(&self, taken: &LeasedTask, at: Timestamp, tries: u32) -> sqlx::Result<()> {
         let (name, before) = (taken.task.name(), taken.tries);
         let change = self.database.change(move |connection| {
@@ -119,7 +117,7 @@ impl Store {
         Ok(self.database.fetch_optional(find(task)).await?.is_some())
     }
 
-    /// Adds a task, or has one that is there already done at once.
+    /// Makes a task due at once, adding it if needed.
     ///
     /// # Errors
     ///
@@ -178,7 +176,7 @@ pub(super) async fn release_notifications(connection: &mut AnyConnection, mail: 
     query.bind(millis(fairpost::now())).execute(connection).await.map(drop)
 }
 
-/// Takes tasks that are due, and fulfil a condition.
+/// Leases due tasks that match an SQL condition.
 async fn lease(
     connection: &mut AnyConnection,
     condition: &str,
@@ -203,7 +201,7 @@ async fn lease(
     Ok(taken)
 }
 
-/// Has the mail of this exchange followed, unless it is at its end or not here.
+/// Schedules a poll of this exchange's outcome, unless its mail is at a final stage or was not sent from here.
 pub(super) async fn follow(
     connection: &mut AnyConnection,
     exchange: &str,

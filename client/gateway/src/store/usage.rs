@@ -72,7 +72,7 @@ impl Store {
     }
 }
 
-/// Whether this is a month as [`Store::usage`] takes it.
+/// Whether this is a month in the format that [`Store::usage`] expects.
 pub fn is_month(text: &str) -> bool {
     text.len() == 7 && format!("{text}-01").parse::<jiff::civil::Date>().is_ok()
 }
@@ -99,7 +99,7 @@ pub(super) async fn count(
         .map(drop)
 }
 
-/// Statements that take a sender's name (`$1`) off her counts. Her domain's bill stays the same.
+/// Statements that remove a sender's address (`$1`) from the counts. The domain's totals stay the same.
 pub(super) const ANONYMIZE: [&str; 2] = [
     "INSERT INTO usage_counts (domain, month, sender, shard, mails, sms) \
      SELECT domain, month, '', shard, mails, sms FROM usage_counts WHERE sender = $1 \

@@ -14,31 +14,31 @@ const OVER: i64 = i64::MAX;
 pub(crate) struct Endpoint {
     pub(crate) id: String,
     pub(crate) url: String,
-    /// The events that it wants, by name; none: all.
+    /// The event types that it subscribes to; empty for all.
     pub(crate) events: Vec<String>,
     /// Its secret, encrypted.
     pub(crate) secret: Vec<u8>,
-    /// The secret before it, encrypted, and until when events are signed with that too.
+    /// The previous secret, encrypted, and until when events are also signed with it.
     pub(crate) old_secret: Option<(Vec<u8>, Timestamp)>,
     pub(crate) created: Timestamp,
-    /// Since when it has taken nothing.
+    /// Since when every delivery has failed.
     pub(crate) failing: Option<Timestamp>,
-    /// Why it did not take the last event.
+    /// Why the last delivery failed.
     pub(crate) failure: String,
     /// When it was disabled.
     pub(crate) disabled: Option<Timestamp>,
 }
 
-/// An event that an endpoint is to get.
+/// The delivery of one event to one endpoint, also known as a *call*.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PendingDelivery {
     pub(crate) event: String,
     pub(crate) webhook: String,
-    /// When the event came about.
+    /// When the event was recorded.
     pub(crate) created: Timestamp,
-    /// When it is to be tried next; none: it is over.
+    /// The time of the next attempt; `None` if there will be none.
     pub(crate) due: Option<Timestamp>,
-    /// How often it was tried.
+    /// The number of attempts so far.
     pub(crate) tries: u32,
 }
 
@@ -84,7 +84,7 @@ impl WebhookStore {
         Self { database: store.database.clone() }
     }
 
-    /// Adds an endpoint, unless its owner has `most` already. Then it gives `false`.
+    /// Adds an endpoint. Returns `false` if its owner already has `most`.
     pub(crate) async fn add(
         &self,
         owner: &AddressOrDomain,
@@ -112,7 +112,7 @@ impl WebhookStore {
         self.database.fetch_optional(row).await?.as_ref().map(Endpoint::from_row).transpose()
     }
 
-    /// Removes an endpoint, and what it was still to get.
+    /// Removes an endpoint, and cancels its pending deliveries.
     pub(crate) async fn remove(&self, owner: &AddressOrDomain, id: &str) -> sqlx::Result<bool> {
         let removed = sqlx::query("DELETE FROM api_webhooks WHERE id = $1 AND owner = $2").bind(id);
         let is_removed = self.database.execute(removed.bind(owner.to_string())).await? > 0;
@@ -122,14 +122,14 @@ impl WebhookStore {
         Ok(is_removed)
     }
 
-    /// Gives an endpoint a new secret. The old one is used beside it until `until`.
+    /// Rotates an endpoint's secret. Events are also signed with the old one until `until`.
     pub(crate) async fn roll_secret(&self, id: &str, secret: &[u8], until: Timestamp) -> sqlx::Result<()> {
         let query =
             "UPDATE api_webhooks SET old_secret = secret, old_secret_until = $3, secret = $2 WHERE id = $1";
         self.database.execute(sqlx::query(query).bind(id).bind(secret).bind(millis(until))).await.map(drop)
     }
 
-    /// Has an event sent to one endpoint now, with all its retries.
+    /// Schedules an immediate delivery of an event to one endpoint, and resets its retries.
     pub(crate) async fn schedule(&self, event: &str, webhook: &str, created: Timestamp) -> sqlx::Result<()> {
         let query = "INSERT INTO api_calls (event, webhook, created, due, tries) VALUES ($1, $2, $3, $4, 0) \
                      ON CONFLICT (event, webhook) DO UPDATE SET due = $4, tries = 0";
@@ -137,7 +137,7 @@ impl WebhookStore {
         self.database.execute(query.bind(millis(fairpost::now()))).await.map(drop)
     }
 
-    /// Switches an endpoint on again.
+    /// Re-enables an endpoint, and clears its failure.
     pub(crate) async fn enable(&self, owner: &AddressOrDomain, id: &str) -> sqlx::Result<bool> {
         let query =
             "UPDATE api_webhooks SET failing = 0, failure = '', disabled = 0 WHERE id = $1 AND owner = $2";
@@ -145,8 +145,8 @@ impl WebhookStore {
         Ok(enabled > 0)
     }
 
-    /// All calls of this event. When it is asked for first, they are made: one for each endpoint that is on and wants
-    /// it. `sender` is the sender of the mail that the event is about.
+    /// All deliveries of this event. The first call creates them: one for each enabled endpoint that subscribes to it.
+    /// `sender` is the sender of the mail that the event is about.
     pub(crate) async fn calls(
         &self,
         event: &str,
@@ -192,7 +192,7 @@ impl WebhookStore {
         self.database.fetch_all(rows).await?.iter().map(PendingDelivery::from_row).collect()
     }
 
-    /// Has nobody else try this call before `until`. Gives `false` if somebody has it already.
+    /// Leases this delivery until `until`. Returns `false` if another worker has already leased it.
     pub(crate) async fn lease(&self, call: &PendingDelivery, until: Timestamp) -> sqlx::Result<bool> {
         let query =
             "UPDATE api_calls SET due = $4, tries = tries + 1 WHERE event = $1 AND webhook = $2 AND due = $3";
@@ -201,7 +201,7 @@ impl WebhookStore {
         Ok(self.database.execute(query.bind(millis(until))).await? > 0)
     }
 
-    /// When a call is to be tried next; none: never again.
+    /// Sets the time of a delivery's next attempt; `None` for never.
     pub(crate) async fn set_due(&self, call: &PendingDelivery, due: Option<Timestamp>) -> sqlx::Result<()> {
         let query =
             sqlx::query("UPDATE api_calls SET due = $3 WHERE event = $1 AND webhook = $2").bind(&call.event);
@@ -209,7 +209,7 @@ impl WebhookStore {
         Ok(())
     }
 
-    /// Forgets an event that all endpoints have, or never will.
+    /// Removes the deliveries of an event, once each has succeeded or been abandoned.
     pub(crate) async fn forget(&self, event: &str) -> sqlx::Result<()> {
         self.database.execute(sqlx::query("DELETE FROM api_calls WHERE event = $1").bind(event)).await?;
         Ok(())
@@ -222,7 +222,7 @@ impl WebhookStore {
         number(&self.database.fetch_all(query.bind(OVER)).await?)
     }
 
-    /// Notes that an endpoint has taken an event.
+    /// Clears an endpoint's failure after a successful delivery.
     pub(crate) async fn note_success(&self, endpoint: &Endpoint) -> sqlx::Result<()> {
         // Mostly there is nothing to write.
         if endpoint.failing.is_some() {
@@ -232,14 +232,14 @@ impl WebhookStore {
         Ok(())
     }
 
-    /// Notes why an endpoint has not taken an event, and since when it takes none.
+    /// Records why a delivery failed, and since when the endpoint has been failing.
     pub(crate) async fn note_failure(&self, id: &str, failure: &str, now: Timestamp) -> sqlx::Result<()> {
         let query = "UPDATE api_webhooks SET failure = $2, failing = CASE WHEN failing = 0 THEN $3 ELSE failing END WHERE id = $1";
         self.database.execute(sqlx::query(query).bind(id).bind(failure).bind(millis(now))).await?;
         Ok(())
     }
 
-    /// Switches an endpoint off.
+    /// Disables an endpoint, and cancels its pending deliveries.
     pub(crate) async fn disable(&self, id: &str, now: Timestamp) -> sqlx::Result<()> {
         let query = sqlx::query("UPDATE api_webhooks SET disabled = $2 WHERE id = $1").bind(id);
         self.database.execute(query.bind(millis(now))).await?;

@@ -12,11 +12,11 @@ use rusty_s3::Credentials;
 /// The file that the systemd unit names. It is the default too, so that commands in a shell find the same keys.
 const DEFAULT_FILE: &str = "/etc/fairpost-gateway/s3.credentials";
 
-/// Where the keys are.
+/// The source of the S3 credentials.
 #[derive(Clone, Debug)]
 pub(in crate::files) enum Keys {
     Known(Credentials),
-    /// In the file's section of this name. It is read for each request, so that keys can be changed there.
+    /// A profile in a credentials file. The file is read for each request, so that keys can be rotated.
     File {
         path: PathBuf,
         profile: String,

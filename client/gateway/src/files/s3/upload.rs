@@ -20,7 +20,7 @@ pub(super) struct Upload {
 }
 
 impl Upload {
-    /// All of `content`, from its start. An upload before this one is given up.
+    /// Streams all of `content` from its start. An earlier upload of it is abandoned.
     pub(super) fn body(content: &Arc<Mutex<Spool>>, length: u64) -> reqwest::Body {
         let (sender, pieces) = channel(2);
         let content = Arc::clone(content);
