@@ -17,14 +17,14 @@ use super::problem::{Code, Problem};
 pub(super) const JSON: &str = "application/json";
 /// The byte order marks of UTF-8 and UTF-16.
 const MARKS: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
-/// The largest request that is no mail.
+/// The size limit for a request that is not a mail.
 const SMALL: u64 = 64 * 1024;
 
 /// A request's body, on disk.
 pub(super) struct SpooledBody {
-    /// The body, to be read from its start.
+    /// The body, positioned at its start.
     pub(super) spool: Spool,
-    /// What is the same when the same request comes again.
+    /// A hash of URI, media type and body, which identifies a repeated request.
     pub(super) digest: String,
 }
 
@@ -34,7 +34,7 @@ pub(super) fn media_type(headers: &HeaderMap) -> String {
     value.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }
 
-/// Takes the body. One that is longer than `limit` is refused, at once if its header says so.
+/// Spools the body to disk. One larger than `limit` is rejected, at once if `Content-Length` shows it.
 pub(super) async fn receive(
     headers: &HeaderMap,
     uri: &Uri,
@@ -73,7 +73,7 @@ pub(super) async fn receive(
     Ok(SpooledBody { spool, digest: hex::encode(digest.finalize()) })
 }
 
-/// Takes a small JSON object.
+/// Reads a small JSON object, and returns it with the request's digest.
 pub(super) async fn receive_json<T: DeserializeOwned>(
     headers: &HeaderMap,
     uri: &Uri,
@@ -86,7 +86,7 @@ pub(super) async fn receive_json<T: DeserializeOwned>(
     Ok((parse(received.spool)?, received.digest))
 }
 
-/// The request's content type is not one of `known`.
+/// The error for a request whose content type is not one of `known`.
 pub(super) fn unsupported(headers: &HeaderMap, known: &str) -> Problem {
     let found = match media_type(headers) {
         none if none.is_empty() => "The request has no Content-Type".to_owned(),
@@ -95,7 +95,7 @@ pub(super) fn unsupported(headers: &HeaderMap, known: &str) -> Problem {
     Problem::new(Code::UnsupportedMediaType, format!("{found}: send {known}."))
 }
 
-/// The JSON in a request, also with the byte order mark or in the UTF-16 that some programs save.
+/// Parses a request's JSON. It may have a byte order mark or be in UTF-16, as some programs save it.
 pub(super) fn parse<T: DeserializeOwned>(mut spool: Spool) -> Result<T, Problem> {
     let mut bytes = Vec::new();
     spool.read_to_end(&mut bytes).map_err(Problem::internal)?;
@@ -109,7 +109,7 @@ pub(super) fn parse<T: DeserializeOwned>(mut spool: Spool) -> Result<T, Problem>
     Ok(parsed)
 }
 
-/// The same for JSON that is parsed already.
+/// Like `parse`, for JSON that is already parsed.
 pub(super) fn from_value<T: DeserializeOwned>(value: serde_json::Value) -> Result<T, Problem> {
     serde_path_to_error::deserialize(value).map_err(named)
 }

@@ -34,7 +34,7 @@ use crate::model::{DelayAfterSubmission, domain};
 const LONGEST_TEXT: usize = 900;
 const MOST_ATTACHMENTS: usize = 100;
 
-/// So many bytes are 76 characters of base64, the longest line (RFC 2045 §6.8).
+/// The input bytes for 76 characters of base64, the longest line (RFC 2045 §6.8).
 const LINE: usize = 57;
 
 /// Programs write base64 with and without `=` at its end.
@@ -130,7 +130,7 @@ pub(super) struct ComposedMail {
 }
 
 impl NewMail {
-    /// Takes the options out.
+    /// Moves the options out of the request.
     pub(super) fn requested(&mut self) -> Result<RequestedOptions, Problem> {
         Ok(RequestedOptions {
             days: self.days,
@@ -143,7 +143,7 @@ impl NewMail {
         })
     }
 
-    /// Writes the mail.
+    /// Composes the MIME message.
     pub(super) fn compose(self, attempt: &ReplayInputs) -> Result<ComposedMail, Problem> {
         let (from, to) = (Mailbox::read("from", &self.from)?, Mailbox::read("to", &self.to)?);
         expect_line("subject", &self.subject)?;

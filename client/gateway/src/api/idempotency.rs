@@ -2,9 +2,9 @@
 //!
 //! # Specification
 //!
-//! | the same key comes again | answer |
+//! | the key is used again | response |
 //! |---|---|
-//! | with the same request, which was answered | that answer, for a day, with `Idempotent-Replayed: true` |
+//! | with the same request, which has completed | its response, for a day, with `Idempotent-Replayed: true` |
 //! | with the same request, which is in progress | 409 `request_under_way` |
 //! | with another request | 422 `idempotency_key_reused` |
 //!
@@ -12,9 +12,9 @@
 //!
 //! # Guarantees
 //!
-//! - If the gateway dies while a request is in progress, the next one with its key does the same work to the same
-//!   bytes: both get the same [`ReplayInputs`], from which everything random or time-dependent is derived. So
-//!   sealing recognizes the mail as a duplicate.
+//! - If the gateway dies while a request is in progress, the next one with its key produces the same bytes: both get
+//!   the same [`ReplayInputs`], from which everything random or time-dependent is derived. So sealing recognizes the
+//!   mail as a duplicate.
 //! - The keys are in the database: any gateway can replay the response.
 
 use axum::body::Body;
@@ -31,7 +31,7 @@ use super::problem::{Code, Problem};
 use crate::Gateway;
 use crate::model::AddressOrDomain;
 
-/// How long a request may be in progress. After that its gateway is taken for dead.
+/// How long a request may be in progress. After that its gateway is presumed dead.
 pub(super) const LEASE: Span = Span::from_seconds(60);
 /// The longest key.
 const LONGEST: usize = 255;
@@ -39,16 +39,16 @@ const LONGEST: usize = 255;
 /// The header with a request's key.
 pub(super) const HEADER: &str = "idempotency-key";
 
-/// What a request takes besides its own bytes. It is the same when the request is done again.
+/// The non-deterministic inputs of a request. A retry gets the same ones, and so produces the same mail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ReplayInputs {
-    /// In place of random numbers.
+    /// Replaces random numbers.
     pub(super) seed: [u8; 16],
-    /// When the request first came.
+    /// When the request first arrived.
     pub(super) time: Timestamp,
 }
 
-/// What came of a request that was done.
+/// A successful response, in the form in which it is stored for replay.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ApiResponse {
     status: u16,
@@ -57,7 +57,7 @@ pub(super) struct ApiResponse {
 }
 
 impl ApiResponse {
-    /// This object, as JSON. `location`: where it is from now on.
+    /// A response with `body` as JSON. `location` is the value of the `Location` header.
     pub(super) fn new(
         status: StatusCode,
         location: Option<String>,
@@ -88,8 +88,8 @@ enum Known {
     Done(ApiResponse),
 }
 
-/// Does `work`, or gives the answer that the same request with the same key had. `request` is a digest of all that
-/// makes the request.
+/// Runs `work`, or replays the response to an earlier identical request with the same key. `request` is a digest of
+/// everything that identifies the request.
 pub(super) async fn once(
     gateway: &Gateway,
     owner: &AddressOrDomain,

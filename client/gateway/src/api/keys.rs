@@ -25,7 +25,8 @@ const HOUR: fairpost::Span = fairpost::Span::from_seconds(3600);
 ///
 /// # Errors
 ///
-/// When `owner` is of no customer, `name` is empty, long or has control characters, or the database can't be written.
+/// When `owner` is not in a customer domain, `name` is empty, long or has control characters, or the database can't be
+/// written.
 pub async fn add(
     database: &Database,
     config: &Config,
@@ -57,7 +58,7 @@ pub async fn add(
     Ok((key, secret))
 }
 
-/// The key with this secret, which is being used now.
+/// Looks up the API key with this secret, and records its use.
 pub(super) async fn find(database: &Database, secret: &str) -> store::Result<Option<ApiKey>> {
     if !secret.starts_with(PREFIX) {
         return Ok(None);
@@ -70,7 +71,7 @@ pub(super) async fn find(database: &Database, secret: &str) -> store::Result<Opt
     Ok(Some(key))
 }
 
-/// The owner that somebody typed: `anna@example.org`, `example.org`.
+/// Parses a key's owner: `anna@example.org` or `example.org`.
 ///
 /// # Errors
 ///

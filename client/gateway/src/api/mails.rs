@@ -1,4 +1,4 @@
-//! Mails as programs see them: listing them, reminding their recipients, and withdrawing them.
+//! The endpoints that list and withdraw mails, and remind their recipients.
 
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
@@ -14,7 +14,7 @@ use crate::model::{ApiKey, MAX_REMINDERS, Mail, MailObject, Stage, Task, Timelin
 use crate::store::listing::MailFilter;
 use crate::store::millis;
 
-/// A reminder can be asked for this long after the last one, and until the mail has had so many.
+/// The minimum time between the last reminder and one on request, and the limit on all reminders of a mail.
 const REMINDER_PAUSE: Span = Span::from_seconds(3600);
 const MAX_ALL_REMINDERS: usize = 10;
 
@@ -96,7 +96,7 @@ pub(super) async fn show(
     Ok(Json(MailObject::new(&own(&api, &key, &id).await?)))
 }
 
-/// The mail of this id, if it is the owner's. Others are not told that there is one.
+/// The mail with this id, if it is in the key's scope. The error does not reveal whether it exists.
 pub(super) async fn own(api: &Shared, key: &ApiKey, id: &str) -> Result<Mail, Problem> {
     let mail = api.gateway.store.mail(id).await?.filter(|mail| key.owner.owns(&mail.sender));
     let detail =

@@ -5,9 +5,9 @@
 //! | part | its job |
 //! |---|---|
 //! | `submit`, `batch` | accepts mails, as JSON fields or complete messages, for one recipient or several |
-//! | `mails`, `evidence`, `usage` | lists, reminds and withdraws; serves delivery certificates and proofs; reports usage |
+//! | `mails`, `evidence`, `usage` | lists, reminds and withdraws; serves certificates and proofs; reports usage |
 //! | `webhooks`, `events` | manages webhook endpoints; lists and resends events |
-//! | [`keys`] | says whose mails a program may send and see |
+//! | [`keys`] | API keys, which determine whose mails a program may send and see |
 //! | `idempotency` | makes retries safe with `Idempotency-Key` |
 //! | `openapi` | `/v1/openapi.json` |
 //!
@@ -61,10 +61,10 @@ use problem::{Code, Problem};
 use rate_limit::RateLimiter;
 use strict_input::InputFilter;
 
-/// So many mails are put together in memory at a time.
+/// How many mails are composed in memory concurrently.
 const COMPOSING: usize = 4;
 
-/// Serves the API at this port until the gateway ends.
+/// Serves the API on this listener until the gateway shuts down.
 ///
 /// # Errors
 ///

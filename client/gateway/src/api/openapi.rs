@@ -68,7 +68,7 @@ pub(super) async fn openapi() -> impl IntoResponse {
     ([(CONTENT_TYPE, "application/json")], DOCUMENT.as_str())
 }
 
-/// The whole description.
+/// The complete OpenAPI document.
 pub(super) fn document() -> Value {
     let mut document = serde_json::to_value(Description::openapi()).unwrap_or_default();
     set(

@@ -6,7 +6,7 @@ use crate::store::listing::Cursor;
 const MAX_LIMIT: u32 = 100;
 const DEFAULT_LIMIT: u32 = 20;
 
-/// Which part of a list is wanted.
+/// The requested page of a list.
 pub(super) struct PageRequest {
     limit: u32,
     pub(super) after: Option<Cursor>,
@@ -28,7 +28,7 @@ impl PageRequest {
         Ok(Self { limit, after: after.transpose()? })
     }
 
-    /// One more than is shown, which tells whether the list continues.
+    /// How many rows to fetch: one more than the limit, which shows whether there is a next page.
     pub(super) const fn rows(&self) -> u32 {
         self.limit + 1
     }

@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 /// The media type of a [`Problem`].
 pub(super) const MEDIA_TYPE: &str = "application/problem+json";
 
-/// What kind of problem it is. A name that was given out stays.
+/// The kind of a problem. Released names never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Code {
@@ -23,21 +23,21 @@ pub(super) enum Code {
     Unauthorized,
     /// The key is for other senders.
     SenderNotAllowed,
-    /// There is nothing of this id, or it belongs to others.
+    /// The resource does not exist, or belongs to another owner.
     NotFound,
     /// The file is not there yet.
     NotReady,
-    /// This path takes other methods.
+    /// This path does not support the method.
     MethodNotAllowed,
-    /// The mail has reached its end.
+    /// The mail has reached a final stage.
     AlreadyDecided,
-    /// The first request with this idempotency key has no answer yet.
+    /// The first request with this idempotency key is still in progress.
     RequestUnderWay,
-    /// No more endpoints are taken.
+    /// The limit on webhook endpoints is reached.
     TooManyWebhooks,
     /// The mail is too large.
     TooLarge,
-    /// The content type is none that is read here.
+    /// The content type is not supported.
     UnsupportedMediaType,
     /// A field's value can't be used.
     InvalidField,
@@ -47,14 +47,12 @@ pub(super) enum Code {
     IdempotencyKeyReused,
     /// There were too many requests with this key.
     TooManyRequests,
-    /// Something went wrong inside.
     InternalError,
-    /// Something that it takes is out of reach.
+    /// A service that the request needs is unreachable.
     Unavailable,
 }
 
 impl Code {
-    /// All codes.
     pub(super) const ALL: [Self; 17] = [
         Self::InvalidRequest,
         Self::Unauthorized,
@@ -80,12 +78,12 @@ impl Code {
         self.entry().1
     }
 
-    /// The status that it comes with.
+    /// Its HTTP status.
     pub(super) const fn status(self) -> StatusCode {
         self.entry().0
     }
 
-    /// The same sentence for all problems of this kind.
+    /// A summary that is the same for all problems of this kind.
     pub(super) const fn title(self) -> &'static str {
         self.entry().2
     }
@@ -186,7 +184,6 @@ pub(super) struct Problem {
 }
 
 impl Problem {
-    /// A problem of this kind.
     pub(super) fn new(code: Code, detail: impl Into<String>) -> Self {
         Self {
             kind: format!("/v1/problems/{}", code.name()),
@@ -204,12 +201,12 @@ impl Problem {
         Self { field: Some(name.into()), ..Self::new(Code::InvalidField, detail) }
     }
 
-    /// The same, with the number of seconds after which it can be tried again.
+    /// Sets `Retry-After`.
     pub(super) fn retry_after(self, seconds: u64) -> Self {
         Self { retry_after: Some(seconds), ..self }
     }
 
-    /// What went wrong inside is for the log, not for customers.
+    /// Logs the error, and returns a generic problem that reveals nothing of it to the customer.
     pub(super) fn internal(error: impl Into<anyhow::Error>) -> Self {
         let error: anyhow::Error = error.into();
         tracing::error!(error = format!("{error:#}"), "a request to the HTTP API failed");

@@ -16,12 +16,12 @@ pub(super) struct RateLimiter {
 }
 
 impl RateLimiter {
-    /// So many requests a minute for each key; they may come all at once.
+    /// Allows each key this many requests a minute, which may come in one burst.
     pub(super) fn new(requests_per_minute: u32) -> Self {
         Self { interval: MINUTE / requests_per_minute.max(1), paid: Mutex::default() }
     }
 
-    /// Counts a request.
+    /// Counts a request, and fails if it exceeds the key's limit.
     pub(super) fn count(&self, key: &str, now: Instant) -> Result<(), Problem> {
         let mut paid = self.paid.lock().unwrap_or_else(PoisonError::into_inner);
         let next = paid.get(key).map_or(now, |paid| now.max(*paid)) + self.interval;

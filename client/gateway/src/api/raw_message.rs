@@ -15,8 +15,8 @@ use crate::model::domain;
 /// The longest header that is read, in bytes.
 const LONGEST_HEADER: u64 = 1 << 20;
 
-/// Who sends this mail, and the mail with a date and a Message-ID, which a mail program's server adds where they are
-/// missing.
+/// Returns the mail's sender, and the mail with `Date` and `Message-ID` added if they are missing, as a submission
+/// server would.
 pub(super) fn read(mut mail: Spool, attempt: &ReplayInputs) -> Result<(Address, Spool), Problem> {
     let mut start = Vec::new();
     (&mut mail).take(LONGEST_HEADER).read_to_end(&mut start).map_err(Problem::internal)?;

@@ -20,7 +20,7 @@ use crate::model::{AddressOrDomain, ApiKey, MailObject, is_same};
 /// The media type of a whole mail.
 const WHOLE_MAIL: &str = "message/rfc822";
 
-/// What is said of a mail beside the mail itself.
+/// The query parameters of a submission.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Wishes {
@@ -76,7 +76,7 @@ pub(super) async fn hand_in(
     once(&api.gateway, &key.owner, &headers, &received.digest, work).await
 }
 
-/// The longest JSON for a mail of this size. Base64 takes four bytes for three, and a line end now and then.
+/// The size limit for the JSON of a mail of this size. Base64 needs four bytes for three, plus line breaks.
 pub(super) const fn json_limit(max_bytes: u64) -> u64 {
     max_bytes.saturating_mul(7) / 5
 }
@@ -169,7 +169,7 @@ fn own_sender(owner: &AddressOrDomain, sender: Address) -> Result<Address, Probl
     })
 }
 
-/// Why a mail was not certified, in the words that Postfix gets.
+/// Converts a rejection to a problem, with the same text that Postfix would get.
 pub(super) fn refused(refusal: SubmissionRejection) -> Problem {
     if let SubmissionRejection::Option { name, problem } = &refusal {
         return Problem::field(name.field, format!("{}: {problem}.", name.field));

@@ -18,7 +18,7 @@ use crate::model::{DeliveryReport, Stage, TimelineEventKind};
 use crate::smtp::ReturnPath;
 use crate::{Gateway, dsn, metrics};
 
-/// So much of a mail is looked at: a report stands before the mail that it returns.
+/// How much of a mail is parsed. A report comes before the mail that it returns.
 const LOOKED_AT: u64 = 1 << 20;
 
 /// Whether an address is of the gateway's own domain, where nobody has a mailbox.
@@ -26,7 +26,7 @@ pub(super) fn is_for_gateway(config: &Config, to: &str) -> bool {
     to.rsplit_once('@').is_some_and(|(_, domain)| domain.eq_ignore_ascii_case(&config.domain))
 }
 
-/// Whether a mail to such an address is taken.
+/// Checks whether a mail to the gateway's own domain is accepted.
 pub(super) fn check(config: &Config, from: &str, to: &str) -> Result<(), Reply> {
     // What nobody has sent must not come back: it is dropped.
     if from.is_empty() || ReturnPath::parse(config, to).is_some() {
@@ -38,7 +38,7 @@ pub(super) fn check(config: &Config, from: &str, to: &str) -> Result<(), Reply> 
     Err(Reply::new(550, "5.1.1", text))
 }
 
-/// Takes such a mail.
+/// Handles a mail to the gateway's own domain.
 pub(super) async fn take(gateway: &Gateway, to: &str, report: SpooledBuffer) -> Reply {
     let noted = match ReturnPath::parse(&gateway.config, to) {
         Some(ReturnPath::Invitation(id)) => about_invitation(gateway, &id, report).await,

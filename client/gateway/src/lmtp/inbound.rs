@@ -20,7 +20,7 @@ use crate::message::{Message, PICKUP_AT_SENDER, RecipientInvitationMail};
 use crate::model::{MailForPickup, MailOptions, random_id, sealed_file};
 use crate::smtp::{self, MARK, OutgoingMail};
 
-/// Takes a mail for one recipient, and hands it back to Postfix.
+/// Handles an incoming mail for one recipient, and re-injects it into Postfix.
 pub(super) async fn take(gateway: &Gateway, envelope: &Envelope, to: &str, mail: SpooledBuffer) -> Reply {
     let mail = match address::read(to) {
         Ok(recipient) if gateway.config.is_customer(&recipient) => linked(gateway, &recipient, mail).await,
@@ -42,7 +42,8 @@ pub(super) async fn take(gateway: &Gateway, envelope: &Envelope, to: &str, mail:
     }
 }
 
-/// What Postfix answered on the way back, as it said it; else in this class.
+/// Postfix's reply to the re-injection, verbatim if it is of the same class as `code`; otherwise with `code` and
+/// `status`.
 fn passed_on(code: u16, status: &str, words: &str) -> Reply {
     let said = words
         .split_once(' ')
@@ -128,7 +129,7 @@ struct Seen {
     trace: Vec<u8>,
 }
 
-/// Looks for a sealed part that was not dealt with here already. Gives the mail back, to be read from its start.
+/// Looks for a sealed part that this gateway has not already handled. Also returns the mail, rewound.
 fn find(
     domain: &str,
     mut mail: SpooledBuffer,

@@ -7,7 +7,7 @@
 //!
 //! | recipient, at `listen` | what is done |
 //! |---|---|
-//! | a [return path](crate::smtp::ReturnPath) | `bounce`: a failure withdraws the mail, other reports go to its sender |
+//! | a [return path](crate::smtp::ReturnPath) | `bounce`: a failure withdraws the mail; its sender gets other reports |
 //! | any other address of the gateway's own domain | refused, unless it has the null sender |
 //! | anybody else | `submission`: sealed, and sent from there on by the gateway's tasks |
 //!
@@ -43,7 +43,7 @@ use crate::config::Submission as Settings;
 use reply::Reply;
 use session::{ListenerKind, Session};
 
-/// Takes customers' mails and bounces, until the gateway ends.
+/// Accepts customers' mails and bounces until the gateway shuts down.
 ///
 /// # Errors
 ///
@@ -52,7 +52,7 @@ pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Resu
     accept(gateway, listener, ListenerKind::Submission).await
 }
 
-/// Takes mails for customers, until the gateway ends.
+/// Accepts incoming mail for customers until the gateway shuts down.
 ///
 /// # Errors
 ///
@@ -61,7 +61,7 @@ pub async fn serve_inbound(gateway: Arc<Gateway>, listener: TcpListener) -> anyh
     accept(gateway, listener, ListenerKind::Inbound).await
 }
 
-/// The pause after a connection could not be taken: mostly because there are too many open files.
+/// The pause after `accept` fails, usually because there are too many open files.
 const PAUSE: Duration = Duration::from_millis(100);
 
 async fn accept(gateway: Arc<Gateway>, listener: TcpListener, door: ListenerKind) -> anyhow::Result<()> {

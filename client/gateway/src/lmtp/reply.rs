@@ -2,13 +2,13 @@
 
 /// The longest line of words: with code and line end, a reply's line has at most 512 bytes (RFC 5321 §4.5.3.1.5).
 const LINE: usize = 480;
-/// So many lines are said at most.
+/// The maximum number of lines in a reply.
 const LINES: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Reply {
     pub(super) code: u16,
-    /// RFC 3463; empty for answers that have none.
+    /// The enhanced status code (RFC 3463); empty for replies that have none.
     pub(super) status: String,
     pub(super) text: String,
 }
@@ -18,7 +18,7 @@ impl Reply {
         Self { code, status: status.into(), text: text.into() }
     }
 
-    /// The answer as it is sent. Whatever the text holds, it ends no line and begins no other answer.
+    /// The reply in wire format. Nothing in the text can end a line or inject another reply.
     pub(super) fn to_bytes(&self) -> Vec<u8> {
         let Self { code, status, .. } = self;
         let lines = self.lines();

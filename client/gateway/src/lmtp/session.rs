@@ -27,14 +27,14 @@ use crate::{Gateway, metrics};
 
 /// The longest command, in bytes: all extensions together allow about 2000.
 const MAX_LINE: usize = 4096;
-/// So much is read at a time.
+/// How many bytes are read at a time.
 const CHUNK: usize = 64 << 10;
-/// So many commands may be wrong before the connection is closed.
+/// The connection is closed after this many invalid commands.
 const MAX_FAULTS: u32 = 20;
 /// A bounce may return the sealed mail, which is longer than what was sealed, and is no mail that is certified.
 const BOUNCE_BYTES: u64 = 100_000_000;
 
-/// Which port it is.
+/// Which of the two LMTP ports a connection came in on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ListenerKind {
     /// Mails by customers, and bounces.
@@ -43,13 +43,13 @@ pub(super) enum ListenerKind {
     Inbound,
 }
 
-/// Who sends a mail, and to whom, as the envelope says.
+/// A mail's LMTP envelope.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Envelope {
-    /// Empty for mails to which nobody is to answer.
+    /// Empty for the null sender.
     pub(super) from: String,
     pub(super) to: Vec<String>,
-    /// Its addresses or header have letters beyond ASCII (RFC 6531).
+    /// Whether its addresses or header contain non-ASCII characters (RFC 6531).
     pub(super) is_utf8: bool,
 }
 
@@ -100,7 +100,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         }
     }
 
-    /// Talks until either side has enough.
+    /// Runs the session until either side ends it.
     pub(super) async fn run(mut self) -> io::Result<()> {
         let greeting = format!("{} LMTP Fairpost", self.gateway.config.domain);
         self.say(&Reply::new(220, "", greeting));
@@ -227,7 +227,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         Ok(())
     }
 
-    /// Takes a mail, and answers for each of its recipients.
+    /// Receives a mail, and replies for each of its recipients.
     async fn data(&mut self) -> Result<(), End> {
         let Some(envelope) = self.envelope.take().filter(|envelope| !envelope.to.is_empty()) else {
             // Postfix sends the command before it has heard that all recipients were refused.
@@ -264,8 +264,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         Ok(())
     }
 
-    /// Reads a mail to its end. One that is too long, or finds no room, is read to its end as well: else Postfix would
-    /// take the broken connection for the answer, and try again.
+    /// Reads a mail to its end, even if it is too large or can't be spooled. Otherwise Postfix would see a broken
+    /// connection instead of the reply, and retry.
     async fn receive(&mut self, limit: u64) -> Result<Result<SpooledBuffer, Reply>, End> {
         let (mut receiver, mut text) = (DataReceiver::new(), Vec::new());
         // The end may be the first line: then the line end before it is the command's.

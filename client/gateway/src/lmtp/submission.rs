@@ -8,7 +8,7 @@ use crate::certify::{SmtpStatus, SubmissionRejection, SubmittedMail, certify};
 use crate::config::Config;
 use crate::files::SpooledBuffer;
 
-/// The answer to Postfix for one recipient of a mail.
+/// Certifies a mail for one recipient, and returns the reply to Postfix.
 pub(super) async fn take(gateway: &Gateway, from: &str, to: &str, mail: SpooledBuffer) -> Reply {
     let (sender, recipient) = match people(&gateway.config, from, to) {
         Ok(people) => people,
@@ -21,7 +21,7 @@ pub(super) async fn take(gateway: &Gateway, from: &str, to: &str, mail: SpooledB
     }
 }
 
-/// Whether a mail from and to these may be certified at all: what can be said before it is there.
+/// Checks whether the envelope allows the mail to be certified, before its content is received.
 pub(super) fn check_envelope(config: &Config, from: &str, to: &str) -> Result<(), Reply> {
     Ok(people(config, from, to).map(|_| ())?)
 }

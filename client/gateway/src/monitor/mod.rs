@@ -27,12 +27,12 @@ use crate::{Gateway, local_access, provider_ca, store};
 
 /// The pause between two looks at the database.
 const PAUSE: Duration = Duration::from_secs(5);
-/// The pause after a count is at least so many times as long as the count took.
+/// The pause after a count is at least this many times as long as the count took.
 const COUNT_PAUSE_FACTOR: u32 = 20;
 /// How long the database may take to count as healthy.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Serves `/metrics` and `/healthz` at this port until the gateway ends.
+/// Serves `/metrics` and `/healthz` on this listener until the gateway shuts down.
 ///
 /// # Errors
 ///

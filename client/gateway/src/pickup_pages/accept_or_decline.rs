@@ -21,7 +21,7 @@ use crate::metrics;
 use crate::model::{SecondFactor, TimelineEventKind};
 use crate::smtp::{self, ReturnPath};
 
-/// What the forms hold.
+/// The fields of the forms.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct DecisionForm {
@@ -30,7 +30,7 @@ pub(super) struct DecisionForm {
     pub(super) factor: String,
     /// `yes` if the recipient wants a new SMS.
     pub(super) resend: String,
-    /// `yes` once the recipient was asked whether he really declines.
+    /// `yes` once the recipient has confirmed declining.
     sure: String,
 }
 
@@ -92,7 +92,7 @@ pub(super) async fn accept(visit: MailPageContext, typed: Typed) -> Response {
     result.unwrap_or_else(|error| layout::failure(&visit.reader, &error))
 }
 
-/// `POST /m/LINK/refuse`: with the right code the recipient declines the mail, once he has said so twice.
+/// `POST /m/LINK/refuse`: with the right code the recipient declines the mail, after a confirmation.
 pub(super) async fn refuse(visit: MailPageContext, typed: Typed) -> Response {
     let typed = typed.map(|Form(answer)| answer).unwrap_or_default();
     let result = Box::pin(decide(&visit, &typed, RecipientAction::Decline)).await;

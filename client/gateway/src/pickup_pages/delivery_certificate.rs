@@ -10,13 +10,13 @@ use super::sign_receipt_or_refusal;
 use crate::evidence;
 use crate::files::SpooledBuffer;
 
-/// `GET /m/LINK/certificate`. That of an accepted mail has the mail inside, and needs the code. Any other shows no more
-/// than the link does, and the time line.
+/// `GET /m/LINK/certificate`. The certificate of an accepted mail embeds the mail, and so requires the one-time code.
+/// Any other reveals only what the link does, and the timeline.
 pub(super) async fn show(visit: MailPageContext) -> Response {
     answer(&visit, Box::pin(file(&visit)).await)
 }
 
-/// The link to it.
+/// The link to the delivery certificate.
 pub(super) fn link(visit: &MailPageContext) -> Markup {
     html! {
         // Of another provider's mail, the gateway can prove only what the recipient did here.

@@ -11,14 +11,14 @@ use futures::future::BoxFuture;
 use crate::smtp::{self, ReturnPath};
 use crate::{Gateway, metrics};
 
-/// What a recipient wants of a cluster.
+/// A recipient's request to a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RecipientAction {
-    /// Sign the receipt, and hand it in.
+    /// Sign and submit the receipt.
     Accept,
-    /// Sign the refusal, and hand it in.
+    /// Sign and submit the refusal.
     Decline,
-    /// Sign nothing about the mail: is there a verdict?
+    /// Query the verdict, without signing a receipt or a refusal.
     Ask,
 }
 
@@ -26,7 +26,7 @@ pub(super) enum RecipientAction {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ReinjectionRoute {
     Signed(ReturnPath),
-    /// For what outsiders wrote.
+    /// The port that does not sign, for content that outsiders wrote.
     Unsigned(ReturnPath),
 }
 
@@ -41,7 +41,7 @@ pub(super) enum ClusterRequestError {
 
 /// Clusters and Postfix, as the pages need them.
 pub(super) trait Backends: Send + Sync {
-    /// The verdict on this mail after the request; none if it is undecided.
+    /// Makes the request, and returns the mail's verdict; `None` if it is undecided.
     fn request<'a>(
         &'a self,
         cluster: &'a str,
@@ -66,7 +66,7 @@ pub(super) trait Backends: Send + Sync {
         mail: &'a SealedMail,
     ) -> BoxFuture<'a, Result<Proof, ClusterRequestError>>;
 
-    /// Hands a mail to Postfix.
+    /// Submits a mail to Postfix.
     fn send<'a>(
         &'a self,
         route: ReinjectionRoute,

@@ -11,7 +11,7 @@ use super::sign_receipt_or_refusal::{self, OpenMailError};
 const PROOF: &str = "proof.cbor";
 const SEALED_MAIL: &str = "message.fairpost";
 
-/// Both files, for the page that tells of the fraud, and how they are judged.
+/// Download links for both files and the command that verifies them, for the page that reports the fraud.
 pub(super) fn keep(visit: &MailPageContext) -> Markup {
     html! {
         h2 { (visit.say("fault-fraud-proof-title")) }

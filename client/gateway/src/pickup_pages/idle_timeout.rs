@@ -14,7 +14,7 @@ use tokio::time::{Instant, Sleep, sleep};
 /// How long a connection may be idle: longer than any answer takes to begin.
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// A listener for such connections.
+/// A listener whose connections have the idle timeout.
 pub(super) struct IdleTimeoutListener(pub(super) TcpListener);
 
 impl Listener for IdleTimeoutListener {

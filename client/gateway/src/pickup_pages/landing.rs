@@ -11,7 +11,7 @@ use super::{delivery_certificate, layout, second_factor};
 use crate::metrics::{self, RecipientPageEvent};
 use crate::model::Stage;
 
-/// `GET /m/LINK`. Reads only.
+/// `GET /m/LINK`. Changes nothing.
 pub(super) async fn show(visit: MailPageContext) -> Response {
     match visit.may_read().await {
         Ok(true) => go(&visit, "/mail"),
@@ -23,20 +23,20 @@ pub(super) async fn show(visit: MailPageContext) -> Response {
     }
 }
 
-/// `GET` of an address that only takes forms, as when a telephone opens its last page again.
+/// Redirects a `GET` of a URL that only accepts forms, as when a phone's browser restores its last page.
 pub(super) async fn back(visit: MailPageContext) -> Redirect {
     Redirect::to(&visit.path(""))
 }
 
 /// What was wrong with the last form.
 pub(super) enum FormError {
-    /// With the code that was typed.
+    /// The code that was entered was not accepted.
     Code(String),
-    /// With sending one.
+    /// A code could not be sent.
     Sending(String),
 }
 
-/// The page, with what was wrong.
+/// Renders the landing page, with the last form's error if there was one.
 pub(super) async fn answer(
     visit: &MailPageContext,
     status: StatusCode,
@@ -83,7 +83,7 @@ fn ended(visit: &MailPageContext, verdict: Verdict) -> (String, Markup) {
     (title, content)
 }
 
-/// Who writes to whom until when, and what answering means.
+/// Sender, recipient and deadline, and an explanation of what accepting means.
 pub(super) fn summary(visit: &MailPageContext) -> Markup {
     let (texts, delivery, standing) = (&visit.reader.texts, &visit.delivery, visit.standing());
     let name = visit.mail.as_ref().map_or("", |mail| &mail.options.sender_name);
@@ -154,7 +154,7 @@ fn steps(
     }
 }
 
-/// The buttons that answer the mail, for a form whose action is `/accept`.
+/// The buttons that accept or decline the mail, for a form whose action is `/accept`.
 pub(super) fn buttons(visit: &MailPageContext, standing: MailState) -> Markup {
     let accept = match standing {
         MailState::Accepted => "code-read",
@@ -173,7 +173,7 @@ pub(super) fn hidden(fields: &[(&str, &str)]) -> Markup {
     html! { @for (name, value) in fields { @if !value.is_empty() { input type="hidden" name=(name) value=(value); } } }
 }
 
-/// A form that gives the same answer once more, with what was typed.
+/// A form that retries the same request with the same input.
 pub(super) fn again(visit: &MailPageContext, below: &str, fields: &[(&str, &str)]) -> Markup {
     html! {
         form method="post" action=(visit.path(below)) {
@@ -184,7 +184,7 @@ pub(super) fn again(visit: &MailPageContext, below: &str, fields: &[(&str, &str)
     }
 }
 
-/// The browser goes on to another page of this mail.
+/// Redirects to another page of this mail.
 pub(super) fn go(visit: &MailPageContext, below: &str) -> Response {
     Redirect::to(&visit.path(below)).into_response()
 }

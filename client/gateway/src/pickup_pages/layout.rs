@@ -17,7 +17,8 @@ use crate::i18n::LocalizedTexts;
 const STYLE: &str = include_str!("style.css");
 const TEXT_STYLE: &str = include_str!("text.css");
 
-/// What a page may do: show itself and the mail's pictures, send its own forms, and have the mail's text in a frame.
+/// The content security policy of a page. It allows the page's own styles and forms, the mail's pictures, and a frame
+/// with the mail's text.
 pub(super) static POLICY: LazyLock<HeaderValue> = LazyLock::new(|| page_policy(STYLE));
 
 fn page_policy(style: &str) -> HeaderValue {
@@ -27,8 +28,8 @@ fn page_policy(style: &str) -> HeaderValue {
     ))
 }
 
-/// What the mail's own text may do: show itself and its own pictures. It is a stranger to all other pages, also when it
-/// is opened alone.
+/// The content security policy of the mail's text. It allows only inline styles and embedded pictures, and gives the
+/// text an opaque origin, even if it is opened outside the frame.
 pub(super) static TEXT_POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
     policy(
         "style-src 'unsafe-inline'; img-src data:; form-action 'none'; frame-ancestors 'self'; \
@@ -41,7 +42,7 @@ fn policy(allowed: &str) -> HeaderValue {
     HeaderValue::try_from(policy).unwrap_or(HeaderValue::from_static("default-src 'none'"))
 }
 
-/// A page of one mail, with the same page in other languages under `below`.
+/// Renders a page of one mail. `below` is the path under the mail's link to which the language links point.
 pub(super) fn page(
     visit: &MailPageContext,
     status: StatusCode,
@@ -52,13 +53,13 @@ pub(super) fn page(
     document(&visit.reader, status, title, &format!("{}{below}", visit.root()), content)
 }
 
-/// A page that says what is wrong and what to do, of no mail in particular.
+/// An error page that says what is wrong and what to do, and is not about a particular mail.
 pub(super) fn fault(reader: &LanguageAndBranding, status: StatusCode, id: &str) -> Response {
     let title = reader.texts.get(&format!("{id}-title"));
     document(reader, status, &title, "", &html! { h1 { (title) } p { (reader.texts.get(id)) } })
 }
 
-/// The same for a fault of this service, which its operators find in the log.
+/// The error page for an internal error, which is logged for the operators.
 pub(super) fn failure(reader: &LanguageAndBranding, error: &anyhow::Error) -> Response {
     tracing::error!(error = format!("{error:#}"), "cannot render a pickup page");
     fault(reader, StatusCode::INTERNAL_SERVER_ERROR, "fault-ours")

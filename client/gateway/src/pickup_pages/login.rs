@@ -1,7 +1,8 @@
 //! OpenID Connect as the second factor.
 //!
-//! The browser goes to the provider with a `state`, which works once. It comes back to a page with a ticket, and only
-//! the button there answers the mail. Whoever gets somebody else to sign in with his `state` never sees that ticket.
+//! The browser goes to the provider with a single-use `state`. It comes back to a page with a ticket, and only the
+//! button on that page accepts or declines the mail. An attacker who gets someone else to sign in with the attacker's
+//! `state` never sees that ticket.
 
 use std::sync::Arc;
 
@@ -36,7 +37,7 @@ enum Login {
     },
 }
 
-/// What the provider sends the browser back with. After an error it has no code.
+/// The query parameters of the provider's redirect. After an error there is no code.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct OidcCallback {
@@ -44,7 +45,7 @@ pub(super) struct OidcCallback {
     code: String,
 }
 
-/// The page that leads to the provider, with why the last try failed.
+/// The page that links to the provider, with the reason if the last login failed.
 pub(super) async fn ask(
     visit: &MailPageContext,
     code: &str,
@@ -143,7 +144,7 @@ async fn finish(
     Ok(Some(layout::page(&visit, StatusCode::OK, &title, "", &content)))
 }
 
-/// If this ticket is of a finished login for this mail: the name that the provider gave, if any.
+/// Returns `Some` if this ticket is that of a completed login for this mail, with the name from the provider, if any.
 pub(super) async fn finished(
     visit: &MailPageContext,
     ticket: &str,

@@ -17,7 +17,7 @@ const LONGEST: Duration = Duration::from_secs(45);
 /// The largest form, in bytes. A code has six digits.
 const LARGEST: usize = 4096;
 
-/// Headers of every answer that has no stricter ones of its own.
+/// Headers of every response that has no stricter ones of its own.
 const HEADERS: [(HeaderName, &str); 8] = [
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     // Other sites don't learn the link, and this one learns that its own forms are its own.
@@ -30,7 +30,7 @@ const HEADERS: [(HeaderName, &str); 8] = [
     (HeaderName::from_static("x-robots-tag"), "noindex, nofollow"),
 ];
 
-/// Puts the guard around all routes.
+/// Wraps all routes in this middleware.
 pub(super) fn around(router: Router<Arc<Pickup>>, pickup: Arc<Pickup>) -> Router<Arc<Pickup>> {
     router.layer(DefaultBodyLimit::max(LARGEST)).layer(middleware::from_fn_with_state(pickup, guard))
 }

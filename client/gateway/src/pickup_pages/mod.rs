@@ -2,23 +2,23 @@
 //!
 //! # Specification
 //!
-//! | address | does |
+//! | route | purpose |
 //! |---|---|
 //! | `GET /m/LINK` | shows the sender, the deadline, and what accepting means; changes nothing |
 //! | `POST /m/LINK/code` | mails a code to the recipient |
 //! | `POST /m/LINK/accept`, `/refuse` | with the code, and the mail's second factor: signs for the recipient |
-//! | `GET /oidc/callback` | ends a login with OpenID Connect; signs nothing |
+//! | `GET /oidc/callback` | completes a login with OpenID Connect; signs nothing |
 //! | `GET /m/LINK/certificate` | the recipient's copy of the delivery certificate |
-//! | `GET /m/LINK/mail` | the opened mail, for an hour after a code; below it its text, its attachments and the whole as a file |
-//! | `POST /m/LINK/deliver`, `/leave` | sends the mail to the recipient's mailbox; ends the hour |
+//! | `GET /m/LINK/mail` | the opened mail, for an hour after a code; subpaths: text, attachments, `.eml` file |
+//! | `POST /m/LINK/deliver`, `/leave` | sends the mail to the recipient's mailbox; ends the session |
 //! | `GET /verify` | the verification page, which checks certificates in the browser |
 //!
 //! # Guarantees
 //!
-//! - Nothing is signed without a code that was mailed to the recipient, whatever else is opened, run or pressed
+//! - Nothing is signed without a code that was mailed to the recipient, whichever links and buttons are used
 //!   (`tests::accepting`).
 //! - Nothing of the mail is shown before it was accepted, nor to anybody without a code (`tests::accepting`).
-//! - The pages of a mail need no script, and allow none. What senders wrote is text, or is sanitized
+//! - The pages of a mail need no script, and allow none. Senders' content is escaped or sanitized
 //!   (`mail_viewer::html`).
 
 mod accept_or_decline;
@@ -54,7 +54,7 @@ use crate::Gateway;
 use crate::config::PickupPagesConfig as Settings;
 use external_services::Backends;
 
-/// Serves the pages, until the gateway ends.
+/// Serves the pages until the gateway shuts down.
 ///
 /// # Errors
 ///
@@ -66,7 +66,7 @@ pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Resu
     Ok(())
 }
 
-/// What all pages work with.
+/// The state that all pages share.
 struct Pickup {
     gateway: Arc<Gateway>,
     settings: Settings,

@@ -6,7 +6,7 @@ use super::request_context::MailPageContext;
 use crate::message::{Message, TextBlock};
 use crate::model::random_id;
 
-/// Writes it, in the language of the page that asked for it.
+/// Composes the mail, in the language of the page that requested the code.
 pub(super) fn write(visit: &MailPageContext, code: &str) -> anyhow::Result<Spool> {
     let (reader, domain) = (&visit.reader, &visit.pickup.gateway.config.domain);
     let url = format!("{}/m/{}", visit.pickup.settings.url.trim_end_matches('/'), visit.delivery.link);

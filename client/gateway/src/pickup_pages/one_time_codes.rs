@@ -2,9 +2,9 @@
 //!
 //! # Specification
 //!
-//! A code has six digits and is valid for [`LIFETIME`], for one mail, as often as it is typed: whoever presses a button
-//! twice gets the same answer twice. A new one replaces it. At most [`MOST_SENT`] are sent in an hour. After
-//! [`MOST_WRONG`] wrong ones no code is accepted or sent for an hour.
+//! A code has six digits and is valid for [`LIFETIME`], for one mail. It can be reused, so that pressing a button twice
+//! has the same result twice. A new code replaces it. At most [`MOST_SENT`] are sent in an hour. After [`MOST_WRONG`]
+//! wrong ones no code is accepted or sent for an hour.
 //!
 //! # Guarantees
 //!
@@ -24,7 +24,7 @@ use crate::store::one_time_codes::CodeRecord as Record;
 use crate::vault::Vault;
 
 pub(super) const HOUR: Span = Span::from_seconds(3600);
-/// How long a code is good.
+/// How long a code is valid.
 pub(super) const LIFETIME: Span = Span::from_seconds(15 * 60);
 /// How many codes are sent within an hour.
 const MOST_SENT: u32 = 5;
@@ -35,28 +35,28 @@ const FORGOTTEN: Span = Span::from_seconds(86_400);
 /// How many digits a code has.
 pub(super) const DIGITS: usize = 6;
 
-/// What came of asking for a code.
+/// The result of requesting a code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum IssueResult {
     /// This code is to be sent, with this id in its return path.
     Code { code: String, return_id: String },
-    /// So many were sent that there is none before this time.
+    /// The limit on sent codes is reached; no new one is issued before this time.
     TooMany(Timestamp),
-    /// So many wrong ones were typed that there is none before this time.
+    /// Locked out until this time, after too many wrong codes.
     Closed(Timestamp),
 }
 
-/// What came of typing a code.
+/// The result of checking an entered code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CodeCheck {
     Right,
-    /// There were no six digits.
+    /// The input does not have six digits.
     Missing,
-    /// It is a wrong one, and there are so many tries left.
+    /// The code is wrong, and this many attempts remain.
     Wrong(u32),
-    /// None is good at the moment: the last one is too old, or was never sent.
+    /// No code is valid now: the last one has expired, or none was sent.
     Old,
-    /// So many wrong ones were typed that none is taken before this time.
+    /// Locked out until this time, after too many wrong codes.
     Closed(Timestamp),
 }
 
@@ -71,7 +71,7 @@ impl<'a> OneTimeCodes<'a> {
         Self { store: &gateway.store, vault: &gateway.vault }
     }
 
-    /// Counts a try of a secret that is kept elsewhere. While tries are closed, a right one is refused too.
+    /// Counts an attempt at a secret that is stored elsewhere. During a lockout, even the right one is refused.
     pub(super) async fn count_try(
         &self,
         key: &str,
@@ -90,7 +90,7 @@ impl<'a> OneTimeCodes<'a> {
         self.store.change_code_record(key, count).await
     }
 
-    /// A new code for this link, in place of the last one.
+    /// Issues a new code for this link, which replaces the previous one.
     pub(super) async fn issue(&self, link: &str, now: Timestamp) -> anyhow::Result<IssueResult> {
         let code = format!("{:06}", OsRng.gen_range(0..1_000_000));
         let encrypted = self.vault.encrypt(code.as_bytes())?;
@@ -106,7 +106,7 @@ impl<'a> OneTimeCodes<'a> {
         self.store.change_code_record(link, issue).await
     }
 
-    /// The code that was issued last could not be sent.
+    /// Cancels the last code because it could not be sent, so that it does not count towards the limit.
     pub(super) async fn take_back(&self, link: &str) -> anyhow::Result<()> {
         self.store
             .change_code_record(link, |record| {
@@ -116,7 +116,7 @@ impl<'a> OneTimeCodes<'a> {
             .await
     }
 
-    /// Whether this is the code, however its digits are set apart.
+    /// Checks an entered code, ignoring everything but its digits.
     pub(super) async fn check(&self, link: &str, typed: &str, now: Timestamp) -> anyhow::Result<CodeCheck> {
         let typed: String = typed.chars().filter(char::is_ascii_digit).collect();
         if typed.len() != DIGITS {
@@ -131,7 +131,7 @@ impl<'a> OneTimeCodes<'a> {
         self.store.change_code_record(link, move |record| record.check(now, is_right)).await
     }
 
-    /// The record of the code that is valid now. Reads only.
+    /// The record of the currently valid code. Changes nothing.
     pub(super) async fn current(&self, link: &str, now: Timestamp) -> anyhow::Result<Option<Record>> {
         Ok(self.store.code_record(link).await?.filter(|record| record.is_good(now)))
     }

@@ -29,7 +29,7 @@ pub(super) async fn show(visit: MailPageContext) -> Response {
     answer(&visit, Box::pin(whole_page(&visit)).await)
 }
 
-/// `GET /m/LINK/mail/text`: its text, where that is HTML, for the frame in the page.
+/// `GET /m/LINK/mail/text`: the mail's HTML text, for the page's frame.
 pub(super) async fn text(visit: MailPageContext) -> Response {
     answer(&visit, Box::pin(framed(&visit)).await)
 }
@@ -49,7 +49,7 @@ pub(super) async fn deliver(visit: MailPageContext) -> Response {
     answer(&visit, Box::pin(send(&visit)).await)
 }
 
-/// `POST /m/LINK/leave`: this browser may not read the mail any more.
+/// `POST /m/LINK/leave`: ends this browser's session.
 pub(super) async fn leave(visit: MailPageContext) -> Response {
     let ended = sessions::end(&visit.pickup.gateway.store, &visit.cookies).await;
     if let Err(error) = ended {
@@ -95,13 +95,13 @@ pub(super) fn answer(visit: &MailPageContext, result: Result<Response, ReadError
     }
 }
 
-/// A page that says one thing.
+/// A page with a single message.
 pub(super) fn note(visit: &MailPageContext, status: StatusCode, id: &str, more: &Markup) -> Response {
     let title = visit.say(&format!("{id}-title"));
     layout::page(visit, status, &title, "", &html! { h1 { (title) } p { (visit.say(id)) } (more) })
 }
 
-/// The opened mail, for whoever has typed a code.
+/// The decrypted mail, if the browser has a session.
 pub(super) async fn open(visit: &MailPageContext) -> Result<Spool, ReadError> {
     if !visit.may_read().await? {
         return Err(ReadError::Stranger);
@@ -279,7 +279,7 @@ async fn send(visit: &MailPageContext) -> Result<Response, ReadError> {
     Ok(note(visit, status, message, &back))
 }
 
-/// A file to be saved, sent as it is read.
+/// A response that streams a file as a download.
 pub(super) fn download(
     name: &str,
     media_type: &str,

@@ -16,13 +16,13 @@ use crate::i18n::{Catalog, LocalizedTexts};
 use crate::model::{Mail, MailForPickup, SecondFactor, Stage};
 use crate::smtp::ReturnPath;
 
-/// Somebody who reads a page.
+/// The language and brand in which a page is shown.
 #[derive(Clone)]
 pub(super) struct LanguageAndBranding {
     pub(super) texts: LocalizedTexts,
     pub(super) languages: Catalog,
     pub(super) brand: Arc<Brand>,
-    /// Whether the language was chosen on a page: then it goes on to the next one.
+    /// Whether the reader chose the language explicitly, in which case it carries over to the next page.
     pub(super) has_chosen: bool,
 }
 
@@ -51,31 +51,31 @@ impl LanguageAndBranding {
     }
 }
 
-/// A reader at the pages of one mail.
+/// The context of a request for one of a mail's pages.
 pub(super) struct MailPageContext {
     pub(super) pickup: Arc<Pickup>,
     pub(super) reader: LanguageAndBranding,
     pub(super) delivery: MailForPickup,
-    /// The sender's side of the mail; none if it came from another provider.
+    /// The sender's side of the mail; `None` if it came from another provider.
     pub(super) mail: Option<Mail>,
     pub(super) cookies: String,
     pub(super) now: Timestamp,
 }
 
-/// How a mail stands for its recipient.
+/// A mail's state from the recipient's point of view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MailState {
     /// It can be accepted.
     Open,
     Accepted,
-    /// Its time is over, and it may have been accepted before: the cluster knows.
+    /// Its deadline has passed, but it may have been accepted in time: only the cluster knows.
     Late,
-    /// It stays shut, for this verdict.
+    /// It has this verdict, and will never be opened.
     Ended(Verdict),
 }
 
 impl MailPageContext {
-    /// The address of a page of this mail: `""` for the first one, `/mail` and the like.
+    /// The URL path of a page of this mail. `below` is `""` for the landing page, or a subpath such as `/mail`.
     pub(super) fn path(&self, below: &str) -> String {
         let language = if self.reader.has_chosen {
             format!("?lang={}", self.reader.texts.code())
@@ -101,7 +101,7 @@ impl MailPageContext {
         self.mail.as_ref()?.options.factor.as_ref()
     }
 
-    /// A text, which may name sender, recipient and deadline.
+    /// The translated text with this id, which may mention sender, recipient and deadline.
     pub(super) fn say(&self, id: &str) -> String {
         let (texts, MailForPickup { sender, recipient, expires, .. }) = (&self.reader.texts, &self.delivery);
         texts.format(
@@ -114,7 +114,7 @@ impl MailPageContext {
         )
     }
 
-    /// The answer to one try too many.
+    /// The status and message for too many attempts, which say when to try again.
     pub(super) fn wait_until(&self, id: &str, until: Timestamp) -> (StatusCode, String) {
         let texts = &self.reader.texts;
         (StatusCode::TOO_MANY_REQUESTS, texts.format(id, &[("time", &texts.until(self.now, until))]))
@@ -129,7 +129,7 @@ impl MailPageContext {
         }
     }
 
-    /// How the mail stands, as far as this gateway knows. Nobody else is asked.
+    /// The mail's state as far as this gateway knows, without asking the cluster.
     pub(super) fn standing(&self) -> MailState {
         let delivery = &self.delivery;
         match delivery.verdict.and_then(Verdict::from_code) {
@@ -188,12 +188,12 @@ impl FromRequestParts<Arc<Pickup>> for MailPageContext {
     }
 }
 
-/// The answer to every link that leads to no mail, whether it was ever right or not.
+/// The response for a link without a mail. It does not reveal whether the link was ever valid.
 pub(super) fn no_mail(reader: &LanguageAndBranding) -> Response {
     layout::fault(reader, StatusCode::NOT_FOUND, "fault-no-mail")
 }
 
-/// The answer to every other address.
+/// The response for every unknown path.
 pub(super) async fn nowhere(State(pickup): State<Arc<Pickup>>, uri: Uri, headers: HeaderMap) -> Response {
     no_mail(&LanguageAndBranding::of(&pickup, &uri, &headers, None, None))
 }

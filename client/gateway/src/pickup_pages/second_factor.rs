@@ -18,14 +18,14 @@ use crate::message::factor_notice;
 use crate::model::{SecondFactor, TimelineEventKind, is_same_passphrase};
 use crate::{evidence, metrics};
 
-/// Whether the recipient may answer.
+/// Whether the recipient has passed the second factor.
 pub(super) enum SecondFactorResult {
     Passed(Authentication),
-    /// This page asks him for the factor.
+    /// This page asks for the factor.
     Pending(Response),
 }
 
-/// Checks the mail's second factor, if it has one. The code from the mailbox was right.
+/// Checks the mail's second factor, if it has one. The caller has already checked the code from the mailbox.
 pub(super) async fn check(
     visit: &MailPageContext,
     standing: MailState,
@@ -130,7 +130,7 @@ fn ask(
     step(visit, problem, &content)
 }
 
-/// The page of the second step.
+/// The page of the second factor, around `content`.
 pub(super) fn step(
     visit: &MailPageContext,
     problem: Option<(StatusCode, String)>,

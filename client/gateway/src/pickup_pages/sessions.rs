@@ -12,7 +12,7 @@ use crate::store::{self, Store};
 
 const COOKIE: &str = "fairpost-mail";
 
-/// Begins a session for this mail. Gives the cookie's value.
+/// Starts a session for this mail, and returns the cookie's value.
 pub(super) async fn begin(store: &Store, link: &str, now: Timestamp) -> store::Result<String> {
     let mut secret = [0; 32];
     OsRng.fill_bytes(&mut secret);
@@ -39,7 +39,7 @@ pub(super) async fn end(store: &Store, cookies: &str) -> store::Result<()> {
     Ok(())
 }
 
-/// The `Set-Cookie` header for a session, or for its end (`None`). It is for the pages below `path` alone.
+/// The `Set-Cookie` header that starts a session, or ends it (`None`). The cookie is restricted to `path`.
 pub(super) fn cookie(secret: Option<&str>, path: &str, is_https: bool) -> String {
     let seconds = if secret.is_some() { HOUR.millis() / 1000 } else { 0 };
     let secure = if is_https { "; Secure" } else { "" };

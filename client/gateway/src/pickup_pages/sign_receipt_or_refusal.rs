@@ -2,16 +2,16 @@
 //!
 //! # Specification
 //!
-//! Under CMP1 the recipient gets an identity for this one mail, certified for his address by the pickup CA. Under CMP2
-//! he is a customer, and has one, or got one when the mail was sealed. After the deadline nothing is signed any more,
-//! and the cluster is only asked. A mail with a second factor has had its key since it was sealed, and gets the
-//! certificate for it once the factor has passed.
+//! Under CMP1 the recipient gets an identity for this one mail, which the pickup CA certifies for the address. Under
+//! CMP2 the recipient is a customer, who already had an identity or got one when the mail was sealed. After the
+//! deadline no receipt or refusal is signed, and the cluster is only queried. A mail with a second factor has had its
+//! key since it was sealed, and gets the certificate for it once the factor has passed.
 //!
 //! # Guarantees
 //!
-//! - The identity is stored before it signs anything, and all gateways use the one that was stored first. So whoever
-//!   accepts twice, or once more after a crash, signs the same receipt.
-//! - The verdict is stored as soon as it is known, also when the browser has gone meanwhile.
+//! - The identity is stored before it signs anything, and all gateways use the one that was stored first. So accepting
+//!   twice, or again after a crash, signs the same receipt.
+//! - The verdict is stored as soon as it is known, even if the browser has disconnected.
 
 use std::io::{BufWriter, Seek as _};
 use std::sync::Arc;
@@ -36,14 +36,14 @@ use crate::model::MailForPickup;
 const CERTIFICATE_MARGIN: Span = Span::from_seconds(30 * DAY);
 const DAY: u64 = 86_400;
 
-/// What came of an answer.
+/// The result of accepting or declining.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AcceptOrDeclineResult {
-    /// This verdict stands, whatever was asked for. It is stored.
+    /// The mail's verdict, which may differ from the request. It has been stored.
     Verdict(Verdict),
-    /// There is none yet: the answer came so late that the cluster is still to find out whether it counts.
+    /// No verdict yet: the request came so late that the cluster has still to decide whether it counts.
     Undecided,
-    /// The cluster can't be reached. The same answer can be given again.
+    /// The cluster can't be reached. The request can be retried.
     Unreachable,
     /// The sealed mail is not kept any more.
     Gone,
@@ -66,7 +66,7 @@ pub(super) enum OpenMailError {
     Other(#[from] anyhow::Error),
 }
 
-/// Accepts or declines in the recipient's name, who has shown that it is he.
+/// Accepts or declines on behalf of the recipient, who has been authenticated.
 pub(super) async fn answer(
     pickup: Arc<Pickup>,
     delivery: MailForPickup,
@@ -217,15 +217,15 @@ async fn accepted(
     Ok((mail, identity.ok_or(OpenMailError::Gone)?))
 }
 
-/// The proof that the sender of this mail locked something other than what it signed: it convinces together with the
-/// sealed mail.
+/// The proof that the sender of this mail locked something other than what it signed. Verifying it requires the sealed
+/// mail.
 pub(super) async fn prove_fraud(pickup: &Pickup, delivery: &MailForPickup) -> Result<Proof, OpenMailError> {
     let (mail, identity) = accepted(pickup, delivery).await?;
     let proof = pickup.outside.prove_fraud(&delivery.cluster, &identity, &mail).await;
     Ok(proof.context("cannot build the proof of sender fraud (content that differs from what was signed)")?)
 }
 
-/// Opens a mail that was accepted: its content, byte for byte, ready to be read from its start.
+/// Decrypts an accepted mail, and returns its exact content, positioned at its start.
 pub(super) async fn open(pickup: &Pickup, delivery: &MailForPickup) -> Result<Spool, OpenMailError> {
     let token =
         delivery.token.as_deref().context("the cluster has not released the mail's decryption key yet")?;

@@ -22,7 +22,7 @@ use crate::model::address_hash;
 use crate::recipient_keys::PATH;
 use mailbox_list::MailboxList;
 
-/// Answers until the gateway ends.
+/// Serves the directory until the gateway shuts down.
 ///
 /// # Errors
 ///

@@ -1,8 +1,8 @@
-//! Names and media types of attachments, as browsers and file systems may see them.
+//! Sanitizes the names and media types of attachments for browsers and file systems.
 
 /// The longest name, in characters.
 const LONGEST: usize = 120;
-/// What a browser may take for a page, or run.
+/// Parts of media types that a browser may render as a page or execute.
 const ACTIVE: [&str; 4] = ["html", "svg", "script", "flash"];
 /// The usual extensions of types for which `mime_guess` knows several or none.
 const EXTENSIONS: [(&str, &str); 30] = [
@@ -51,7 +51,7 @@ pub(super) fn extension(media_type: &str, head: &[u8]) -> &'static str {
     declared.and_then(known).or_else(|| sniff(head).and_then(known)).unwrap_or(fallback)
 }
 
-/// The media type that the start of a file shows. Its picture types are those that can hold no script.
+/// Detects the media type from a file's first bytes. It recognizes only picture types that can't contain a script.
 pub(super) fn sniff(head: &[u8]) -> Option<&'static str> {
     Some(match head {
         [0x89, b'P', b'N', b'G', ..] => "image/png",
@@ -66,8 +66,7 @@ pub(super) fn sniff(head: &[u8]) -> Option<&'static str> {
     })
 }
 
-/// A name that stays in its directory, shows its true ending and has no control characters. None if nothing is left of
-/// it.
+/// Sanitizes a file name: no path components, no disguised extension, no control characters. `None` if nothing is left.
 pub(crate) fn safe(name: &str) -> Option<String> {
     // Some clients send the whole Windows path. Any other slash is part of the name, as in "Invoice 12/2026".
     let is_path = name.get(1..3) == Some(":\\");
@@ -95,8 +94,7 @@ fn is_hidden(letter: char) -> bool {
         || matches!(letter, '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
-/// A `Content-Disposition` that has the file saved under this name (RFC 6266 §4.3): once for all browsers, and once in
-/// Unicode.
+/// A `Content-Disposition` that saves the file under this name (RFC 6266 §4.3), in ASCII for all browsers and in UTF-8.
 pub(crate) fn disposition(name: &str) -> String {
     let simple: String =
         name.chars()
@@ -129,7 +127,7 @@ pub(crate) fn disposition(name: &str) -> String {
     format!("attachment; filename=\"{simple}\"; filename*=UTF-8''{encoded}")
 }
 
-/// The media type that a browser is told of a file declared as this one.
+/// The media type to serve a file with: the declared one, unless it is malformed or a browser could execute it.
 pub(crate) fn media_type(declared: &str) -> &str {
     let is_token = |part: &str| {
         !part.is_empty()

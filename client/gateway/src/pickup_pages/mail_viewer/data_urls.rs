@@ -1,4 +1,4 @@
-//! Takes base64 `data:` pictures out of HTML, so that they are files like any other and don't count as text.
+//! Extracts base64 `data:` pictures from HTML, so that they are handled like other files and don't count as text.
 
 use std::io::{self, BufRead as _, Read as _};
 

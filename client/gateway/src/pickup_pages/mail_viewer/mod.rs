@@ -154,7 +154,7 @@ impl DisplayedHeaders {
 }
 
 impl Attachment {
-    /// About how many bytes it has.
+    /// Its approximate decoded size in bytes.
     pub(super) fn size(&self) -> u64 {
         match self.encoding {
             // A line of 78 bytes holds 57.

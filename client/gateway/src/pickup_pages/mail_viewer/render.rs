@@ -10,7 +10,7 @@ use super::plain_text::{directed, linked};
 use super::{Attachment, AttachmentRole, Block, DisplayedHeaders, MailStructure, OmittedContent};
 use crate::i18n::LocalizedTexts;
 
-/// What the mail's page shows of the text, and says about it.
+/// The rendered text of a mail, with its omissions and link targets.
 pub(crate) struct RenderedMail {
     pub(crate) body: Body,
     pub(crate) omissions: BTreeSet<OmittedContent>,

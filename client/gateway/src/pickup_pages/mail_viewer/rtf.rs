@@ -18,7 +18,7 @@ const MAX_DEPTH: usize = 256;
 const SKIPPED: [&str; 9] =
     ["colortbl", "fonttbl", "footer", "header", "info", "object", "pict", "pntext", "stylesheet"];
 
-/// Decompresses about `limit` bytes at most. Returns them and whether they are all; None if the format is unknown.
+/// Decompresses up to about `limit` bytes. Returns them and whether they are complete; `None` if the format is unknown.
 pub(super) fn decompress(compressed: &[u8], limit: usize) -> Option<(Vec<u8>, bool)> {
     let (&[_, _, _, _, a, b, c, d, ref format @ .., _, _, _, _], data) =
         compressed.split_first_chunk::<16>()?;

@@ -32,7 +32,7 @@ const FUNCTIONS: &str = "attr calc circle clamp color color-mix color-stop conic
 #[derive(PartialEq, Eq)]
 pub(super) enum ElementPolicy {
     Kept,
-    /// Dropped, which the reader is told.
+    /// Dropped, with a notice to the reader.
     Unsupported,
     /// Dropped silently: it changes no meaning, or browsers don't know it.
     Ignored,

@@ -19,7 +19,7 @@ const PIECE: usize = 1 << 10;
 /// The id of everything that is not kept: comments, and nodes beyond the budget.
 const DISCARDED: usize = usize::MAX;
 
-/// What all HTML parts of a mail may still use.
+/// The remaining parsing budget, which all HTML parts of a mail share.
 #[derive(Clone, Copy)]
 pub(crate) struct ParseLimits {
     nodes: usize,
