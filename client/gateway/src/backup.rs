@@ -26,7 +26,7 @@ use crate::store::Database;
 use crate::store::snapshot::FileReference;
 
 const DATABASE: &str = "gateway.db";
-/// So many files are copied at a time.
+/// How many files are copied concurrently.
 const CONCURRENCY: usize = 16;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -37,7 +37,7 @@ pub struct BackupSummary {
     pub files: u64,
     /// Mails that an earlier version stored in the clear, and that are not encrypted yet.
     pub unencrypted_mails: u64,
-    /// Files that the database names, and that were not there.
+    /// Files that the database refers to, but that were missing.
     pub missing_files: Vec<String>,
 }
 

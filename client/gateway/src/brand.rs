@@ -123,7 +123,7 @@ impl Brand {
         })
     }
 
-    /// Whose name and logo stand at the top.
+    /// The organization whose name and logo appear at the top.
     pub(crate) fn heading(&self) -> &Organization {
         self.customer.as_ref().unwrap_or(&self.provider)
     }
@@ -152,7 +152,7 @@ impl Brand {
         links.into_iter().filter_map(|(id, url)| Some((texts.get(id), url.as_deref()?))).collect()
     }
 
-    /// The provider and the customer, as the certificate takes them.
+    /// The provider's and the customer's branding for the delivery certificate.
     pub(crate) fn for_certificate(
         &self,
         texts: &LocalizedTexts,

@@ -21,17 +21,16 @@ use crate::config::Cluster as Settings;
 const DAY: Duration = Duration::from_secs(86_400);
 /// How long a submission waits to hear whether a certificate was revoked.
 const REVOCATION_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a cluster that did not answer that is not asked again.
+/// How long revocation checks skip a cluster that did not answer one.
 const REVOCATION_BACKOFF: Duration = Duration::from_secs(10);
 
-/// How long a request that every mail needs may hold a place in the task queue.
+/// How long a request that every mail needs may occupy a worker of the task queue.
 const GUARDED_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A cluster, and the way to ask it.
+/// A configured cluster, and its client.
 pub struct Cluster {
     /// Its name in the configuration.
     pub name: String,
-    /// Asks it.
     pub client: Client,
     breaker: CircuitBreaker,
     /// When it last failed to answer about a revocation.
@@ -44,7 +43,8 @@ impl Cluster {
         self.client.known_trust()
     }
 
-    /// Makes a request that fails quickly while the cluster is down. The outer error is worth a retry, the inner not.
+    /// Makes a request through a circuit breaker, so that it fails fast while the cluster is down. The outer error is
+    /// retryable, the inner one is not.
     pub(crate) async fn ask_guarded<T>(
         &self,
         request: impl Future<Output = Result<T, client::Error>>,
@@ -74,7 +74,7 @@ impl Cluster {
 pub struct ClusterPool(Vec<(Cluster, u32)>);
 
 impl ClusterPool {
-    /// Reads the trust files. Connects nowhere yet. To be called in a Tokio runtime.
+    /// Reads the trust files. Opens no connection yet. Must be called in a Tokio runtime.
     ///
     /// # Errors
     ///
@@ -100,7 +100,7 @@ impl ClusterPool {
         Ok(Self(clusters.collect::<anyhow::Result<_>>()?))
     }
 
-    /// Asks each cluster once a day who its members are now, and keeps the answer in `data`.
+    /// Fetches each cluster's latest trust file once a day, and saves it in `data`.
     pub async fn follow(&self, data: &Path) -> Infallible {
         loop {
             for Cluster { name, client, .. } in self.iter() {
@@ -113,14 +113,14 @@ impl ClusterPool {
         }
     }
 
-    /// Whether any cluster has revoked this identity's certificate; none if that is not known. Submission needs no
+    /// Whether any cluster has revoked this identity's certificate; `None` if that is unknown. Submission needs no
     /// quorum, so a cluster that does not answer at once is not waited for.
     pub async fn is_revoked(&self, identity: &Identity) -> Option<bool> {
         let answers = join_all(self.iter().map(|cluster| cluster.is_revoked(identity))).await;
         if answers.contains(&Some(true)) { Some(true) } else { (!answers.contains(&None)).then_some(false) }
     }
 
-    /// The cluster for a new mail.
+    /// Chooses the cluster for a new mail at random, by weight.
     ///
     /// # Errors
     ///
@@ -132,13 +132,13 @@ impl ClusterPool {
             .context("internal error: no cluster was selected for the mail")
     }
 
-    /// The most days to accept that every cluster allows.
+    /// The longest deadline, in days, that every cluster allows.
     pub fn max_days(&self) -> u32 {
         let longest = self.iter().map(|cluster| cluster.trust().view().parameters().longest_lifetime);
         longest.min().map_or(0, |longest| u32::try_from(longest.millis() / 86_400_000).unwrap_or(u32::MAX))
     }
 
-    /// The cluster whose part of all weights this place is in.
+    /// The cluster at this offset in the cumulative weights.
     fn at(&self, mut place: u64) -> Option<&Cluster> {
         for (cluster, weight) in &self.0 {
             match place.checked_sub((*weight).into()) {
@@ -164,7 +164,6 @@ impl ClusterPool {
         })
     }
 
-    /// All of them.
     pub fn iter(&self) -> impl Iterator<Item = &Cluster> {
         self.0.iter().map(|(cluster, _)| cluster)
     }

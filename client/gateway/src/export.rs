@@ -44,7 +44,7 @@ pub struct ExportSummary {
 }
 
 /// Exports the mails of `owner` that pass `filter` into `directory`, which must be empty or missing. Without content,
-/// neither index nor files tell a mail's subject or text.
+/// neither index nor files reveal a mail's subject or text.
 ///
 /// # Errors
 ///
@@ -149,7 +149,7 @@ fn row(mail: &Mail, has_content: bool, directory: String, files: &[&str]) -> [St
     ]
 }
 
-/// A cell that no spreadsheet takes for a formula, also where it splits lines at semicolons.
+/// Escapes a cell so that no spreadsheet treats it as a formula, even one that splits lines at semicolons.
 fn inert(cell: &str) -> String {
     let is_formula = |part: &str| {
         part.trim_start_matches([' ', '"']).starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])

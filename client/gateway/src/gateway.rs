@@ -21,30 +21,28 @@ use crate::store::Store;
 use crate::vault::Vault;
 use crate::webhooks::Webhooks;
 
-/// One gateway: its configuration, its store, and whom it talks to. Shared by all of its parts.
+/// A gateway's configuration, store and clients of other services, which all of its parts share.
 pub struct Gateway {
     pub config: Config,
     /// Mails, deliveries, tasks and files.
     pub store: Store,
-    /// The clusters that decide.
     pub clusters: Arc<ClusterPool>,
     /// The identities of the provider's customers.
     pub customers: Customers,
-    /// The cards of recipients who are no customers.
+    /// Looks up the cards of recipients who are not customers.
     pub cards: RecipientKeyLookup,
-    /// The way to Postfix.
+    /// Submits the gateway's own mails to Postfix.
     pub relay: Relay,
-    /// The way to Postfix for what outsiders wrote, where nothing is signed.
+    /// Re-injects outsiders' mail into Postfix, through a port that does not sign it.
     pub inbound_relay: Relay,
-    /// Encrypts what nobody but this gateway may read.
+    /// Encrypts data at rest.
     pub vault: Vault,
-    /// Calls customers' programs.
     pub webhooks: Webhooks,
     /// The texts of mails and pages.
     pub texts: Catalog,
     /// The provider's and the customers' names and logos.
     pub brands: Brands,
-    /// Seals certificates.
+    /// Seals delivery certificates.
     pub seal: Option<PdfSealer>,
     /// Sends codes by SMS.
     pub sms: Option<SmsService>,
@@ -54,11 +52,11 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// Opens all that the configuration names. Listens nowhere yet, and asks no cluster.
+    /// Opens everything that the configuration names. It does not listen yet, and contacts no cluster.
     ///
     /// # Errors
     ///
-    /// What can't be opened, by its name in the configuration.
+    /// When something can't be opened; the error names its configuration key.
     pub async fn open(config: Config) -> anyhow::Result<Arc<Self>> {
         let vault = Vault::open(&config.keys, &config.recovery).context("keys")?;
         let texts = Catalog::open(config.texts.as_deref(), &config.language).context("texts")?;
@@ -97,7 +95,7 @@ impl Gateway {
         }))
     }
 
-    /// The brand of a customer's mails, or without one the provider's, and a language in that brand's time zone.
+    /// The brand of a customer, or else of the provider, and the texts in `language` with that brand's time zone.
     pub(crate) fn presentation(
         &self,
         customer: Option<&Address>,
@@ -107,12 +105,12 @@ impl Gateway {
         (Arc::clone(brand), self.texts.get(language).in_zone(&brand.zone))
     }
 
-    /// Has all parts finish what they have begun, and end.
+    /// Starts a graceful shutdown: all parts finish their current work and stop.
     pub fn stop(&self) {
         self.is_stopping.send_replace(true);
     }
 
-    /// Done once the gateway is to end.
+    /// A future that completes when the shutdown starts.
     pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut is_stopping = self.is_stopping.subscribe();
         async move {

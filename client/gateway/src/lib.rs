@@ -13,12 +13,14 @@
 //! | module | its job |
 //! |---|---|
 //! | [`check`], [`demo`], [`init`] | checks the set-up; runs a demo on one machine; writes a first configuration |
-//! | [`run`], [`backup`], [`export`] | starts and stops the parts; backs up and restores; exports a customer's evidence |
-//! | [`lmtp`], [`api`], [`pickup_pages`], [`well_known`], [`monitor`] | front ends: Postfix, programs, recipients, other providers, Prometheus |
+//! | [`run`], [`backup`], [`export`] | starts and stops the parts; backs up and restores; exports evidence |
+//! | [`lmtp`], [`api`], [`pickup_pages`] | front ends for Postfix, programs and recipients |
+//! | [`well_known`], [`monitor`] | front ends for other providers and Prometheus |
 //! | [`queue`] | runs tasks: deliver, post, remind, poll, withdraw, notify, clean up |
 //! | [`certify`], [`evidence`] | seals and stores a mail; writes its delivery certificates |
 //! | [`gateway`] | the shared context |
-//! | [`smtp`], [`webhooks`], [`recipient_keys`], [`customers`], [`clusters`], [`provider_ca`], [`pdf_seal`], [`sms`], [`oidc`] | outgoing adapters |
+//! | [`smtp`], [`webhooks`], [`recipient_keys`], [`customers`], [`clusters`] | outgoing adapters |
+//! | [`provider_ca`], [`pdf_seal`], [`sms`], [`oidc`] | more outgoing adapters |
 //! | [`brand`], `message` | names and logos; the layout of the gateway's own mails |
 //! | [`store`], [`files`], [`vault`] | all SQL; directories and buckets; encryption |
 //! | [`config`], [`model`], [`i18n`], [`metrics`], `dsn`, `mime` | the bottom layer |

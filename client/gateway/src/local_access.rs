@@ -9,8 +9,8 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 
-/// Answers only who names a loopback address or `localhost`: a page in somebody's browser that was loaded from
-/// elsewhere can't read what is here, also where its own name leads to this machine.
+/// Middleware that serves only requests whose `Host` is a loopback address or `localhost`. This prevents DNS rebinding:
+/// a foreign web page can't read this port, even if its name resolves to this machine.
 pub(crate) async fn serve_only(request: Request, next: Next) -> Response {
     let host = request.headers().get(HOST).and_then(|host| host.to_str().ok()?.parse::<Authority>().ok());
     let mut response = match host {
@@ -30,7 +30,7 @@ fn is_here(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || is_loopback
 }
 
-/// The user as whom this process runs, by its number.
+/// The UID of this process.
 pub(crate) fn user() -> Option<u32> {
     std::fs::metadata("/proc/self").ok().map(|own| own.uid())
 }

@@ -11,13 +11,13 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 const BUCKETS: [f64; 14] = [1e-3, 3e-3, 10e-3, 30e-3, 0.1, 0.2, 0.3, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0];
 /// The answers over LMTP that there usually are: a counter that begins with its first event hides that one.
 const ANSWERS: [u16; 8] = [250, 451, 452, 550, 552, 553, 554, 555];
-/// What is done with mails.
+/// The kinds of tasks, as label values.
 pub(crate) const TASKS: [&str; 7] = ["deliver", "post", "remind", "follow", "withdraw", "notify", "call"];
 
 /// What recipients do on their pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecipientPageEvent {
-    /// Looked at who writes.
+    /// Viewed the landing page.
     Seen,
     Accepted,
     Refused,
@@ -35,23 +35,23 @@ impl RecipientPageEvent {
     }
 }
 
-/// Postfix was answered with this code, about one recipient or a whole mail.
+/// Counts an LMTP reply to Postfix, for one recipient or a whole mail.
 pub fn submission_answered(code: u16) {
     answers(code).increment(1);
 }
 
-/// A task was tried, which took so long. It is done, or is to be done later, unless it has failed.
+/// Records the duration of one attempt at a task. `is_done` is false only if it failed, not if it was rescheduled.
 pub fn task_done(kind: &'static str, took: Duration, is_done: bool) {
     histogram!("fairpost_gateway_task_seconds", "task" => kind).record(took);
     failures(kind).increment(u64::from(!is_done));
 }
 
-/// A cluster has answered, after so long.
+/// Records the latency of a request to a cluster.
 pub fn cluster_answered(took: Duration) {
     histogram!("fairpost_gateway_cluster_seconds").record(took);
 }
 
-/// A recipient has done this.
+/// Counts a recipient's action on the pickup pages.
 pub fn picked_up(event: RecipientPageEvent) {
     pickups(event).increment(1);
 }
@@ -61,17 +61,17 @@ pub fn code_sent() {
     codes("sent").increment(1);
 }
 
-/// Somebody has typed a code that is wrong.
+/// Counts a wrong code.
 pub fn code_wrong() {
     codes("wrong").increment(1);
 }
 
-/// A customer's program was told of a mail, and has taken it or not.
+/// Counts a webhook call, and whether the endpoint accepted it.
 pub fn webhook_called(is_taken: bool) {
     webhooks(is_taken).increment(1);
 }
 
-/// Postfix was handed a mail, which took so long, and has taken it or not.
+/// Records the duration of a submission to Postfix, and whether Postfix accepted the mail.
 pub fn relayed(took: Duration, is_taken: bool) {
     histogram!("fairpost_gateway_relay_seconds").record(took);
     relays(is_taken).increment(1);
@@ -134,7 +134,7 @@ const fn taken(is_taken: bool) -> &'static str {
     if is_taken { "taken" } else { "failed" }
 }
 
-/// Counts from now on; there is one recorder in a process.
+/// Returns the process's only metrics recorder, which the first call installs.
 pub(crate) fn recorder() -> anyhow::Result<&'static PrometheusHandle> {
     static RECORDER: OnceLock<anyhow::Result<PrometheusHandle>> = OnceLock::new();
     RECORDER.get_or_init(record).as_ref().map_err(|error| anyhow!("{error:#}"))

@@ -40,7 +40,7 @@ pub(crate) struct LoginSecrets {
     verifier: String,
 }
 
-/// Why a login does not count.
+/// Why a login failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LoginError {
     #[error("the OpenID provider is unavailable: {0:#}")]
@@ -81,7 +81,7 @@ impl LoginSecrets {
 }
 
 impl OpenIdProvider {
-    /// Connects nowhere yet.
+    /// Checks the settings and reads the client secret. Opens no connection yet.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! The provider's PAdES seal on certificates.
+//! The provider's PAdES seal on delivery certificates.
 
 use anyhow::{Context as _, bail};
 use fairpost::pades::{PdfSigner, PdfSigningKey};

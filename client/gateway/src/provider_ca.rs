@@ -7,7 +7,7 @@ use fairpost::{Address, Identity, Span, Timestamp, Trust, ca};
 
 use crate::Config;
 
-/// For more days no certificate is valid: whoever asks for so many learns when the CA's own ends.
+/// Longer than any certificate is valid. A request for this many days fails with the CA's own expiry date.
 const TOO_MANY_DAYS: u32 = 400 * 365;
 
 /// Whom a CA certifies.
@@ -42,11 +42,11 @@ pub fn all(config: &Config) -> impl Iterator<Item = (CaRole, &Path)> {
     std::iter::once((CaRole::Customers, config.authority.as_path())).chain(recipients)
 }
 
-/// When the CA's certificate ends.
+/// When the CA's certificate expires.
 ///
 /// # Errors
 ///
-/// When its files can't be read, or do not go together.
+/// When its files can't be read, or do not match.
 pub fn end(config: &Config, folder: &Path, now: Timestamp) -> anyhow::Result<Timestamp> {
     let somebody = somebody(config.customers.first().context("`customers` in the configuration is empty")?)?;
     match ca::issue_for_key(folder, somebody.address(), &somebody.verifying_key(), TOO_MANY_DAYS, now) {
@@ -56,7 +56,7 @@ pub fn end(config: &Config, folder: &Path, now: Timestamp) -> anyhow::Result<Tim
     }
 }
 
-/// Whether the cluster trusts whom this CA certifies at this domain: tried with a key that is thrown away.
+/// Checks, with a throwaway key, that the cluster trusts this CA's certificates for this domain.
 ///
 /// # Errors
 ///

@@ -22,28 +22,27 @@ use tracing::{info, warn};
 
 use crate::{Config, Gateway, api, lmtp, monitor, pickup_pages, queue, well_known};
 
-/// How long parts may take to finish what they have begun.
+/// How long components may take to finish their work at shutdown.
 const GRACE: Duration = Duration::from_secs(20);
 
-/// A part that listens.
+/// A component that listens on a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListeningService {
-    /// Takes customers' mails from Postfix, and bounces.
+    /// Receives customers' mails and bounces from Postfix.
     Submission,
-    /// Takes incoming mails from Postfix.
+    /// Receives incoming mail from Postfix.
     Inbound,
-    /// The recipient's pages.
+    /// The pickup pages.
     Pickup,
-    /// Cards for other providers.
+    /// The key directory for other providers.
     Directory,
-    /// HTTP for programs.
+    /// The HTTP API.
     Api,
-    /// Metrics, and whether the gateway is well.
+    /// Metrics and the health check.
     Metrics,
 }
 
 impl ListeningService {
-    /// All of them.
     pub const ALL: [Self; 6] =
         [Self::Submission, Self::Inbound, Self::Pickup, Self::Directory, Self::Api, Self::Metrics];
 
@@ -59,7 +58,7 @@ impl ListeningService {
         }
     }
 
-    /// Where it listens; none if it does not run.
+    /// Its listening address; `None` if it is not configured.
     pub fn address(self, config: &Config) -> Option<SocketAddr> {
         match self {
             Self::Submission => Some(config.submission.as_ref()?.listen),
@@ -90,11 +89,11 @@ impl ListeningService {
     }
 }
 
-/// Runs a gateway until `stop` is done. `ready` is called once all of its parts serve.
+/// Runs a gateway until `stop` completes. `ready` is called once all of its components are serving.
 ///
 /// # Errors
 ///
-/// What can't be opened, which port can't be had, or which part ended by itself.
+/// When something can't be opened, a port can't be bound, or a component stops unexpectedly.
 pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output = ()>) -> anyhow::Result<()> {
     let mut listening = Vec::new();
     for part in ListeningService::ALL {

@@ -20,7 +20,7 @@ pub struct SmsService {
 }
 
 impl SmsService {
-    /// Connects nowhere yet.
+    /// Checks the settings and reads the token. Opens no connection yet.
     ///
     /// # Errors
     ///

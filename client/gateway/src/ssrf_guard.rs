@@ -12,7 +12,7 @@ use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 /// It does not say which address it is: that would tell customers about the provider's network.
 pub(crate) const NOT_PUBLIC: &str = "The host has no public IP address. The gateway calls only public addresses; your provider can allow others.";
 
-/// Resolves names to public addresses alone.
+/// A DNS resolver that returns only public addresses.
 pub(crate) struct PublicOnlyResolver;
 
 impl Resolve for PublicOnlyResolver {
@@ -28,8 +28,7 @@ impl Resolve for PublicOnlyResolver {
     }
 }
 
-/// Whether this is the address of a single machine on the internet, by IANA's registries of special addresses (RFC
-/// 6890).
+/// Whether this is a public unicast address, according to IANA's special-purpose address registries (RFC 6890).
 pub(crate) fn is_public(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => is_public_v4(address),

@@ -6,7 +6,7 @@ use mail_parser::{Message, MessageParser};
 
 use crate::files::SpooledBuffer;
 
-/// The longest header that is read, in bytes. Postfix takes no line of more than 100 kB.
+/// The size limit for a header, in bytes. Postfix accepts no line of more than 100 kB.
 const MAX_HEADER: u64 = 1 << 20;
 
 /// The fields that servers put on a mail as it passes them (RFC 5321 §4.4, and what Postfix, Dovecot and filters add),
@@ -33,7 +33,7 @@ pub(crate) struct MailHeader {
 }
 
 impl MailHeader {
-    /// Reads the header of a mail from its start on; none if it is longer than any.
+    /// Reads the header from the start of the mail; `None` if it exceeds `MAX_HEADER`.
     pub(crate) fn read(mail: &mut SpooledBuffer) -> io::Result<Option<Self>> {
         mail.rewind()?;
         let mut input = BufReader::new(mail.take(MAX_HEADER + 1));
@@ -65,14 +65,14 @@ impl MailHeader {
         self.fields.iter().filter(|(known, _)| known.eq_ignore_ascii_case(name)).count()
     }
 
-    /// What the fields of this name say, each in one line. Encodings and comments are not looked at.
+    /// The values of all fields with this name, each unfolded to one line. Encodings and comments are not interpreted.
     pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = String> {
         let fields = self.fields.iter().filter(move |(known, _)| known.eq_ignore_ascii_case(name));
         let values = fields.filter_map(|(_, field)| field.splitn(2, |byte| *byte == b':').nth(1));
         values.map(|value| one_line(&String::from_utf8_lossy(value)))
     }
 
-    /// What the last field of this name says; empty if there is none.
+    /// The value of the last field with this name; empty if there is none.
     pub(crate) fn last(&self, name: &str) -> String {
         self.all(name).last().unwrap_or_default()
     }
@@ -84,7 +84,7 @@ impl MailHeader {
         bytes
     }
 
-    /// The trace lines alone.
+    /// Only the trace fields.
     pub(crate) fn trace(&self) -> impl Iterator<Item = &[u8]> {
         self.fields.iter().filter(|(name, _)| is_trace(name)).map(|(_, field)| field.as_slice())
     }
@@ -98,7 +98,7 @@ impl MailHeader {
         })
     }
 
-    /// A copy of the mail without its trace lines and options, ready to be read from its start.
+    /// A copy of the mail without its trace and option fields, positioned at its start.
     pub(crate) fn without_trace(&self, mail: &mut SpooledBuffer) -> io::Result<SpooledBuffer> {
         let mut copy = SpooledBuffer::new();
         for (_, field) in
@@ -117,7 +117,7 @@ impl MailHeader {
         Ok(())
     }
 
-    /// Whether there is nothing for a recipient of a mail without a subject: neither words, nor anything attached.
+    /// Whether the body has no text, images or attachments. Used for mails without a subject.
     pub(crate) fn is_blank(&self, mail: &mut SpooledBuffer) -> io::Result<bool> {
         /// Whatever is longer has something in it.
         const LONGEST: u64 = 64 << 10;
@@ -136,17 +136,17 @@ impl MailHeader {
     }
 }
 
-/// The header that [`MailHeader::bytes`] gave, parsed.
+/// Parses the output of [`MailHeader::bytes`].
 pub(crate) fn parse(bytes: &[u8]) -> Option<Message<'_>> {
     MessageParser::new().parse_headers(bytes)
 }
 
-/// Whether nobody sees anything of a text.
+/// Whether the text has only whitespace and byte order marks.
 pub(crate) fn is_empty(text: &str) -> bool {
     text.chars().all(|char| char.is_whitespace() || char == '\u{feff}')
 }
 
-/// A text from a mail as one line, without what steers a terminal, and not too long.
+/// Reduces text from a mail to one line of limited length, without control characters.
 pub(crate) fn one_line(text: &str) -> String {
     const LONGEST: usize = 500;
     let words = text.split(|char: char| char.is_whitespace() || char.is_control());

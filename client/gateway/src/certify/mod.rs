@@ -6,8 +6,8 @@
 //! - Header fields that servers have added, and those private to the sender (`Bcc`), are not sealed. Each recipient's
 //!   mail is sealed separately.
 //! - Submission is idempotent. A mail is identified by its sender, recipient and content, including the Message-ID. A
-//!   mail without one is identified by how Postfix received it; one from a program, by the program's own key. So two
-//!   equal mails that somebody meant to send remain two.
+//!   mail without one is identified by Postfix's `Received` field; one from the API, by its idempotency key. So two
+//!   identical mails that were sent on purpose remain two.
 //! - When a mail is returned, its sealed part, its opening, its link and its tasks are stored and synced.
 //! - Header fields with options, which may hold a passphrase, are in neither the sealed mail nor the opening.
 //! - The terms of a mail with a second factor name a one-time key, so no other certificate for the address can sign.
@@ -39,24 +39,23 @@ use validation::ValidatedMail;
 /// A mail that a customer wants certified, for one recipient.
 #[derive(Debug)]
 pub struct SubmittedMail<M = Spool> {
-    /// Who sends it. That it is this customer is known already: by the login in Postfix, or by a program's key.
+    /// The sender, who is already authenticated: by the login in Postfix, or by an API key.
     pub sender: Address,
-    /// Who is to receive it.
     pub recipient: Address,
-    /// The mail, as a mail program sends it.
+    /// The message, as a mail client sends it.
     pub mail: M,
-    /// The code of the sender's language; none: what the mail says, else that of the configuration.
+    /// The code of the sender's language; by default that of the mail's header, or else of the configuration.
     pub language: Option<String>,
-    /// The options that were given beside the mail.
+    /// The options that were given outside the mail, through the API.
     pub requested: RequestedOptions,
-    /// What a program calls this mail, to hand it in again without sending it twice. Unique to its customer.
+    /// An idempotency key, unique per customer, with which a program can resubmit the mail without sending it twice.
     pub key: Option<String>,
-    /// The largest size in bytes; none: `submission.max_bytes`.
+    /// The size limit in bytes; by default `submission.max_bytes`.
     pub max_bytes: Option<u64>,
 }
 
 impl<M> SubmittedMail<M> {
-    /// A mail of which nothing else is said.
+    /// A submission with default options.
     pub fn new(sender: Address, recipient: Address, mail: M) -> Self {
         Self {
             sender,
@@ -70,12 +69,12 @@ impl<M> SubmittedMail<M> {
     }
 }
 
-/// Seals an original, and sees to it that it is sent.
+/// Seals and stores a submitted mail, and queues its delivery.
 ///
 /// # Errors
 ///
-/// A [`SubmissionRejection`], with words for its sender. After one that [is
-/// temporary](SubmissionRejection::is_temporary) the same may be submitted again.
+/// A [`SubmissionRejection`], worded for the sender. If it [is temporary](SubmissionRejection::is_temporary), the same
+/// mail may be submitted again.
 pub async fn certify(
     gateway: &Gateway,
     original: SubmittedMail<impl Into<SpooledBuffer>>,
@@ -105,7 +104,7 @@ pub async fn certify(
     Ok(known.context("the mail was removed from the database in the meantime")?)
 }
 
-/// Whether [`certify`] would refuse this original. Nothing is stored.
+/// Checks whether [`certify`] would reject this mail, without storing it.
 pub(crate) async fn check(gateway: &Gateway, original: SubmittedMail) -> Result<(), SubmissionRejection> {
     let mut examined = examine(gateway, original).await?;
     Box::pin(plan(gateway, &mut examined)).await.map(drop)
@@ -162,7 +161,7 @@ async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, S
     Ok(Plan { lifetime: resolved.lifetime, options, card })
 }
 
-/// The recipient's card, if a cluster trusts it; none if the recipient has none.
+/// The recipient's card, if a cluster trusts it; `None` if the recipient has none.
 pub(crate) async fn find_card(gateway: &Gateway, recipient: &Address) -> anyhow::Result<Option<Card>> {
     let now = fairpost::now();
     let is_trusted =
@@ -283,7 +282,7 @@ fn delivery(mail: &Mail, identity: Option<Vec<u8>>) -> MailForPickup {
     }
 }
 
-/// What it takes to seal a mail.
+/// The inputs for sealing a mail.
 struct Lock {
     identity: Arc<Identity>,
     signer: Signer,

@@ -20,16 +20,17 @@ const MAX_METADATA_KEYS: usize = 50;
 const MAX_METADATA_KEY_CHARS: usize = 40;
 const MAX_METADATA_VALUE_CHARS: usize = 500;
 
-/// What a sender asks for. What is not set comes from the mail's header, else from the configuration.
+/// The options that a sender requests. Those that are not set come from the mail's header, or else from the
+/// configuration.
 #[derive(Debug, Default)]
 pub struct RequestedOptions {
     /// How many days the recipient has to accept.
     pub days: Option<u32>,
     /// When reminders go out.
     pub reminders: Option<Vec<DelayAfterSubmission>>,
-    /// The second factor. An empty passphrase has the gateway choose one.
+    /// The second factor. If the passphrase is empty, the gateway generates one.
     pub factor: Option<SecondFactor>,
-    /// What gives way if a mail has a second factor and its recipient a card.
+    /// Which to give up if the mail has a second factor and its recipient has a card.
     pub waive: Option<WaivedAuthFactor>,
     /// Whether the sender gets notifications by mail.
     pub notify: Option<bool>,
@@ -39,7 +40,7 @@ pub struct RequestedOptions {
     pub metadata: BTreeMap<String, String>,
 }
 
-/// A recipient's own key and a second factor exclude each other. This one is given up.
+/// Which protection to give up, since a recipient's own key and a second factor exclude each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WaivedAuthFactor {
@@ -49,7 +50,7 @@ pub enum WaivedAuthFactor {
     Factor,
 }
 
-/// An option by its two names.
+/// An option's names in a mail's header and in the API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MailOptionName {
     /// The header field.
@@ -77,12 +78,13 @@ impl MailOptionName {
     }
 }
 
-/// What is settled for a mail before its recipient's card is known.
+/// A mail's options as resolved before its recipient's card is known.
 pub(super) struct ResolvedMailOptions {
     pub(super) lifetime: Span,
     pub(super) waive: Option<WaivedAuthFactor>,
     pub(super) options: MailOptions,
-    /// Why the factor that the sender's domain requires can't be had. It counts unless the factor is waived.
+    /// Why the second factor that the sender's domain requires is unavailable. It rejects the mail unless the factor is
+    /// waived.
     pub(super) missing_factor: Option<SubmissionRejection>,
 }
 
@@ -156,7 +158,7 @@ impl RequestedOptions {
         Ok(())
     }
 
-    /// Checks all of it, and fills in the defaults of the sender's domain.
+    /// Validates the options, and fills in the defaults of the sender's domain.
     pub(super) fn resolve(
         self,
         config: &Config,
@@ -310,7 +312,7 @@ fn is_line(text: &str, min_chars: usize, max_chars: usize) -> bool {
     (min_chars..=max_chars).contains(&text.chars().count()) && !text.chars().any(char::is_control)
 }
 
-/// The display name as it may be shown beside the sender's address; none if it imitates another address.
+/// Sanitizes a display name for showing next to the sender's address; `None` if it imitates another address.
 pub(super) fn display_name(name: &str, sender: &Address) -> Option<String> {
     let name = display_line(name, MAX_NAME_CHARS);
     // NFKC turns the wide and the small at sign into the usual one.

@@ -7,23 +7,23 @@ use fairpost::{Address, address};
 use super::MailOptionName;
 use crate::customers::CaRevokedError;
 
-/// Why a mail is not certified. Nothing of it was kept.
+/// Why a mail was not certified. Nothing of it was stored.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SubmissionRejection {
-    /// It says that it is from somebody else.
+    /// Its From field does not match the authenticated sender.
     #[error(
         "the From address of this mail is {}, but it was sent by {login}. Certified mail is signed in the name of \
          its sender: choose {login} as the sender in your mail program, and send it again",
         somebody(.found)
     )]
     From {
-        /// Whom it names.
+        /// The content of the From field.
         found: String,
-        /// Who has sent it.
+        /// The authenticated sender.
         login: Address,
     },
-    /// It has no sender to whom it could come back, as automatic answers.
+    /// It has the null sender, as automatic replies do.
     #[error(
         "this mail has no envelope sender, like an automatic reply, so it cannot be signed in anybody's name"
     )]
@@ -34,12 +34,11 @@ pub enum SubmissionRejection {
     /// No certificate can name the recipient.
     #[error("the recipient's address is not supported: {0}")]
     Recipient(address::Error),
-    /// The sender's domain is none of this provider's.
+    /// The sender is not in a customer domain.
     #[error(
         "{sender} can't send certified mail here: use the address of your account with this provider as the sender"
     )]
     NoCustomer {
-        /// Who has sent it.
         sender: Address,
     },
     /// It is too large.
@@ -51,7 +50,7 @@ pub enum SubmissionRejection {
     TooLarge {
         /// Its size in bytes.
         size: u64,
-        /// The largest size in bytes.
+        /// The limit in bytes.
         limit: u64,
     },
     /// There is nothing in it.
@@ -65,15 +64,14 @@ pub enum SubmissionRejection {
     /// One of its options can't be used.
     #[error("{}: {problem}", .name.header)]
     Option {
-        /// Which.
         name: MailOptionName,
         /// What is wrong, and what to do.
         problem: String,
     },
-    /// It has a header field that looks like an option, and is none.
+    /// It has a `Fairpost-` header field that is not a known option.
     #[error("this mail has an unknown header field that begins with Fairpost-; the known ones are {known}")]
     UnknownOption {
-        /// The fields that there are.
+        /// The known fields.
         known: String,
     },
     /// It was sealed here, and has come back.
@@ -82,10 +80,10 @@ pub enum SubmissionRejection {
          in Postfix's master.cf, the re-injection port must have an empty content_filter"
     )]
     Loop,
-    /// No valid identity can be had for its sender.
+    /// The sender can't get a valid identity, because the CA was revoked.
     #[error(transparent)]
     Revoked(CaRevokedError),
-    /// Something is missing just now. What it is stands in the log.
+    /// A temporary failure, whose cause is in the log.
     #[error("this mail can't be certified just now: try again later")]
     Later(#[source] anyhow::Error),
 }
@@ -93,7 +91,7 @@ pub enum SubmissionRejection {
 /// A status in SMTP (RFC 5321 §4.2) with its enhanced code (RFC 3463).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SmtpStatus {
-    /// Three digits: 4xx for later, 5xx for never.
+    /// The reply code: 4xx for a temporary failure, 5xx for a permanent one.
     pub code: u16,
     /// Such as `5.7.1`.
     pub enhanced: &'static str,
@@ -114,7 +112,7 @@ impl SubmissionRejection {
         SmtpStatus { code, enhanced }
     }
 
-    /// Whether the same mail may be taken later.
+    /// Whether a retry may succeed.
     pub const fn is_temporary(&self) -> bool {
         matches!(self, Self::Later(_))
     }

@@ -17,27 +17,27 @@ use crate::i18n::Catalog;
 use crate::model::random_id;
 use crate::smtp::MARK;
 
-/// A mail without what is not for its recipient.
+/// A mail without the header fields that its recipient must not see.
 pub(super) type Draft = AnyDraft<SpooledBuffer>;
 
-/// An original that may be sealed.
+/// A submitted mail that has passed validation.
 pub(super) struct ValidatedMail {
     pub(super) sender: Address,
     pub(super) recipient: Address,
     pub(super) draft: Draft,
     pub(super) language: String,
     pub(super) requested: RequestedOptions,
-    /// None if it imitates an address.
+    /// The display name; `None` if it imitates an address.
     pub(super) sender_name: Option<String>,
     pub(super) reply_to: Option<Address>,
     /// In one line.
     pub(super) subject: String,
-    /// With its brackets; empty if there is none.
+    /// With angle brackets; empty if there is none.
     pub(super) message_id: String,
     pub(super) fingerprint: String,
 }
 
-/// Examines an original. Reads all of it, twice.
+/// Validates a submitted mail. Reads all of it twice.
 pub(super) fn examine(
     config: &Config,
     texts: &Catalog,

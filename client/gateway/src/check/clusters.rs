@@ -37,7 +37,7 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
     checks
 }
 
-/// The newest trust that the cluster gives in time, or this one.
+/// The cluster's latest trust file if it answers in time, or else `trust`.
 async fn latest(trust: Trust, patience: Duration) -> Trust {
     let Ok(client) = Client::new(trust.clone(), Options::default()) else { return trust };
     let _ = timeout(patience, client.latest_trust()).await;

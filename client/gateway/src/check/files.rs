@@ -8,7 +8,8 @@ use super::{Check, Finding, Severity, there};
 use crate::vault::Vault;
 use crate::{Config, local_access, provider_ca};
 
-/// A CA whose certificate ends within so many days is to be replaced: clusters that know the next one take a while.
+/// A CA whose certificate expires within this many days should be replaced: adding the next one to a cluster takes
+/// time.
 const SOON: u64 = 180;
 
 pub(super) async fn look(config: &Config) -> Vec<Finding> {

@@ -65,17 +65,17 @@ pub fn render(report: &Report, all: bool) -> String {
     lines.chain([report.summary(all)]).collect()
 }
 
-/// What to look at.
+/// The options of a check run.
 #[derive(Clone, Debug)]
 pub struct CheckOptions {
     pub config: PathBuf,
-    /// The directory of Postfix's configuration, if it is not Postfix's own choice.
+    /// Postfix's configuration directory, if it is not the default one.
     pub postfix: Option<PathBuf>,
-    /// How long to wait for anybody.
+    /// The timeout of each network check.
     pub patience: Duration,
 }
 
-/// Looks at all of it.
+/// Runs all checks.
 pub async fn run(subject: &CheckOptions) -> Report {
     let name = subject.config.display().to_string();
     let check = Check { name: "configuration", subject: &name };

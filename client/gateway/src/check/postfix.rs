@@ -68,7 +68,7 @@ impl Postfix {
         ports.filter(move |service| leads_to(self.value(service, "content_filter"), gateway))
     }
 
-    /// The port where the gateway hands mails back.
+    /// The name of the `master.cf` service for re-injection, found by the port of `relay`.
     pub(super) fn way_back(&self, relay: SocketAddr) -> Option<&str> {
         let is_it = |name: &str| {
             let place = name.trim_end_matches("/inet");
@@ -143,7 +143,7 @@ impl Postfix {
         check.ok("the port checks the sender address against the login")
     }
 
-    /// The way back takes what has grown by being sealed.
+    /// Checks that the re-injection port accepts a mail that has grown by sealing.
     fn sizes(&self, port: &str, back: &str) -> Finding {
         let check = Check { name: "Postfix", subject: "message_size_limit" };
         let (in_, out) = (self.size(port), self.size(back));

@@ -28,7 +28,7 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
     checks
 }
 
-/// Whether this address leads to a web server whose certificate holds.
+/// Checks that this URL leads to a web server with a valid certificate.
 async fn page(key: &str, address: &str, patience: Duration) -> Finding {
     let check = Check { name: "name", subject: key };
     let url = match address.parse::<Url>() {

@@ -15,7 +15,7 @@ use crate::oidc::OpenIdProvider;
 use crate::pdf_seal::PdfSealer;
 use crate::sms::SmsService;
 
-/// A seal's certificate that expires within so many days is to be renewed.
+/// The seal's certificate should be renewed if it expires within this many days.
 const SEAL_RENEWAL_DAYS: u64 = 30;
 
 pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {

@@ -1,4 +1,4 @@
-//! `fairpost-gateway api-key`: who may use the HTTP interface.
+//! `fairpost-gateway api-key`: manages the keys for the HTTP API.
 
 use clap::{Args, Subcommand};
 use fairpost_gateway::api::keys;

@@ -156,7 +156,7 @@ impl ReplaceKeys {
 
 /// An identity's certificate chain in PEM.
 fn certificates(identity: &Identity) -> anyhow::Result<String> {
-    /// So many bytes make a line of 64 characters (RFC 7468 §2).
+    /// The input bytes for a line of 64 characters (RFC 7468 §2).
     const LINE: usize = 48;
     let pem = |der: &[u8]| {
         let lines: String = der.chunks(LINE).map(|line| BASE64_STANDARD.encode(line) + "\n").collect();

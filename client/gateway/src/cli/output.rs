@@ -21,7 +21,7 @@ enum Format {
 }
 
 impl OutputFormat {
-    /// Prints `value`, as JSON or as `text` has it.
+    /// Prints `value` as JSON, or as formatted by `text`.
     pub(super) fn print<T: Serialize>(
         self,
         value: &T,
@@ -34,7 +34,7 @@ impl OutputFormat {
     }
 }
 
-/// Writes to standard output. Whoever closed it, as `head` does, has seen enough.
+/// Writes to standard output. A closed pipe, as with `head`, is not an error.
 pub(super) fn print(text: &str) -> anyhow::Result<()> {
     match io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush()) {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),

@@ -11,7 +11,7 @@ use crate::config::Config;
 use crate::vault::Vault;
 
 const DAY: Span = Span::from_seconds(86_400);
-/// For so much longer than mails may take a certificate is issued.
+/// A certificate is valid for this many days beyond the longest deadline of a mail.
 const YEAR: u32 = 365;
 /// A certificate is renewed this long before it would expire within a mail's deadline, which leaves time to fix the CA.
 const MARGIN: Span = Span::from_seconds(60 * 86_400);
@@ -29,7 +29,7 @@ impl IdentityIssuer {
         Self { authority: authority.to_owned(), vault, longest }
     }
 
-    /// Tries whether the CA can certify a customer: with a key that is thrown away.
+    /// Checks that the CA can certify each customer domain, with a throwaway key.
     pub(super) fn check(&self, config: &Config, now: Timestamp) -> anyhow::Result<()> {
         for domain in &config.customers {
             let address = address::read(&format!("nobody@{domain}"));
@@ -52,7 +52,7 @@ impl IdentityIssuer {
         Ok(identity)
     }
 
-    /// The stored identity with a new certificate; none if it has to do with the one that it has.
+    /// Returns the stored identity with a new certificate; `None` if it has to keep its current one.
     pub(super) fn renewed(&self, encrypted: &[u8], now: Timestamp) -> anyhow::Result<Option<Identity>> {
         let mut identity = self.decrypt(encrypted)?;
         match self.certify(&mut identity, now) {
@@ -73,7 +73,8 @@ impl IdentityIssuer {
         Ok(Identity::from_secret_text(std::str::from_utf8(&self.vault.decrypt(encrypted)?)?)?)
     }
 
-    /// Gives it a certificate that lasts, if it has none from this CA. Gives `false` if it stays as it is.
+    /// Issues a new certificate, unless the identity has a long-lived one from this CA. Returns `false` if it is
+    /// unchanged.
     fn certify(&self, identity: &mut Identity, now: Timestamp) -> anyhow::Result<bool> {
         let (path, address) = (self.authority.join(ca::CERTIFICATE), identity.address().clone());
         let file = std::fs::read(&path).with_context(|| path.display().to_string())?;

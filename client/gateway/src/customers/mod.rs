@@ -32,9 +32,9 @@ use identity_issuer::IdentityIssuer;
 
 /// How many identities are cached: a few kilobytes each.
 const CACHED: usize = 2000;
-/// How long the clusters' word counts that a certificate is not revoked: enough for the mails of a batch to share it.
+/// How long a "not revoked" answer is cached: long enough for the mails of a batch to share it.
 const REVOCATION_TTL: Duration = Duration::from_millis(200);
-/// So many customers are listed at a time.
+/// How many customers are listed per page.
 const PAGE: u32 = 32;
 
 pub struct Customers {
@@ -60,7 +60,7 @@ struct Cached {
 pub struct CaRevokedError;
 
 impl Customers {
-    /// Identities in `store`, encrypted by `vault`.
+    /// Manages the identities in `store`, which `vault` encrypts.
     ///
     /// # Errors
     ///
@@ -87,7 +87,7 @@ impl Customers {
     ///
     /// # Errors
     ///
-    /// When the address is of no customer's domain, or the identity can't be certified or stored; [`CaRevokedError`].
+    /// When the address is not in a customer domain, or the identity can't be certified or stored; [`CaRevokedError`].
     pub async fn identity(&self, address: &Address) -> anyhow::Result<Arc<Identity>> {
         self.identity_at(address, fairpost::now()).await
     }
@@ -106,7 +106,7 @@ impl Customers {
         }
     }
 
-    /// The same as [`Customers::identity`] for a customer who has one already.
+    /// Like [`Customers::identity`], but returns `None` if the customer has no identity yet.
     ///
     /// # Errors
     ///
@@ -155,7 +155,7 @@ impl Customers {
     ///
     /// # Errors
     ///
-    /// When the database can't be read, or no key at hand opens an identity.
+    /// When the database can't be read, or no configured key decrypts an identity.
     pub async fn with_key(&self, address: &Address, key: KeyId) -> anyhow::Result<Option<Arc<Identity>>> {
         for stored in self.store.customers_at(address).await? {
             let identity = Arc::clone(&self.open(&stored.identity)?.identity);
@@ -177,20 +177,20 @@ impl Customers {
         Ok(None)
     }
 
-    /// A certified identity that is stored nowhere yet.
+    /// Generates a certified identity, without storing it.
     pub(crate) async fn generate(&self, address: &Address, now: Timestamp) -> anyhow::Result<Identity> {
         let (registrar, owner) = (Arc::clone(&self.registrar), address.clone());
         let generated = spawn_blocking(move || registrar.generate(owner, now)).await?;
         generated.with_context(|| format!("cannot create the identity of {address}"))
     }
 
-    /// Makes this the identity of its address, unless that has one.
+    /// Stores this identity, unless its address already has one.
     pub(crate) async fn adopt(&self, identity: &Identity) -> anyhow::Result<()> {
         let now = fairpost::now();
         Ok(self.store.add_customer(&self.record(identity, now, now)?).await.map(drop)?)
     }
 
-    /// Gives a customer new keys, and returns the identity that is retired; none if the customer has no identity.
+    /// Gives a customer new keys, and returns the retired identity; `None` if the customer has no identity.
     ///
     /// # Errors
     ///
@@ -244,7 +244,7 @@ impl Customers {
     ///
     /// # Errors
     ///
-    /// When the database can't be read, or no key at hand opens the identity.
+    /// When the database can't be read, or no configured key decrypts the identity.
     pub async fn stored(&self, address: &Address) -> anyhow::Result<Option<Arc<Identity>>> {
         let stored = self.store.customers_at(address).await?.into_iter().next();
         stored.map(|stored| Ok(Arc::clone(&self.open(&stored.identity)?.identity))).transpose()

@@ -1,4 +1,4 @@
-//! Everybody's mailbox: an SMTP sink that keeps all outgoing mail in memory.
+//! The demo's mailboxes: an SMTP sink that keeps all outgoing mail in memory.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -7,18 +7,16 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-/// The largest mail that is taken: more than Postfix lets through here.
+/// The size limit for a mail, which is above that of the demo's Postfix.
 const MAX_BYTES: usize = 64 * 1024 * 1024;
 
-/// A mail in somebody's mailbox.
+/// A mail in a mailbox.
 #[derive(Clone, Debug)]
 pub(super) struct StoredMail {
-    /// Whose.
     pub(super) recipient: String,
     pub(super) mail: Arc<[u8]>,
 }
 
-/// All mailboxes.
 pub(super) struct Mailboxes {
     all: Mutex<Vec<StoredMail>>,
     /// How many mails have come.
@@ -35,13 +33,13 @@ impl Mailboxes {
         self.all.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// A recipient's mails, the oldest first, each with its place among all.
+    /// A recipient's mails, the oldest first, each with its index in `all`.
     pub(super) fn of(&self, recipient: &str) -> Vec<(usize, StoredMail)> {
         let all = self.all().into_iter().enumerate();
         all.filter(|(_, received)| received.recipient.eq_ignore_ascii_case(recipient)).collect()
     }
 
-    /// What `find` finds in this mailbox, as soon as there is such a mail.
+    /// Waits for a mail in this mailbox for which `find` returns a value, and returns that.
     pub(super) async fn find<T>(&self, recipient: &str, find: impl Fn(&[u8]) -> Option<T>) -> T {
         let mut count = self.count.subscribe();
         loop {
@@ -64,7 +62,7 @@ impl Mailboxes {
         self.count.send_replace(count);
     }
 
-    /// Takes mails at this port, for ever.
+    /// Accepts mails over SMTP on this listener, indefinitely.
     pub(super) async fn serve(self: Arc<Self>, listener: TcpListener) {
         while let Ok((stream, _)) = listener.accept().await {
             let mailboxes = Arc::clone(&self);

@@ -3,15 +3,15 @@
 //! | module | |
 //! |---|---|
 //! | `servers` | the cluster's four processes |
-//! | `postfix` | a Postfix with a configuration and a queue of its own; where there is none, mails go to the gateway directly |
+//! | `postfix` | a Postfix with its own configuration and queue; without Postfix, mails go straight to the gateway |
 //! | `mailboxes` | receives and keeps all outgoing mail |
-//! | `pages` | Anna's form to send, and everybody's mailbox |
+//! | `pages` | Anna's form for sending, and everybody's mailbox |
 //! | `scripted` | the same without a browser |
 //!
 //! # Guarantees
 //!
-//! Nothing listens anywhere but on loopback addresses, no mail leaves the machine, and what the demo has started ends
-//! with it.
+//! Everything listens on loopback addresses only, no mail leaves the machine, and all that the demo starts stops with
+//! it.
 
 mod mailboxes;
 mod pages;
@@ -49,20 +49,21 @@ const BEN: &str = "ben@example.net";
 
 const PASSPHRASE: &str = "blue harbour";
 
-/// How it is shown.
+/// How the demo is presented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DemoMode {
-    /// In a browser, until this process is told to end.
+    /// Interactively in a browser, until the process is interrupted.
     Browser,
-    /// As a short story, which ends by itself.
+    /// As a short script, which exits by itself.
     Story,
 }
 
-/// Runs it. Its files stay in `folder`, if one is named, which must be empty; `tell` gets what a user is to read.
+/// Runs the demo. If `folder` is given, it must be empty, and the demo's files are kept there. `tell` receives the
+/// output for the user.
 ///
 /// # Errors
 ///
-/// What could not be started.
+/// When a component can't be started.
 pub async fn run(folder: Option<PathBuf>, form: DemoMode, tell: impl Fn(&str)) -> anyhow::Result<()> {
     let (folder, _temporary) = match folder {
         Some(folder) => (empty(&folder)?, None),

@@ -1,4 +1,4 @@
-//! What a browser shows of the demo: Anna's form to send, and everybody's mailbox.
+//! The demo's web pages: Anna's form for sending, and everybody's mailbox.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ const STYLE: &str = "body{font:16px/1.5 system-ui,sans-serif;max-width:44rem;mar
                      article{border:1px solid #8888;border-radius:.4rem;padding:.8rem 1rem;margin:1rem 0}\
                      pre{white-space:pre-wrap;overflow-wrap:anywhere;font:inherit}iframe{width:100%;height:30rem;border:0}";
 
-/// What the pages work with.
+/// The state that the pages share.
 #[derive(Clone)]
 pub(super) struct PageState {
     pub(super) mailboxes: Arc<Mailboxes>,
@@ -60,7 +60,7 @@ pub(super) fn routes(desk: PageState) -> Router {
         .with_state(desk)
 }
 
-/// A mail as a mail program writes it.
+/// Composes a mail as a mail client would.
 pub(super) fn write(to: &str, subject: &str, text: &str, passphrase: &str) -> std::io::Result<String> {
     let mut mail = MessageBuilder::new().from(("Anna", ANNA)).to(to).subject(subject).text_body(text);
     if !passphrase.trim().is_empty() {

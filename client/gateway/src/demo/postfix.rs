@@ -36,15 +36,15 @@ scache unix - - n - 1 scache
 tlsmgr unix - - n 1000? 1 tlsmgr
 ";
 
-/// Where it listens, and whom it hands mails to.
+/// The addresses on which Postfix listens, and to which it forwards mail.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ports {
-    /// Customers' second outgoing server.
+    /// The submission port for certified mail.
     pub(super) certified: SocketAddr,
-    /// Where the gateway hands mails back.
+    /// The re-injection port.
     pub(super) back: SocketAddr,
     pub(super) gateway: SocketAddr,
-    /// All mailboxes.
+    /// The SMTP sink with the demo's mailboxes.
     pub(super) mailboxes: SocketAddr,
 }
 
@@ -53,7 +53,7 @@ pub(super) struct Postfix {
     _master: Child,
 }
 
-/// Why there is none.
+/// Why Postfix can't be run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PostfixUnavailable {
     /// It is not installed.
@@ -62,7 +62,7 @@ pub(super) enum PostfixUnavailable {
     Root,
 }
 
-/// Whether this machine and user can run one.
+/// Checks whether Postfix can be run on this machine, by this user.
 pub(super) fn is_there() -> Result<(), PostfixUnavailable> {
     let places = ["/usr/sbin/postfix", "/usr/local/sbin/postfix"];
     if !places.iter().any(|place| Path::new(place).exists()) {
@@ -72,7 +72,7 @@ pub(super) fn is_there() -> Result<(), PostfixUnavailable> {
 }
 
 impl Postfix {
-    /// Starts one in `folder`, which is made.
+    /// Creates the directory `folder`, and starts a Postfix in it.
     pub(super) async fn start(folder: &Path, ports: Ports) -> anyhow::Result<Self> {
         prepare(folder, ports).context("cannot prepare Postfix's directory")?;
         run(Command::new("/usr/sbin/postfix").arg("-c").arg(folder).arg("check")).await?;

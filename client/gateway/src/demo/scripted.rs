@@ -17,7 +17,7 @@ const SECRET: &str = "The lease ends in June.";
 /// What is told of the judgment: it is longer.
 const TOLD: [&str; 6] = ["Verdict", "Posted", "Recorded", "From", "To", "Seal "];
 
-/// Plays it, with the cluster's files in `folder`. An error says what did not go as it should.
+/// Runs the script, with the cluster's files in `folder`. An error says which step failed.
 pub(super) async fn play(folder: &Path, desk: &PageState, tell: &impl Fn(&str)) -> anyhow::Result<()> {
     let mail = pages::write(BEN, SUBJECT, &format!("Dear Ben,\n\n{SECRET}\n\nAnna\n"), PASSPHRASE)?;
     desk.door.hand_in(ANNA, BEN, &mail).await?;

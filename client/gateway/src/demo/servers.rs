@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// full.
 const WORKS: [Option<i32>; 2] = [Some(0), Some(2)];
 
-/// Makes a cluster in `folder`/cluster and starts it; all of its servers are ready when this returns.
+/// Creates a cluster in the subdirectory `cluster` of `folder`, starts it, and waits until its servers are ready.
 pub(super) async fn start(folder: &Path) -> anyhow::Result<Servers> {
     let port = free_base_port(COUNT)?.to_string();
     let control = |arguments: &'static [&'static str]| control(folder, arguments);
@@ -42,7 +42,7 @@ fn control(folder: &Path, arguments: &[&str]) -> anyhow::Result<Command> {
     Ok(command)
 }
 
-/// A program beside this one, without the user's own settings, which would lead it elsewhere.
+/// A command for a program in this executable's directory, without the user's settings, which would redirect it.
 pub(super) fn command(name: &str) -> anyhow::Result<Command> {
     let mut command = Command::new(sibling_program(name)?);
     clear_settings(command.as_std_mut());
@@ -50,7 +50,7 @@ pub(super) fn command(name: &str) -> anyhow::Result<Command> {
     Ok(command)
 }
 
-/// Runs a command, which must exit with 0. Gives its standard output.
+/// Runs a command, which must exit with 0, and returns its standard output.
 pub(super) async fn run(command: &mut Command) -> anyhow::Result<String> {
     let name = command.as_std().get_program().to_string_lossy().into_owned();
     let output = command.output().await.with_context(|| name.clone())?;

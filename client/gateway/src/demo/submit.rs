@@ -6,7 +6,7 @@ use anyhow::ensure;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
-/// Who takes Anna's mails.
+/// Where Anna's mails are submitted.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum DemoMailSubmitter {
     /// Postfix, over SMTP.
@@ -16,7 +16,7 @@ pub(super) enum DemoMailSubmitter {
 }
 
 impl DemoMailSubmitter {
-    /// Hands a mail in, as a mail program does.
+    /// Submits a mail, as a mail client would.
     pub(super) async fn hand_in(self, from: &str, to: &str, mail: &str) -> anyhow::Result<()> {
         let (address, hello) = match self {
             Self::Postfix(address) => (address, "EHLO"),

@@ -1,4 +1,4 @@
-//! The wording of reports and replies, in the form that [`fold`] gives, and how it is matched.
+//! The phrases of reports and replies, in the form that [`fold`] returns, and how they are matched.
 
 /// Subject labels of replies and forwards.
 #[rustfmt::skip]

@@ -1,8 +1,8 @@
 //! Classifies mail to a return path: delivery status notifications (RFC 3464, RFC 6533), free-text bounces and replies.
 //!
 //! A false failure withdraws a certified mail, whereas an unrecognised one still reaches the sender. So only what a
-//! mail system says in its own words counts, and conflicting evidence gives [`Classification::Unknown`]. Time is linear
-//! in the input.
+//! mail system says in its own words counts, and conflicting evidence yields [`Classification::Unknown`]. Time is
+//! linear in the input.
 //!
 //! | module | task |
 //! |---|---|

@@ -15,7 +15,7 @@ use crate::Gateway;
 use crate::files::SpooledBuffer;
 use crate::model::{Mail, MailForPickup, Stage, TimelineEntry, TimelineEventKind};
 
-/// How many MiB all certificates that are being made may take together: many large mails can be accepted at once.
+/// The memory budget, in MiB, for all certificates being generated, since many large mails can be accepted at once.
 const MAX_MIB: u32 = 256;
 static MEMORY: Semaphore = Semaphore::const_new(MAX_MIB as usize);
 /// One certificate is laid out on each core at most: more threads would only crowd out submissions and pages.
@@ -27,12 +27,12 @@ pub(super) struct CertifiedMailDetails<'c> {
     pub(super) exchange: &'c str,
     pub(super) cluster: &'c str,
     language: &'c str,
-    /// The sender, and when she submitted it; none for a mail from another provider.
+    /// The sender and the time of submission; `None` for a mail from another provider.
     submission: Option<(&'c Address, Timestamp)>,
     is_undeliverable: bool,
 }
 
-/// What goes into a certificate. Without `proof` it is one of posting.
+/// The contents of a delivery certificate. Without `proof` it is a certificate of posting.
 #[derive(Default)]
 pub(super) struct DeliveryCertificateInputs {
     pub(super) proof: Option<Proof>,
@@ -58,7 +58,8 @@ impl<'c> CertifiedMailDetails<'c> {
     }
 }
 
-/// None if no retry would give a certificate. The proof is what counts, so that is only logged.
+/// Generates and seals the PDF. Returns `None` if it fails permanently, which is only logged, since the proof is what
+/// counts.
 pub(super) async fn write(
     gateway: &Gateway,
     case: &CertifiedMailDetails<'_>,
@@ -144,7 +145,7 @@ fn event(entry: &TimelineEntry) -> Event {
     }
 }
 
-/// The method that the name of a second factor, or none, stands for.
+/// The authentication method for a second factor's name; an empty name stands for the code by mail alone.
 pub(crate) fn method(factor: &str) -> Method {
     match factor {
         "passphrase" => Method::Passphrase,
@@ -154,7 +155,7 @@ pub(crate) fn method(factor: &str) -> Method {
     }
 }
 
-/// Waits until so many bytes of the budget are free. What is larger than the budget gets all of it.
+/// Waits until this many bytes of the budget are free. A request larger than the budget gets all of it.
 async fn reserve(bytes: u64) -> anyhow::Result<SemaphorePermit<'static>> {
     let wanted = u32::try_from(bytes >> 20).unwrap_or(MAX_MIB).saturating_add(1).min(MAX_MIB);
     Ok(MEMORY.acquire_many(wanted).await?)

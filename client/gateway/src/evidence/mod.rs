@@ -1,16 +1,16 @@
 //! Proofs of posting, and delivery certificates.
 //!
-//! | certificate | has | is kept |
+//! | certificate | contains | retention |
 //! |---|---|---|
-//! | of posting | the proof of posting, and for the sender's first notification the opening | not |
-//! | whole | both proofs, the time line, and the mail if it was accepted or its opening is kept | for `keep_days` |
-//! | without content | both proofs and the time line | for `evidence.keep_days` |
+//! | of posting | the proof of posting, and for the sender's first notification the opening | not stored |
+//! | full | both proofs, the timeline, and the mail if it was accepted or its opening is kept | `keep_days` |
+//! | without content | both proofs and the timeline | `evidence.keep_days` |
 //!
 //! # Guarantees
 //!
-//! - Where a seal is configured, no certificate is stored or sent without it. One that can't be sealed now is written
-//!   again by whoever needs it next.
-//! - A recipient gets the whole certificate only if the verdict is *Released*.
+//! - If a seal is configured, no certificate is stored or sent without it. One that can't be sealed now is generated
+//!   again when it is next needed.
+//! - A recipient gets the full certificate only if the verdict is *Released*.
 
 mod document;
 
@@ -30,7 +30,7 @@ use document::{CertifiedMailDetails, DeliveryCertificateInputs};
 /// A larger opening is not put into a certificate, which is made in memory. It is a file of its own.
 const MAX_EMBEDDED_OPENING: u64 = 4 << 20;
 
-/// Has the cluster confirm a mail's posting, and stores the proof.
+/// Gets a mail's proof of posting from the cluster, and stores it.
 pub(crate) async fn take_posting(
     gateway: &Gateway,
     mail: &Mail,
@@ -61,8 +61,8 @@ pub(crate) struct ProofOfPostingPdf {
     pub(crate) has_opening: bool,
 }
 
-/// Writes a mail's certificate of posting, with its opening if that is wanted, stored and small. None without a proof
-/// of posting.
+/// Generates a mail's certificate of posting; `None` without a proof of posting. The opening is embedded if it is
+/// requested, still stored and small enough.
 pub(crate) async fn posting_certificate(
     gateway: &Gateway,
     mail: &Mail,
@@ -81,8 +81,8 @@ pub(crate) async fn posting_certificate(
     Ok(pdf.map(|pdf| ProofOfPostingPdf { pdf, has_opening }))
 }
 
-/// A mail's whole certificate, or what is left of it once the mail is archived. It is written if it is missing. None
-/// if the mail has no verdict.
+/// A mail's full delivery certificate, or the one without content if the mail is archived. It is generated if it is
+/// missing. `None` if the mail has no verdict.
 pub(crate) async fn certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SpooledBuffer>> {
     if mail.is_archived {
         return certificate_without_content(gateway, mail).await;
@@ -99,7 +99,7 @@ pub(crate) async fn certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Resul
     write_and_store(gateway, &CertifiedMailDetails::of_mail(mail), parts, &name).await
 }
 
-/// The same without subject, attachments, sealed mail and opening.
+/// Like `certificate`, but without subject, attachments, sealed mail and opening.
 pub(crate) async fn certificate_without_content(
     gateway: &Gateway,
     mail: &Mail,
@@ -112,7 +112,7 @@ pub(crate) async fn certificate_without_content(
     write_and_store(gateway, &CertifiedMailDetails::of_mail(mail), parts, &name).await
 }
 
-/// Writes the certificates that are stored for a mail that has ended, unless they are there.
+/// Generates and stores the delivery certificates of a mail at a final stage, unless they exist.
 pub(crate) async fn store_certificates(gateway: &Gateway, mail: &Mail) -> anyhow::Result<()> {
     certificate(gateway, mail).await?;
     // Now rather than in `keep_days`, so that its time stamp is of the time.
@@ -122,7 +122,7 @@ pub(crate) async fn store_certificates(gateway: &Gateway, mail: &Mail) -> anyhow
     Ok(())
 }
 
-/// The recipient's copy for a customer's mail; none before the mail has ended here.
+/// The recipient's delivery certificate for a customer's mail; `None` until the mail has reached a final stage here.
 pub(crate) async fn recipient_certificate(
     gateway: &Gateway,
     mail: &Mail,
@@ -134,7 +134,7 @@ pub(crate) async fn recipient_certificate(
     }
 }
 
-/// Writes and stores the recipient's copy for a mail from another provider.
+/// Generates and stores the recipient's delivery certificate for a mail from another provider.
 pub(crate) async fn inbound_certificate(
     gateway: &Gateway,
     delivery: &MailForPickup,

@@ -25,13 +25,14 @@ impl LocalizedTexts {
         self.format("day", &[("day", &day), ("month", &month), ("year", &year)])
     }
 
-    /// A time of day that is near, and how long it is until then.
+    /// A time of day in the near future, followed by the time remaining until then.
     pub(crate) fn until(&self, now: Timestamp, at: Timestamp) -> String {
         let (time, remaining) = (self.zoned(at).strftime("%H:%M %Z").to_string(), self.remaining(now, at));
         if remaining.is_empty() { time } else { format!("{time} ({remaining})") }
     }
 
-    /// How long it is until then, in one unit, for readers in another zone. Empty if it is over.
+    /// The time remaining, in a single unit, which helps readers in another time zone. Empty if less than a minute
+    /// remains.
     pub(crate) fn remaining(&self, now: Timestamp, until: Timestamp) -> String {
         let minutes = until.millis().saturating_sub(now.millis()) / 60_000;
         let (id, count) = match minutes {

@@ -1,7 +1,7 @@
 //! The texts of mails and pages, in [Project Fluent](https://projectfluent.org).
 //!
 //! `texts/CODE.ftl` is compiled in. A provider's file of the same name overrides single texts, and a file of another
-//! name adds a language. What a language lacks is English.
+//! name adds a language. Missing texts fall back to English.
 
 mod dates;
 #[cfg(test)]
@@ -40,7 +40,7 @@ pub struct Catalog {
     default: LocalizedTexts,
 }
 
-/// The texts of one language, with the time zone in which they give times. A clone is cheap.
+/// The texts of one language, with the time zone in which they show times. A clone is cheap.
 #[derive(Clone)]
 pub struct LocalizedTexts {
     language: Arc<Language>,
@@ -56,8 +56,8 @@ struct Language {
 }
 
 impl Catalog {
-    /// The built-in languages, and the files `CODE.ftl` in `directory`. `default` is for readers who name no language;
-    /// if it is unknown, that is English.
+    /// The built-in languages, and the files `CODE.ftl` in `directory`. `default` is for readers without a preference,
+    /// and falls back to English if it is unknown.
     ///
     /// # Errors
     ///
@@ -89,7 +89,7 @@ impl Catalog {
         self.find(code).unwrap_or(&self.default)
     }
 
-    /// The most wanted language in an `Accept-Language` header (RFC 9110 §12.5.4) that is here.
+    /// The most preferred available language in an `Accept-Language` header (RFC 9110 §12.5.4).
     pub fn accepted(&self, header: &str) -> Option<&LocalizedTexts> {
         let weighed = |wanted: &str| {
             let (code, parameters) = wanted.split_once(';').unwrap_or((wanted, ""));
@@ -132,7 +132,7 @@ impl LocalizedTexts {
         self.format(id, &[])
     }
 
-    /// A text with these variables. The result is plain text: whoever puts it into HTML escapes it.
+    /// A text with these variables. The result is plain text: the caller must escape it for HTML.
     pub(crate) fn format(&self, id: &str, variables: &[(&str, &str)]) -> String {
         self.render(id, &variables.iter().copied().collect())
     }
@@ -252,7 +252,7 @@ fn read_directory(directory: &Path) -> anyhow::Result<BTreeMap<String, String>> 
     Ok(files)
 }
 
-/// The built-in file of a language, from which a provider's own starts.
+/// The built-in file of a language, as a template for a provider's own.
 pub fn built_in_file(code: &str) -> Option<&'static str> {
     BUILT_IN.iter().find(|(known, _)| known.eq_ignore_ascii_case(code)).map(|(_, text)| *text)
 }

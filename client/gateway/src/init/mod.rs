@@ -22,13 +22,13 @@ const POSTFIX: [(&str, &str); 4] = [
     ("opendkim.conf", include_str!("../../../../ops/postfix/opendkim.conf")),
 ];
 
-/// What a new gateway is made from.
+/// The inputs for setting up a new gateway.
 pub struct InitOptions {
     /// The customers' mail domain.
     pub domain: String,
     /// The cluster's trust file.
     pub trust: PathBuf,
-    /// A CA that the cluster trusts; none: a new one is made.
+    /// The directory of a CA that the cluster trusts; without it, a new CA is created.
     pub ca: Option<PathBuf>,
     /// Where the configuration goes.
     pub directory: PathBuf,

@@ -9,10 +9,11 @@ use crate::i18n::LocalizedTexts;
 use crate::model::{MailOptions, SecondFactor, sender_label};
 use crate::smtp::MARK;
 
-/// The field that tells the recipient's own gateway to leave the link alone: only the sender's has the key.
+/// The header field that tells the recipient's own gateway not to replace the link, because only the sender's gateway
+/// has the key.
 pub(crate) const PICKUP_AT_SENDER: &str = "Fairpost-Pickup";
 
-/// What invitation and reminders say.
+/// The content of the invitation and of the reminders.
 pub(crate) struct RecipientInvitationMail<'i> {
     pub(crate) config: &'i Config,
     pub(crate) texts: &'i LocalizedTexts,
@@ -21,7 +22,7 @@ pub(crate) struct RecipientInvitationMail<'i> {
     pub(crate) options: &'i MailOptions,
     pub(crate) created: Timestamp,
     pub(crate) expires: Timestamp,
-    /// Where it opens; none where the recipient's own provider or program opens it.
+    /// The URL of the pickup page; `None` if the recipient's own provider or software opens the mail.
     pub(crate) page: Option<String>,
     /// The invitation's Message-ID, without brackets.
     pub(crate) id: String,
@@ -118,7 +119,7 @@ impl RecipientInvitationMail<'_> {
     }
 }
 
-/// Tells the recipient what he needs besides his mailbox.
+/// Tells the recipient which second factor is required.
 pub(crate) fn factor_notice(
     config: &Config,
     texts: &LocalizedTexts,

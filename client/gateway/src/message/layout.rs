@@ -1,6 +1,6 @@
-//! How a mail's blocks look as plain text and as HTML.
+//! Renders a mail's blocks as plain text and as HTML.
 //!
-//! Mail programs drop style sheets at will, so all that matters is inline. The sheet only adds the dark colours.
+//! Mail clients may drop style sheets, so all essential styles are inline. The sheet only adds the dark colours.
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
@@ -21,13 +21,13 @@ pub(crate) enum TextBlock {
     Note(String),
     /// Labels and values.
     Facts(Vec<(String, String)>),
-    /// A button, and below it `introduction` with the address, so that everybody sees where it leads.
+    /// A button, and below it `introduction` with the URL, so that the reader sees where it leads.
     Link {
         label: String,
         introduction: String,
         url: String,
     },
-    /// Something to be typed.
+    /// A code or a command for the reader to type.
     Code {
         label: String,
         code: String,

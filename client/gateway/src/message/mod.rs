@@ -1,6 +1,6 @@
 //! The mails that the gateway writes itself: one layout, as text and as HTML, with attachments that are streamed.
 //!
-//! No text adds a header or an element of HTML (test `hostile_text_adds_no_header_or_element`).
+//! No text can inject a header field or an HTML element (test `hostile_text_adds_no_header_or_element`).
 
 mod invitation;
 mod layout;
@@ -29,23 +29,23 @@ pub(crate) use layout::TextBlock;
 
 const BOUNDARY_PREFIX: &str = "=_gateway_";
 const MAX_SUBJECT_CHARS: usize = 400;
-/// So many bytes are one line of base64 (RFC 2045 §6.8).
+/// The input bytes per line of base64 (RFC 2045 §6.8).
 const LINE_BYTES: usize = 57;
 /// The longest line that a mail may have (RFC 5322 §2.1.1).
 const MAX_LINE: usize = 998;
 
 /// A mail to be written.
 pub(crate) struct Message {
-    /// Lines that stand above all others, with their ends.
+    /// Trace fields for the top of the header, with their line endings.
     pub(crate) trace: Vec<u8>,
     /// Display name, which may be empty, and address.
     pub(crate) from: (String, String),
     pub(crate) to: Address,
     pub(crate) subject: String,
     pub(crate) date: Timestamp,
-    /// Without its brackets.
+    /// The Message-ID, without angle brackets.
     pub(crate) id: String,
-    /// Further fields. Their values are ASCII, and lose any control character.
+    /// Additional header fields. Their values are ASCII, and control characters are removed.
     pub(crate) fields: Vec<(&'static str, String)>,
     pub(crate) title: String,
     pub(crate) blocks: Vec<TextBlock>,
@@ -58,12 +58,12 @@ pub(crate) enum Attachment {
         media_type: &'static str,
         content: SpooledBuffer,
     },
-    /// What somebody sent to a return path.
+    /// A mail that was sent to a return path.
     Mail(Vec<u8>),
 }
 
 impl Message {
-    /// Puts it into the thread of the mail with this Message-ID, if that is one that a header can name.
+    /// Threads it as a reply to this Message-ID, if that is valid in a header field.
     pub(crate) fn in_reply_to(&mut self, message_id: &str) {
         let id = message_id.trim().strip_prefix('<').and_then(|id| id.strip_suffix('>')).unwrap_or_default();
         if id.len() < 900
@@ -74,7 +74,7 @@ impl Message {
         }
     }
 
-    /// The whole mail, ready to be read from its start. It blocks while attachments are copied.
+    /// Renders the whole mail into a buffer, positioned at its start. It blocks while attachments are copied.
     pub(crate) fn write(self, brand: &Brand, texts: &LocalizedTexts) -> io::Result<SpooledBuffer> {
         let mut head = self.trace;
         let (name, address) = (display_line(&self.from.0, MAX_SUBJECT_CHARS), self.from.1);
@@ -124,7 +124,7 @@ fn field(head: &mut Vec<u8>, name: &str, value: &impl Header) {
     value.write_header(head, name.len() + 2);
 }
 
-/// Text and HTML. The logo is a part of the mail, so that showing it tells nobody.
+/// Text and HTML. The logo is embedded, so that displaying it makes no remote request.
 fn body<'b>(
     brand: &'b Brand,
     texts: &LocalizedTexts,

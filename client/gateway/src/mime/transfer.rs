@@ -42,7 +42,7 @@ pub(crate) struct TransferDecoder<R> {
     encoding: Encoding,
     /// What was read and not decoded yet.
     carried: Vec<u8>,
-    /// What was decoded, and how much of it was handed over.
+    /// The decoded bytes, and how many of them were read.
     ready: Vec<u8>,
     taken: usize,
 }
@@ -53,7 +53,7 @@ impl<R: Read> TransferDecoder<R> {
         Self { input: BufReader::new(input), encoding, carried: Vec::new(), ready: Vec::new(), taken: 0 }
     }
 
-    /// Decodes the next piece. Gives `false` at the end.
+    /// Decodes the next piece. Returns `false` at the end.
     fn advance(&mut self) -> io::Result<bool> {
         let begin = self.carried.len();
         let mut input = self.input.by_ref().take(PIECE);

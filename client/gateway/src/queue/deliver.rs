@@ -9,8 +9,8 @@ use crate::message::RecipientInvitationMail;
 use crate::model::{Mail, Stage, TaskOutcome};
 use crate::smtp::{Error, ReturnPath, message_id, page};
 
-/// Hands a sealed mail to Postfix, with a text around it that says what it is and where it opens. One that Postfix will
-/// never take is withdrawn, and its sender told why.
+/// Submits the invitation, with the sealed mail attached, to Postfix. If Postfix rejects it permanently, the mail is
+/// withdrawn and its sender is told why.
 ///
 /// # Errors
 ///

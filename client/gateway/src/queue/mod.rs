@@ -45,13 +45,13 @@ use crate::model::{Mail, Task, TaskOutcome};
 use crate::store::tasks::{LEASE, LeasedTask};
 use crate::{Gateway, metrics};
 
-/// So many are done at a time.
+/// The limit on concurrently running tasks.
 const AT_ONCE: usize = 40;
-/// So many are taken at a time: the others may be for another gateway.
+/// How many tasks are leased at a time, which leaves the rest to other gateways.
 const BATCH: usize = 16;
-/// Fewer are not taken while others are being done: each time costs a commit.
+/// No tasks are leased until this many workers are free, because each lease costs a commit.
 const LEAST: usize = 8;
-/// How long it takes at most until a task is seen that another process has added.
+/// The poll interval, within which a task that another process has added is noticed.
 const POLL: Duration = Duration::from_secs(2);
 /// The pause after the first failure. Each further one is twice as long.
 const SHORTEST: Span = Span::from_seconds(5);
@@ -68,7 +68,7 @@ const TAKE_TIMEOUT: Duration = Duration::from_secs(20);
 struct Attempts(HashMap<Task, (u32, AbortHandle)>);
 
 impl Attempts {
-    /// Call it before taking tasks, not after: one that finishes in between may have been taken once more.
+    /// Call it before leasing tasks, not after: one that finishes in between may have been leased again.
     fn forget_finished(&mut self) {
         self.0.retain(|_, (_, attempt)| !attempt.is_finished());
     }
@@ -81,8 +81,8 @@ impl Attempts {
     }
 }
 
-/// Takes tasks and does them, until the gateway ends: then those that were begun are finished.
-/// `on_turn` is called at least every 25 seconds while the loop is alive.
+/// Leases and runs tasks until the gateway shuts down, and then finishes the running ones. `on_turn` is called at least
+/// every 25 seconds while the loop is alive.
 pub async fn work(gateway: Arc<Gateway>, mut on_turn: impl FnMut()) {
     let mut stopping = std::pin::pin!(gateway.stopping());
     let (mut added, mut running) = (gateway.store.watch_tasks(), JoinSet::new());
@@ -111,7 +111,7 @@ pub async fn work(gateway: Arc<Gateway>, mut on_turn: impl FnMut()) {
     while running.join_next().await.is_some() {}
 }
 
-/// Takes tasks, each with its mail, if that is still there.
+/// Leases tasks, each with its mail if that still exists.
 async fn take(gateway: &Gateway, limit: usize) -> Vec<(LeasedTask, Option<Mail>)> {
     let taking = async {
         let taken =
@@ -184,7 +184,7 @@ async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::
     }
 }
 
-/// When a task is tried again that has now failed so often.
+/// When to retry a task that has failed `tries` times, with exponential backoff.
 fn after(now: Timestamp, tries: u32) -> Timestamp {
     let factor = 1_u64.checked_shl(tries.saturating_sub(1)).unwrap_or(u64::MAX);
     let pause = SHORTEST.millis().saturating_mul(factor).min(LONGEST.millis());

@@ -13,11 +13,11 @@ use crate::clusters::Cluster;
 use crate::model::{Mail, MailForPickup, Stage, Task, TaskOutcome};
 use crate::{Gateway, evidence, metrics};
 
-/// Asks the mail's cluster, and brings the mail to its end if there is a verdict.
+/// Polls the mail's cluster. If there is a verdict, returns the mail's final stage.
 ///
 /// # Errors
 ///
-/// When the cluster can't be reached, or the gateway's own files can't: then it is to be tried again.
+/// When the cluster or the gateway's files can't be reached. The task is then retried.
 pub(super) async fn poll(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
     if mail.stage.is_end() {
         return Ok(TaskOutcome::Done);
@@ -45,7 +45,7 @@ pub(super) async fn poll(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOu
     }
 }
 
-/// Who asks which cluster about which mail.
+/// What a request to the cluster about one mail needs: the cluster, the sender's identity and the mail's header.
 pub(super) struct MailOutcomeQuery<'g> {
     pub(super) cluster: &'g Cluster,
     pub(super) identity: Arc<Identity>,
@@ -66,7 +66,7 @@ impl<'g> MailOutcomeQuery<'g> {
         })
     }
 
-    /// Stores proof and certificate, and gives the end that they prove.
+    /// Stores the proof and the delivery certificate, and returns the final stage that they prove.
     pub(super) async fn settle(&self, gateway: &Gateway, mail: &Mail) -> anyhow::Result<TaskOutcome> {
         let Self { cluster, identity, header } = self;
         let (proof, report) =
@@ -100,7 +100,7 @@ impl<'g> MailOutcomeQuery<'g> {
     }
 }
 
-/// The end that a verdict means. `detail` says why the mail could not be delivered, if it could not.
+/// The final stage for a verdict. `detail` says why the mail could not be delivered, if it could not.
 const fn stage(verdict: Verdict, detail: &str) -> Stage {
     match verdict {
         Verdict::Released => Stage::Accepted,
@@ -111,8 +111,8 @@ const fn stage(verdict: Verdict, detail: &str) -> Stage {
     }
 }
 
-/// The sealed mail's header. Where files lie far away, it is kept in one of its own while the mail is followed: the
-/// mail may be long.
+/// The sealed mail's header. With remote files it is cached in a file of its own while the mail is polled, since the
+/// mail may be large.
 async fn header(gateway: &Gateway, mail: &Mail) -> anyhow::Result<SealedMail> {
     let (files, name) = (gateway.store.files(), mail.header_file());
     if files.are_far()

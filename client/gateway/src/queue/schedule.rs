@@ -2,7 +2,7 @@
 
 use fairpost::{Span, Timestamp};
 
-/// How often a cluster is asked.
+/// How often a cluster is polled.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PollSchedule {
     /// The pause is the time that a mail has waited, divided by this.
@@ -13,15 +13,15 @@ pub(super) struct PollSchedule {
 }
 
 impl PollSchedule {
-    /// For a mail whose recipient answers elsewhere.
+    /// For a mail whose recipient answers through another gateway or with their own software.
     pub(super) const ELSEWHERE: Self = Self { part: 10, shortest: 10_000, longest: 3_600_000 };
-    /// For a mail whose recipient has a page here, and has signed nothing yet: what he does there is known at once, and
-    /// hardly anybody takes another way.
+    /// For a mail whose recipient has a pickup page here and has signed nothing yet. An answer on that page is noticed
+    /// at once, and hardly anybody answers in another way.
     pub(super) const HERE: Self = Self { part: 1, shortest: 60_000, longest: 6 * 3_600_000 };
 }
 
-/// The next time to ask for a mail that is undecided at `now`. It was made at `created`, and nobody can accept it from
-/// `expires` on; the cluster can say that it has expired once `grace` has passed as well.
+/// When to poll next for a mail that is undecided at `now`. Nobody can accept it from `expires` on, and the cluster can
+/// declare it expired once `grace` has passed as well.
 pub(super) fn next(
     pace: PollSchedule,
     now: Timestamp,

@@ -6,7 +6,7 @@ use super::poll_mail_outcome::{MailOutcomeQuery, poll};
 use crate::Gateway;
 use crate::model::{Mail, TaskOutcome};
 
-/// Withdraws the mail if it is still undecided, and brings it to the end that stands then.
+/// Withdraws the mail if it is still undecided, and returns the final stage of whichever verdict applies.
 pub(super) async fn withdraw(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
     if mail.stage.is_end() {
         return Ok(TaskOutcome::Done);

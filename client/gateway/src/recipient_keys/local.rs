@@ -9,7 +9,7 @@ use std::{fs, io};
 use fairpost::{Address, Card};
 use tokio::task::spawn_blocking;
 
-/// So old what was read may be: a file that is put there counts after that time.
+/// How long the directory's content is cached, and so how long a new file can take to be noticed.
 const RENEWED: Duration = Duration::from_secs(10);
 /// The largest file that is read: a card, and a mail around it.
 const MAX_BYTES: u64 = 1024 * 1024;

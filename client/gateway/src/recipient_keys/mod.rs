@@ -30,7 +30,7 @@
 //! Sealing to the address alone, for somebody who has a card, would let the cluster read the mail. An attacker who can
 //! block connections could force that downgrade. But most domains have no directory at all, and their mail can't wait.
 //! So, as with mail servers' TLS policies (RFC 8461), the gateway remembers what it has seen: mails to a domain whose
-//! directory has given a valid card within 30 days wait for it, and others do not. The configuration can name a
+//! directory has served a valid card within 30 days wait for it, and others do not. The configuration can name a
 //! directory; that one is waited for from the first mail on. A provider that shuts down its directory should answer 404
 //! for a month.
 
@@ -44,17 +44,17 @@ use crate::store::Store;
 use local::LocalPublicKeyDirectory;
 use remote::RemoteKeyDirectories;
 
-/// Where cards are asked for.
+/// The URL path of a key directory.
 pub(crate) const PATH: &str = "/.well-known/fairpost/card";
 
-/// The cards of recipients who are no customers.
+/// Looks up the cards of recipients who are not customers.
 pub struct RecipientKeyLookup {
     folder: LocalPublicKeyDirectory,
     directories: RemoteKeyDirectories,
 }
 
 impl RecipientKeyLookup {
-    /// Looks in these places. Connects nowhere yet.
+    /// Uses these sources. Opens no connection yet.
     ///
     /// # Errors
     ///
@@ -66,12 +66,12 @@ impl RecipientKeyLookup {
         })
     }
 
-    /// The recipient's card, if it is trusted; none if the mail is to be sealed to the address alone. The card's
+    /// The recipient's card, if it is trusted; `None` if the mail is to be sealed to the address alone. The card's
     /// address may differ from the recipient's in letter case, and is the one to seal to.
     ///
     /// # Errors
     ///
-    /// When there may be a card that can't be had now: the mail has to wait.
+    /// When there may be a card that can't be fetched now: the mail has to wait.
     pub async fn find(
         &self,
         recipient: &Address,

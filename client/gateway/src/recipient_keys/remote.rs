@@ -15,16 +15,16 @@ use crate::model::{address_hash, is_same};
 use crate::ssrf_guard::PublicOnlyResolver;
 use crate::store::Store;
 
-/// So long a directory may take to answer: Postfix waits meanwhile.
+/// The timeout of a lookup. Postfix is waiting meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest answer that is read.
 const MAX_BYTES: usize = 64 * 1024;
-/// How long a card counts before it is asked for again.
+/// How long a card is cached.
 const CARD_KEPT: Duration = Duration::from_secs(3600);
-/// How long it counts that there is none.
+/// How long the absence of a card is cached.
 const NONE_KEPT: Duration = Duration::from_secs(600);
-/// How long a directory that did not answer is left alone.
+/// How long an unresponsive directory is not queried again.
 const SILENCE_KEPT: Duration = Duration::from_secs(300);
 /// How long after its last good answer a directory is waited for.
 const WAITED_FOR: Span = Span::from_seconds(30 * 86_400);
@@ -71,7 +71,7 @@ impl RemoteKeyDirectories {
         })
     }
 
-    /// The card that the address's provider gives, if it is trusted.
+    /// Fetches the card from the address's provider, and returns it if it is trusted.
     pub(super) async fn find(
         &self,
         address: &Address,
@@ -137,7 +137,7 @@ impl RemoteKeyDirectories {
         Ok(Some(card))
     }
 
-    /// What follows if a directory gives no answer.
+    /// Decides whether a mail waits for a directory that did not answer, or is sealed to the address alone.
     async fn without_answer(&self, domain: &str, why: &str) -> anyhow::Result<Option<Card>> {
         if self.named.contains_key(domain) || self.is_waited_for(domain).await? {
             bail!(

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::Error;
 use crate::files::SpooledBuffer;
 
-/// So much of a mail is sent at a time.
+/// How many bytes of a mail are sent at a time.
 const CHUNK: usize = 64 << 10;
 /// The commands before a mail's content, with the first digit of the reply that accepts each.
 const STEPS: [(TransactionStage, u16); 3] =
@@ -21,18 +21,18 @@ const STEPS: [(TransactionStage, u16); 3] =
 /// The longest answer that is read.
 const MAX_ANSWER: usize = 64 << 10;
 
-/// A mail in its envelope.
+/// A mail with its SMTP envelope.
 #[derive(Debug)]
 pub(crate) struct OutgoingMail {
-    /// Empty for mails to which nobody is to answer.
+    /// Empty for the null sender.
     pub(crate) from: String,
     pub(crate) to: String,
-    /// Addresses or header have letters beyond ASCII (RFC 6531).
+    /// Whether the addresses or the header contain non-ASCII characters (RFC 6531).
     pub(crate) is_utf8: bool,
     pub(crate) mail: SpooledBuffer,
 }
 
-/// What a reply answers.
+/// The step of an SMTP transaction that a reply belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TransactionStage {
     Sender,
@@ -41,7 +41,7 @@ pub(super) enum TransactionStage {
     Content,
 }
 
-/// Why a mail was not taken.
+/// Why a mail was not accepted.
 #[derive(Debug)]
 pub(super) enum SmtpFailure {
     /// The server has refused it.
@@ -52,7 +52,7 @@ pub(super) enum SmtpFailure {
     Late(io::Error),
 }
 
-/// A connection that has greeted.
+/// A connection that has completed the greeting and EHLO.
 #[derive(Debug)]
 pub(super) struct Connection {
     stream: BufReader<TcpStream>,
@@ -86,7 +86,7 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Hands a mail over. After an error the connection is good for nothing more.
+    /// Submits a mail. After an error the connection must not be reused.
     pub(super) async fn send(&mut self, letter: &mut OutgoingMail) -> Result<(), SmtpFailure> {
         let commands = self.commands(letter).map_err(SmtpFailure::Early)?;
         if self.features.has_capability(EXT_PIPELINING) {
@@ -237,7 +237,7 @@ fn has_8bit(mail: &mut SpooledBuffer) -> io::Result<bool> {
     }
 }
 
-/// An address as it stands in a command: in quotes where it needs them (RFC 5321 §4.1.2). Nothing in it ends the
+/// Formats an address for an SMTP command, with quotes where needed (RFC 5321 §4.1.2). Nothing in it can terminate the
 /// command.
 fn path(address: &str) -> String {
     let address: String = address.chars().filter(|char| !char.is_control()).collect();
@@ -254,7 +254,7 @@ fn path(address: &str) -> String {
     format!("\"{quoted}\"@{domain}")
 }
 
-/// Lines as they are sent: with CR LF at their ends, and one more dot where they begin with one (RFC 5321 §4.5.2).
+/// Encodes lines for DATA: CR LF line endings, and dot-stuffing (RFC 5321 §4.5.2).
 #[derive(Default)]
 struct Lines {
     /// The last byte; none at the start.

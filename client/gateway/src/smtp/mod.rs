@@ -4,7 +4,7 @@
 //!
 //! - A mail that Postfix accepted is not submitted again by [`Relay::send`]. If the gateway dies, or the connection
 //!   breaks, at the moment of the reply, the mail is sent again with the same Message-ID.
-//! - No address and no text adds a command or a line (`connection`).
+//! - No address or text can inject an SMTP command or a line (`connection`).
 
 mod connection;
 mod return_path;
@@ -26,25 +26,24 @@ pub(crate) use connection::OutgoingMail;
 use connection::{Connection, SmtpFailure};
 pub use return_path::ReturnPath;
 
-/// The field with which a gateway marks what it has sealed, by its domain: such a mail is not to be sealed again.
+/// The header field, with the gateway's domain, that marks a mail as sealed, so that it is not sealed again.
 pub(crate) const MARK: &str = "Fairpost-Gateway";
 
-/// How long a connection is kept for the next mail. Postfix closes it after five minutes, and earlier when it has much
-/// to do.
+/// How long an idle connection is kept for reuse. Postfix closes it after five minutes, and earlier under load.
 const KEPT: Duration = Duration::from_secs(30);
 
-/// Why Postfix has not taken a mail.
+/// Why Postfix did not accept a mail.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It never will.
+    /// A retry will not help.
     #[error("refused permanently: {0}")]
     Permanent(String),
-    /// It may later.
+    /// A retry may succeed.
     #[error("deferred: {0}")]
     Temporary(String),
 }
 
-/// The way to Postfix.
+/// An SMTP client for Postfix, with a connection pool.
 pub struct Relay {
     address: SocketAddr,
     timeout: Duration,
@@ -54,12 +53,12 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// The way for what the gateway sends. Connects when it is used.
+    /// The relay for the gateway's own mails. It connects on first use.
     pub fn new(settings: &Settings) -> Self {
         Self::to(settings.address, settings)
     }
 
-    /// The way back for incoming mail.
+    /// The relay for re-injecting incoming mail.
     pub fn for_inbound(settings: &Settings) -> Self {
         Self::to(settings.inbound_address, settings)
     }
@@ -73,8 +72,8 @@ impl Relay {
         }
     }
 
-    /// Hands a mail over, with lines that end as they may (LF or CR LF). `from` is the envelope's sender: none for
-    /// mails to which nobody is to answer. When this returns `Ok`, Postfix has it in its queue.
+    /// Submits a mail, whose lines may end in LF or CR LF. `from` is the envelope sender, or `None` for the null
+    /// sender. When this returns `Ok`, Postfix has it in its queue.
     ///
     /// # Errors
     ///
@@ -89,7 +88,7 @@ impl Relay {
         self.hand_over(OutgoingMail { from, to: to.to_string(), is_utf8: false, mail: mail.into() }).await
     }
 
-    /// The same with an envelope as some other server wrote it.
+    /// Like `send`, with an envelope exactly as another server wrote it.
     pub(crate) async fn hand_over(&self, mut letter: OutgoingMail) -> Result<(), Error> {
         let began = Instant::now();
         let handed = match self.room.acquire().await {
@@ -127,14 +126,14 @@ impl Relay {
     }
 }
 
-/// The Message-ID, without its brackets, of the mail that carries a sealed part. It is always the same, and does not
-/// tell the address for bounces: whoever answers to all shows it around.
+/// The Message-ID, without angle brackets, of the mail that carries a sealed part. It is deterministic, and does not
+/// reveal the bounce address, because a reply to all would pass that on.
 pub fn message_id(config: &Config, mail: &Mail) -> String {
     let digest = hex::encode(Sha256::digest(format!("Message-ID of {}", mail.id)));
     format!("{}@{}", digest.get(..32).unwrap_or_default(), config.domain)
 }
 
-/// The address of a recipient's page.
+/// The URL of the pickup page for this link.
 pub fn page(config: &Config, link: &str) -> Option<String> {
     Some(format!("{}/m/{link}", config.pickup_url()?))
 }

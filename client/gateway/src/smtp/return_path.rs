@@ -8,7 +8,7 @@ use crate::config::Config;
 pub enum ReturnPath {
     /// `bounce+ID@`: the invitation to the mail with this id.
     Invitation(String),
-    /// `code+ID@`: the mail with a code.
+    /// `code+ID@`: a mail with a one-time code.
     Code(String),
     /// `bounce@`: a reminder, or an opened mail that its recipient had delivered to his mailbox. Bounces are dropped.
     Ignored,

@@ -14,24 +14,25 @@ use reqwest::{Client, ClientBuilder, Url};
 
 use crate::ssrf_guard::{NOT_PUBLIC, PublicOnlyResolver, is_public};
 
-/// How long an endpoint may take to answer.
+/// The timeout of a webhook request.
 pub(super) const PATIENCE: Duration = Duration::from_secs(20);
-/// How long it may take to take the connection.
+/// The timeout for connecting to an endpoint.
 const CONNECTING: Duration = Duration::from_secs(10);
 /// The longest address of an endpoint.
 const LONGEST: usize = 2000;
 
-/// Calls endpoints, and nothing else.
+/// An HTTP client that calls only permitted URLs.
 #[derive(Clone)]
 pub(super) struct WebhookClient {
-    /// Scheme, host and port of the places in the provider's own network that may be called.
+    /// The origins in the provider's own network that may be called.
     internal: Vec<Url>,
     to_public: Client,
     to_internal: Client,
 }
 
 impl WebhookClient {
-    /// `internal`: what the configuration allows besides the internet, as `http://crm.internal:8080`.
+    /// `internal` lists the origins that the configuration allows besides public ones, such as
+    /// `http://crm.internal:8080`.
     pub(super) fn new(internal: &[String]) -> anyhow::Result<Self> {
         let read = |text: &String| {
             let url = Url::parse(text)
@@ -57,11 +58,11 @@ impl WebhookClient {
         })
     }
 
-    /// The client that may call this address.
+    /// Returns the client that may call this URL.
     ///
     /// # Errors
     ///
-    /// Why none may, in a sentence for whoever named the address.
+    /// Why the URL is not allowed, in a sentence for the user who supplied it.
     pub(super) fn client(&self, url: &str) -> Result<(&Client, Url), String> {
         if url.len() > LONGEST {
             return Err(format!("The URL has {} bytes; the limit is {LONGEST}.", url.len()));

@@ -34,18 +34,18 @@ use crate::vault::Vault;
 use crate::{config, metrics};
 use client::{PATIENCE, WebhookClient};
 
-/// The pause after each try, in seconds; after the last one, three days after the first try, the event is given up. As
-/// the Standard Webhooks specification has it.
+/// The delay after each attempt, in seconds, as in the Standard Webhooks specification. The event is abandoned after
+/// the last one, three days after the first attempt.
 const PAUSES: [u64; 9] = [5, 300, 1800, 7200, 18_000, 36_000, 50_400, 72_000, 86_400];
-/// An endpoint that has taken nothing for so long is disabled.
+/// An endpoint that has been failing for this long is disabled.
 const LONGEST_FAILURE: Span = Span::from_seconds(3 * 86_400);
 /// The longest pause that an endpoint can ask for.
 const LONGEST_PAUSE: u64 = 86_400;
-/// How long whoever does the task waits for answers. Slower ones come in later.
+/// How long the worker waits for responses. Slower ones are handled in the background.
 const MOMENT: Duration = Duration::from_secs(1);
-/// After so long a call without an answer is tried again: its gateway has died.
+/// A call without a result after this long is retried, because its gateway has died.
 const LEASE: Span = Span::from_seconds(PATIENCE.as_secs() + 10);
-/// So many calls of one endpoint are in progress at most.
+/// The limit on concurrent calls to one endpoint.
 const ABREAST: usize = 32;
 
 /// Calls customers' endpoints. A clone is cheap.
@@ -58,7 +58,7 @@ pub struct Webhooks {
 }
 
 impl Webhooks {
-    /// The endpoints in this store.
+    /// Calls the endpoints in `store`.
     ///
     /// # Errors
     ///
@@ -70,12 +70,12 @@ impl Webhooks {
         Ok(Self { endpoints, caller, vault, under_way: Arc::default() })
     }
 
-    /// Why this URL may not be called, in a sentence for whoever named it.
+    /// Checks that this URL may be called. The error is a sentence for the user who supplied it.
     pub(crate) fn check_url(&self, url: &str) -> Result<(), String> {
         self.caller.client(url).map(drop)
     }
 
-    /// Tries all endpoints whose turn it is.
+    /// Delivers the event for this stage to all endpoints for which an attempt is due.
     pub(crate) async fn tell(
         &self,
         mail: &Mail,
@@ -120,7 +120,7 @@ impl Webhooks {
         }
     }
 
-    /// Sends a test event. Returns why the endpoint has not taken it.
+    /// Sends a test event. Returns the reason if the endpoint did not accept it.
     pub(crate) async fn test(&self, endpoint: &Endpoint) -> anyhow::Result<Option<String>> {
         let (id, now) = (format!("evt_{}_test", crate::model::random_id()), fairpost::now().to_string());
         let body = serde_json::json!({"id": id, "type": "webhook.test", "timestamp": now, "data": {}});
@@ -216,7 +216,7 @@ impl Webhooks {
     }
 }
 
-/// Why an endpoint has not taken an event.
+/// Why an endpoint did not accept an event.
 struct Failure {
     reason: String,
     /// It wants no more events.
@@ -231,7 +231,7 @@ impl Failure {
     }
 }
 
-/// One of the calls of an endpoint that may be in progress.
+/// A permit for one concurrent call to an endpoint.
 struct Place {
     under_way: Arc<Mutex<HashMap<String, usize>>>,
     webhook: String,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// What `postconf` says.
+/// Postfix's configuration, as `postconf` reports it.
 #[derive(Debug, Default)]
 pub(in crate::check) struct Postfix {
     /// The configuration directory, unless it is the default one.
@@ -18,7 +18,7 @@ pub(in crate::check) struct Postfix {
     pub(super) services: BTreeMap<String, String>,
     /// What `master.cf` sets for a service alone, by `name/type/parameter`.
     own: BTreeMap<String, String>,
-    /// What stands in `main.cf` and does not count, since the same parameter comes again below it.
+    /// Settings in `main.cf` that a later line overrides.
     pub(super) lost: BTreeSet<(String, String)>,
 }
 
@@ -47,7 +47,7 @@ impl Postfix {
         Self { directory: None, main, services: services.collect(), own: values(own), lost }
     }
 
-    /// A parameter as it counts for a service.
+    /// The effective value of a parameter for a service.
     pub(in crate::check) fn value(&self, service: &str, parameter: &str) -> &str {
         let own = self.own.get(&format!("{service}/{parameter}"));
         own.or_else(|| self.main.get(parameter)).map_or("", String::as_str)

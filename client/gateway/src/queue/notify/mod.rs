@@ -5,7 +5,7 @@
 //! - A notification is retried until Postfix accepts it, whatever Postfix answers.
 //! - It has the null sender and is marked as automatic, so that no machine answers it. A retry has the same Message-ID.
 //! - The opening goes with the first one, and is then deleted, unless the sender's domain has opted in.
-//! - An outsider's mail is passed on only as an attachment, and through the port that signs nothing if there is one.
+//! - An outsider's mail is forwarded only as an attachment, and through Postfix's non-signing port if there is one.
 
 mod notification;
 
@@ -212,7 +212,7 @@ fn explain_expiry(notification: &mut Notification<'_>, report: &DeliveryReport) 
     notification.quote(reason);
 }
 
-/// Passes the report with this id on to the sender.
+/// Forwards the report with this id to the sender.
 pub(super) async fn report(gateway: &Gateway, mail: Mail, id: &str) -> anyhow::Result<TaskOutcome> {
     let Some((report, original)) =
         gateway.store.report(&mail.id, id).await?.filter(|_| !mail.options.is_silent)

@@ -28,7 +28,8 @@ pub(super) struct Notification<'n> {
 }
 
 impl<'n> Notification<'n> {
-    /// `topic` tells it from the other notifications about this mail. `outcome` is the text that begins its subject.
+    /// `topic` distinguishes it from the mail's other notifications. `outcome` is the id of the text that begins its
+    /// subject.
     pub(super) fn new(gateway: &'n Gateway, mail: &'n Mail, topic: &str, outcome: &str) -> Self {
         let ((brand, texts), domain) =
             (gateway.presentation(Some(&mail.sender), &mail.language), &gateway.config.domain);
@@ -58,7 +59,7 @@ impl<'n> Notification<'n> {
         self.message.blocks.push(TextBlock::Paragraph(self.text(id, None)));
     }
 
-    /// A paragraph with one more variable, whose value an outsider wrote.
+    /// Adds a paragraph with one extra variable, whose value is untrusted.
     pub(super) fn say_with(&mut self, id: &str, variable: &str, value: &str) {
         let value = display_line(value, MAX_QUOTE_CHARS);
         self.message.blocks.push(TextBlock::Paragraph(self.text(id, Some((variable, &value)))));
