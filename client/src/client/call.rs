@@ -32,19 +32,19 @@ use super::{Client, FRESH, collect_signature_shares};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 
-/// How long a server that failed is left alone first; then twice as long each time.
+/// The initial backoff after a server fails. It doubles with each failure.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(100);
-/// The longest.
+/// The maximum backoff.
 pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// The shortest hedge delay.
 const FLOOR: Duration = Duration::from_millis(50);
-/// The longest that a server can tell to leave it alone.
+/// The maximum retry delay that a server can request.
 const LONGEST_TOLD: Duration = Duration::from_secs(60);
-/// When a call looks again whether it may do what an overload keeps it from.
+/// How long a throttled call waits before it checks the throttle again.
 const THROTTLED: Duration = Duration::from_millis(500);
-/// How many characters of a server's own words are shown.
+/// The maximum number of characters shown from a server's error message.
 const WORDS: usize = 200;
-/// How long a silent server may take to say that it is there at all.
+/// The timeout of the liveness probe that is sent to an unresponsive server.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
 
 /// One method of the service.
@@ -72,8 +72,8 @@ enum Happened<R> {
 }
 
 impl Client {
-    /// Asks the newest members until one gives an answer that `judge` finds proven, their shares make one, or enough
-    /// say undecided (none). All that is in progress lives in the future: when it is dropped, nothing continues.
+    /// Queries the newest view's members until `judge` verifies a response, their signature shares combine into one, or
+    /// enough of them report "undecided" (`None`). Dropping the future cancels all pending work.
     pub(super) async fn ask<R: ResponseFromShares, T>(
         &self,
         method: Method,
@@ -260,8 +260,8 @@ impl Client {
         picked
     }
 
-    /// How long a server may take before the next one is asked as well. One at a time, and more when it takes long: as
-    /// many as can be compromised, and one.
+    /// The hedge delay: how long a server may take before the next one is asked as well. Requests start one at a time,
+    /// with at most `f + 1` in flight.
     fn hedge(&self, method: Method) -> Duration {
         let most = self.options.attempt / 2;
         self.options.hedge.unwrap_or_else(|| self.roster.usual(method).clamp(FLOOR.min(most), most))
@@ -276,7 +276,7 @@ impl Client {
         Duration::from_millis(left.saturating_sub(near))
     }
 
-    /// What to send: signed again for each attempt, since a request is good for five minutes and one use.
+    /// Builds a signed request. Each attempt needs a new one, since a request is valid for five minutes and one use.
     pub(super) fn request(
         &self,
         method: Method,
@@ -307,8 +307,8 @@ impl Client {
         Ok(request)
     }
 
-    /// The error when time has run out. A server that works without a quorum is as silent as one that hangs: so those
-    /// that were silent are asked for a heartbeat.
+    /// Builds the error for a call that timed out. A live server without a quorum is as silent as one that hangs, so
+    /// the silent servers are probed for liveness.
     pub(super) async fn give_up(&self, mut tally: ResponseTally) -> Error {
         let silent = tally.silent();
         let alive = silent.iter().filter_map(|place| self.roster.nodes.get(*place)).map(is_alive);
@@ -332,7 +332,7 @@ pub(super) fn silent(limit: Duration) -> UnverifiableResponse {
     UnverifiableResponse::Failed(FailureKind::Silent, format!("no answer within {} ms", limit.as_millis()))
 }
 
-/// What an error status means for the one who asked.
+/// Classifies a gRPC error status.
 pub(super) fn interpret(status: &Status) -> UnverifiableResponse {
     if let Some(error) = connect_error(status) {
         return UnverifiableResponse::Failed(FailureKind::Unreachable, error.to_string());
@@ -365,7 +365,7 @@ pub(super) fn interpret(status: &Status) -> UnverifiableResponse {
     }
 }
 
-/// What a server says, as it may be shown: nothing that steers a terminal, and not much.
+/// Sanitizes a server's message for display: removes control characters and truncates it.
 fn plain(said: &str) -> String {
     said.chars().filter(|char| !char.is_control()).take(WORDS).collect()
 }
@@ -382,7 +382,7 @@ pub fn retry_delay(status: &Status) -> Duration {
     told.unwrap_or_default().min(LONGEST_TOLD)
 }
 
-/// What is taken of a pause: half of it to all, so that clients do not come back all at once.
+/// A random jitter factor for a backoff, from 0.5 to 1, so that clients do not all retry at once.
 pub(super) fn share() -> f64 {
     rand::thread_rng().gen_range(0.5..=1.0)
 }

@@ -2,13 +2,13 @@
 //!
 //! # Specification
 //!
-//! A call that goes well asks for no share. When no server has given a verified answer within twice the hedge delay, or
-//! one gave an invalid answer, timed out or made no progress, all servers are asked for their shares at once, each for
-//! at most [`Options::attempt`](super::Options::attempt). A server that gives none, because it knows no verdict yet or
-//! makes no progress, is retried with backoff as long as the call lasts. For a watch, which may last for days,
-//! collection begins later and the backoff is long ([`SignatureShareBackoff`]), until a share shows that `q` members
-//! have a quorum certificate. `q` shares make the token ([`ReceivedSignatureShares`]). The call ends with its own
-//! answer or with the token, whichever comes first.
+//! A call that completes promptly requests no shares. When no server has given a verified answer within twice the hedge
+//! delay, or one gave an invalid answer, timed out or made no progress, all servers are asked for their shares at once,
+//! each for at most [`Options::attempt`](super::Options::attempt). A server that returns none, because it knows no
+//! verdict yet or makes no progress, is retried with backoff as long as the call lasts. For a watch, which may last for
+//! days, collection begins later and the backoff is long ([`SignatureShareBackoff`]), until a share shows that `q`
+//! members have a quorum certificate. `q` shares combine into the token ([`ReceivedSignatureShares`]). The call ends
+//! with its own answer or with the token, whichever comes first.
 //!
 //! A server that sends something invalid is marked as Byzantine, and not asked again for this token. A server that was
 //! marked before is asked later than the others.
@@ -34,42 +34,42 @@ use super::signature_shares::{CombinedSignature, ReceivedSignatureShares};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 
-/// What came of asking a server: its share, its refusal, or nothing for so long.
+/// The result of a share request: the share, an error status, or the timeout that elapsed.
 pub(super) type SignatureShareResponse = Result<Result<ShareParts, Status>, Duration>;
 
-/// How long a server that knows no verdict is left alone, beside a watch.
+/// The initial backoff, during a watch, for a server that knows no verdict.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SignatureShareBackoff(pub(super) Duration);
 
 impl SignatureShareBackoff {
-    /// The longest, in those of the first time.
+    /// The maximum backoff, as a multiple of the initial one.
     pub(super) const MOST: u32 = 4;
 
-    /// After it has been asked so often: twice as long each time.
+    /// The backoff after `times` requests. It doubles each time.
     fn after(self, times: u32) -> Duration {
         self.0 * 1_u32.checked_shl(times.saturating_sub(1)).unwrap_or(Self::MOST).clamp(1, Self::MOST)
     }
 }
 
-/// Shares that are collected for one call.
+/// Collects the signature shares for one call.
 pub(super) struct SignatureShareCollector<'c> {
     client: Client,
     identity: &'c Identity,
     mail: &'c SealedMail,
-    /// When it begins.
+    /// When collection starts.
     due: Instant,
-    /// Beside a watch: how long servers are left alone as long as nobody has given a share.
+    /// For a watch: the backoff that applies until the first share arrives.
     rest: Option<SignatureShareBackoff>,
     /// Who is asked when, once it has begun.
     schedule: Option<HedgingSchedule>,
     under_way: FuturesUnordered<BoxFuture<'static, (usize, SignatureShareResponse)>>,
     shares: ReceivedSignatureShares,
-    /// Why each of the others has given none.
+    /// Why each of the other servers has returned no share.
     refusals: BTreeMap<usize, (FailureKind, String)>,
 }
 
 impl<'c> SignatureShareCollector<'c> {
-    /// Begins at `due`, or when something goes wrong before.
+    /// Creates a collector that starts at `due`, or earlier if a server fails.
     pub(super) fn new(client: &Client, identity: &'c Identity, mail: &'c SealedMail, due: Instant) -> Self {
         Self {
             client: client.clone(),
@@ -84,12 +84,12 @@ impl<'c> SignatureShareCollector<'c> {
         }
     }
 
-    /// Leaves each server alone for this long, as long as nobody has given a share.
+    /// Sets the backoff that applies to each server until the first share arrives.
     pub(super) fn resting(self, rest: SignatureShareBackoff) -> Self {
         Self { rest: Some(rest), ..self }
     }
 
-    /// Something went wrong: begins now, if it has not.
+    /// Starts collection now, unless it has already started. Called when a server fails.
     pub(super) fn hurry(&mut self, now: Instant) {
         self.due = self.due.min(now);
     }
@@ -101,7 +101,7 @@ impl<'c> SignatureShareCollector<'c> {
         }
     }
 
-    /// Asks whoever is to be asked now. The call has so much time left.
+    /// Sends the requests that are due. `left` is the time that remains for the call.
     pub(super) fn prepare(&mut self, now: Instant, left: Duration) -> Result<(), Error> {
         if now < self.due {
             return Ok(());
@@ -122,22 +122,22 @@ impl<'c> SignatureShareCollector<'c> {
         Ok(())
     }
 
-    /// When [`SignatureShareCollector::prepare`] has something to do, if nothing comes before.
+    /// When [`SignatureShareCollector::prepare`] next has work to do, unless a response arrives first.
     pub(super) fn wake(&self) -> Option<Instant> {
         self.schedule.as_ref().map_or(Some(self.due), HedgingSchedule::wake)
     }
 
-    /// What comes next; none if nobody is asked. May be dropped at any moment: nothing is lost.
+    /// Waits for the next response; `None` if no request is in flight. Cancel-safe.
     pub(super) async fn next(&mut self) -> Option<(usize, SignatureShareResponse)> {
         self.under_way.next().await
     }
 
-    /// Asks nobody any more.
+    /// Cancels all requests in flight.
     pub(super) fn clear(&mut self) {
         self.under_way.clear();
     }
 
-    /// Takes what a server gave; the token, and what it rests on, if that makes it.
+    /// Processes a server's response. Returns the token and its supporting data if this share completes it.
     pub(super) fn take(&mut self, place: usize, given: SignatureShareResponse) -> Option<CombinedSignature> {
         let said = match given {
             Ok(Ok(parts)) => {
@@ -194,8 +194,8 @@ impl<'c> SignatureShareCollector<'c> {
         );
     }
 
-    /// The error when time has run out; none if nobody gave a share that may be right: then the call's own error says
-    /// more.
+    /// The error for a call that timed out. `None` if no plausible share arrived, since the call's own error is then
+    /// more informative.
     pub(super) fn too_few(self) -> Option<Error> {
         let (needed, found) = (self.shares.needed(), self.shares.found());
         let name = |place: usize| self.client.roster.nodes.get(place).map(|node| node.name.clone());
@@ -207,7 +207,7 @@ impl<'c> SignatureShareCollector<'c> {
     }
 }
 
-/// All servers at once, but those that have lied before: without them first.
+/// A schedule that asks all servers at once, but delays those that are marked as Byzantine.
 fn all_but_liars(
     client: &Client,
     refusals: &mut BTreeMap<usize, (FailureKind, String)>,

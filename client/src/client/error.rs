@@ -155,7 +155,7 @@ pub enum Error {
 }
 
 impl From<evidence::Error> for Error {
-    /// Why a mail does not check out. A wrong trust file or clock on this side is no fault of the sender's.
+    /// Converts a failed check of a mail. A wrong trust file or clock on this side is not blamed on the sender.
     fn from(error: evidence::Error) -> Self {
         match error {
             evidence::Error::ForeignCluster { expected, found } => Self::OtherCluster { expected, found },
@@ -166,7 +166,7 @@ impl From<evidence::Error> for Error {
 }
 
 impl Error {
-    /// What more servers say to `identity` than may be compromised, about a mail with these terms.
+    /// The error for a request of `identity`, about a mail with these terms, that more than `f` servers rejected.
     pub(super) fn rejected(code: Code, reason: Reason, identity: &Identity, terms: &ExchangeTerms) -> Self {
         let now = crate::now();
         let ended = identity.chain().ok().map(Chain::not_after).filter(|end| *end < now);

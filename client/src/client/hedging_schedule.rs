@@ -1,14 +1,14 @@
 //! Which server to ask when, within one call. No I/O: the caller supplies the time.
 //!
-//! At first as many servers are asked at once as may be compromised, and one more: one of them is honest, and more
-//! would only add load when the cluster is slow for everybody.
+//! Initially at most `f + 1` servers are asked concurrently: at least one of them is honest, and more would only add
+//! load when the cluster is slow for everybody.
 //!
 //! # Specification
 //!
 //! A call goes to one server first. When that has not answered within the hedge delay, the next is asked as well, and
-//! so on, up to a number that may be in progress at once. A server that fails is replaced by the next immediately, and
-//! is retried with exponential backoff or after the delay that it asked for, whichever is longer. Others are asked
-//! meanwhile, those first that have been asked the least.
+//! so on, up to a concurrency limit. A server that fails is replaced by the next immediately, and is retried with
+//! exponential backoff or after the delay that it asked for, whichever is longer. Others are asked meanwhile, starting
+//! with those that have had the fewest requests.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::call::{FIRST_PAUSE, LONGEST_PAUSE};
 
-/// The servers as one call sees them.
+/// One call's schedule of requests to the servers.
 pub(super) struct HedgingSchedule {
     slots: Vec<Slot>,
     most: usize,
@@ -35,14 +35,14 @@ struct Slot {
 }
 
 impl HedgingSchedule {
-    /// For so many servers, of which `most` are asked at once, the next one after `hedge`.
+    /// Creates a schedule for `nodes` servers, with at most `most` requests in flight, started `hedge` apart.
     pub(super) fn new(nodes: usize, most: usize, hedge: Duration, now: Instant) -> Self {
         let slot = Slot { busy: None, asked: 0, ready: now, pause: FIRST_PAUSE };
         Self { slots: vec![slot; nodes], most: most.max(1), hedge, next: now }
     }
 
-    /// The place of the server to ask now, if one is to be asked; it is in progress from then on. `order` has the
-    /// places in the order in which they are preferred.
+    /// Returns the index of the server to ask now, if any, and marks it as in flight. `order` lists the indexes in
+    /// order of preference.
     pub(super) fn pick(&mut self, order: &[usize], now: Instant) -> Option<usize> {
         if now < self.next || self.under_way().count() >= self.most {
             return None;
@@ -61,13 +61,13 @@ impl HedgingSchedule {
         self.next = self.next.max(until);
     }
 
-    /// From now on all are asked at once.
+    /// Removes the concurrency limit and the hedge delay, so that all servers are asked at once.
     pub(super) fn hasten(&mut self, now: Instant) {
         (self.most, self.hedge, self.next) = (self.slots.len().max(1), Duration::ZERO, now);
     }
 
-    /// The server at `place` gave no answer that ends the call, and told to wait for `told`. `share` of the pause is
-    /// taken: so that clients do not come back all at once.
+    /// Records that the server at `place` gave no final answer, and requested the retry delay `told`. The backoff is
+    /// scaled by the jitter factor `share`, so that clients do not all retry at once.
     pub(super) fn failed(&mut self, place: usize, now: Instant, told: Duration, share: f64) {
         if let Some(slot) = self.slots.get_mut(place) {
             slot.busy = None;
@@ -77,7 +77,7 @@ impl HedgingSchedule {
         self.next = now;
     }
 
-    /// When [`HedgingSchedule::pick`] gives a server, if nothing happens before; none if something must.
+    /// When [`HedgingSchedule::pick`] can next return a server; `None` if a request must finish first.
     pub(super) fn wake(&self) -> Option<Instant> {
         if self.under_way().count() >= self.most {
             return None;
@@ -91,12 +91,12 @@ impl HedgingSchedule {
         self.slots.get(place).map_or(0, |slot| slot.asked)
     }
 
-    /// The places that are in progress.
+    /// The indexes of the servers with a request in flight.
     pub(super) fn under_way(&self) -> impl Iterator<Item = usize> {
         self.slots.iter().enumerate().filter(|(_, slot)| slot.busy.is_some()).map(|(place, _)| place)
     }
 
-    /// The places that have been in progress for so long, or longer.
+    /// The indexes of the servers whose request has been in flight for at least `long`.
     pub(super) fn under_way_for(&self, long: Duration, now: Instant) -> impl Iterator<Item = usize> {
         let slow = move |slot: &Slot| slot.busy.is_some_and(|since| now.duration_since(since) >= long);
         self.slots.iter().enumerate().filter(move |(_, slot)| slow(slot)).map(|(place, _)| place)

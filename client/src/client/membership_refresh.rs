@@ -1,11 +1,11 @@
-//! Following the cluster to its newest view, so that any of its trust files gives the same results.
+//! Follows the cluster to its newest view, so that any of its trust files gives the same results.
 //!
 //! # Specification
 //!
 //! Each call runs against the newest view that the client knows. Concurrently the client asks that view's members for
-//! their trust, if it has not done so within [`FRESH`], and again every [`POLL`] while the call lasts. When a newer
-//! view arrives, the call starts over with its members. A self-verifying result is returned at once. Any other result,
-//! such as "undecided", rests on who the members are, and waits until the view is confirmed.
+//! their trust file, if it has not done so within [`FRESH`], and again every [`POLL`] while the call lasts. When a
+//! newer view arrives, the call starts over with its members. A self-verifying result is returned at once. Any other
+//! result, such as "undecided", depends on the membership, and waits until the view is confirmed.
 //!
 //! A newer view needs one answer, since it is signed by the cluster's key. A view is confirmed when a quorum of its
 //! members knows none newer, or nobody is left to ask. Unless that happens quickly, the addresses in earlier views are
@@ -77,7 +77,7 @@ impl LatestClusterConfig {
         is_due
     }
 
-    /// Moves on to `trust`, unless a concurrent call has got as far.
+    /// Switches to `trust`, unless a concurrent call has already reached that epoch.
     fn adopt(&self, trust: Trust, roster: NodeList) {
         self.view.send_if_modified(|known| {
             let is_newer = trust.view().epoch() > known.0.view().epoch();
@@ -95,8 +95,8 @@ fn is_recent(time: Option<Instant>, max_age: Duration) -> bool {
 }
 
 impl Client {
-    /// Fetches the cluster's current membership. The result has the same cluster key, and extends this client's trust.
-    /// If nobody answers, it is [`Client::known_trust`].
+    /// Fetches the cluster's current membership. The result has the same cluster key, and extends this client's trust
+    /// file. If nobody answers, it is [`Client::known_trust`].
     ///
     /// Other calls follow reconfigurations automatically. This is for sealing, and for keeping the trust file current:
     /// the addresses in an old one may stop answering.
@@ -107,12 +107,12 @@ impl Client {
         self.known_trust().as_ref().clone()
     }
 
-    /// The newest trust that this client and its clones have learned of. Sends no request.
+    /// The newest trust file that this client and its clones have learned of. Sends no request.
     pub fn known_trust(&self) -> Arc<Trust> {
         Arc::clone(&self.newest.view.borrow().0)
     }
 
-    /// This client, fixed to the newest view that it knows.
+    /// Returns a copy of this client, pinned to the newest view that it knows.
     pub(super) fn current(&self) -> Self {
         let (trust, roster) = self.newest.view.borrow().clone();
         Self { trust, roster, newest: Arc::clone(&self.newest), options: self.options }
@@ -150,7 +150,7 @@ impl Client {
         }
     }
 
-    /// Ends when a view newer than this client's is known. Asks for one at once unless that was done within
+    /// Completes when a view newer than this client's is known. Polls for one immediately, unless that was done within
     /// `max_age`, and then after each `pause`.
     pub(super) async fn superseded(&self, mut max_age: Duration, pause: Duration) {
         let (epoch, mut view) = (self.trust.view().epoch(), self.newest.view.subscribe());
@@ -171,7 +171,8 @@ impl Client {
         }
     }
 
-    /// Checks the sender's statement, and asks for a newer view before it fails for want of a CA.
+    /// Checks the sender's statement. Before failing for a reason that depends on the view, such as an unknown CA, it
+    /// asks for a newer view.
     pub(super) async fn check_mail(&self, mail: &SealedMail) -> Result<(), Error> {
         let mut checked = self.check_mail_offline(mail);
         if checked.as_ref().is_err_and(depends_on_view) {
@@ -194,7 +195,7 @@ impl Client {
         }
     }
 
-    /// Follows the cluster as far as its servers lead.
+    /// Fetches newer views until the servers report no more.
     pub(super) async fn refresh(&self) {
         while let Some(trust) = Box::pin(self.current().newer_trust()).await {
             let Ok(roster) = NodeList::new(trust.view(), self.options) else { return };
@@ -202,7 +203,7 @@ impl Client {
         }
     }
 
-    /// The first trust that any server gives and that is newer than this client's.
+    /// The first trust file from any server that is newer than this client's.
     async fn newer_trust(&self) -> Option<Trust> {
         let known = self.trust.to_bytes().len();
         let mut members: FuturesUnordered<_> =
@@ -269,7 +270,7 @@ pub(super) const fn depends_on_view(error: &evidence::Error) -> bool {
     matches!(error, evidence::Error::Certificate { .. } | evidence::Error::Lifetime { .. })
 }
 
-/// Whether these votes are of a later epoch than this trust knows.
+/// Whether the quorum certificate in `given` is from a later epoch than `trust` knows.
 pub(super) fn is_beyond(trust: &Trust, given: &ProofParts) -> bool {
     let epoch = QuorumCertificate::parse(&given.certificate).ok().and_then(|certificate| certificate.epoch());
     epoch.is_some_and(|epoch| epoch > trust.view().epoch())

@@ -20,8 +20,8 @@
 //! Receipts near their deadline are exempt.
 //!
 //! Answers that can't be verified are trusted by count (`response_quorum`). A rejection is trusted when more than `f`
-//! servers give it, and is explained in the SDK's own words (`reason`). "Undecided" is trusted when so many servers say
-//! it that at least one of them would be honest and know of a token if there were one
+//! servers give it, and is explained in the SDK's own words (`reason`). "Undecided" is trusted when enough servers
+//! report it that at least one of them would be honest and know of a token if there were one
 //! ([`Quorum::denials`](fairpost_proto::quorum::Quorum::denials), `q` of `3f + 1`). With fewer, the state is unknown,
 //! and the call fails.
 //!
@@ -42,8 +42,8 @@
 //!   `a_mail_opens_and_its_delivery_is_proved_although_no_node_collects_shares`).
 //! - Nothing is signed before the mail has been checked ([`Client::redeem`]; test
 //!   `no_receipt_is_signed_for_a_mail_that_does_not_check_out`).
-//! - Every call is cancel-safe and idempotent: an exchange has one verdict, and whoever asks later gets the same one. A
-//!   dropped call leaves no task and no timer (`tests/cancel.rs`).
+//! - Every call is cancel-safe and idempotent: an exchange has one verdict, and every later call returns the same one.
+//!   A dropped call leaves no task and no timer (`tests/cancel.rs`).
 //! - There is one connection to each server, whatever the number of calls and clones (test
 //!   `calls_and_clones_share_one_connection_to_each_node`), and one more for all watches, so that they never starve the
 //!   calls (test `whoever_watches_many_mails_can_still_ask`).
@@ -98,7 +98,7 @@ use response_quorum::ResponseTally;
 #[doc(hidden)]
 pub use self::{ContentDisclosure as Disclosure, FailureKind as Fault, OpenOutcome as Opening};
 
-/// The longest time in [`Options`] that counts: any clock can count it.
+/// The cap on the durations in [`Options`], so that adding them to a time can't overflow.
 const LONGEST: Duration = Duration::from_secs(365 * 86_400);
 
 /// A client's timeouts, and the server that it tries first. Durations are capped at a year.
@@ -214,13 +214,14 @@ impl Client {
         Ok(Self { trust, newest, options, roster })
     }
 
-    /// The trust that this client was created with. [`Client::known_trust`] adds the views that it has learned since.
+    /// The trust file that this client was created with. [`Client::known_trust`] adds the views that it has learned
+    /// since.
     pub fn trust(&self) -> &Trust {
         &self.trust
     }
 
-    /// The recipient accepts: signs the receipt and submits it. For [`Verdict::Released`] the token in the answer opens
-    /// the mail ([`SealedMail::unlock`]). An existing verdict is a result, not an error.
+    /// Accepts the mail as its recipient: signs the receipt and submits it. For [`Verdict::Released`] the token in the
+    /// answer opens the mail ([`SealedMail::unlock`]). An existing verdict is a result, not an error.
     ///
     /// **When dropped:** the receipt may have been submitted, and the mail be released. Call again to get the verdict.
     ///
@@ -234,14 +235,14 @@ impl Client {
         self.submit(Method::Redeem, identity, mail, receipt.bytes().to_vec()).await
     }
 
-    /// [`Client::redeem`], and opens the mail if it is released. Decrypting a large mail blocks the calling task; where
-    /// that matters, redeem, and unlock elsewhere.
+    /// Calls [`Client::redeem`], and decrypts the mail if it is released. Decrypting a large mail blocks the calling
+    /// task; if that matters, call `redeem`, and run `SealedMail::unlock` on another thread.
     ///
     /// **When dropped:** as [`Client::redeem`]. Nothing of the mail has been returned; call again to get it.
     ///
     /// # Errors
     ///
-    /// Those of [`Client::redeem`], and [`Error::Fraud`] if the sender locked something other than what it signed.
+    /// Those of [`Client::redeem`], and [`Error::Fraud`] if the sender encrypted something other than what it signed.
     /// [`Error::Io`] may come after the receipt was recorded, and then says so: call again once there is disk space for
     /// the mail.
     pub async fn open(&self, identity: &Identity, mail: &mut SealedMail) -> Result<OpenOutcome, Error> {
@@ -275,7 +276,7 @@ impl Client {
         }
     }
 
-    /// The recipient declines. Returns the final verdict, which differs if the mail was decided earlier.
+    /// Declines the mail as its recipient. Returns the final verdict, which differs if the mail was decided earlier.
     ///
     /// **When dropped:** the refusal may have been submitted. Call again to get the verdict.
     ///
@@ -289,7 +290,7 @@ impl Client {
         self.submit(Method::Refuse, identity, mail, refusal.bytes().to_vec()).await
     }
 
-    /// The sender withdraws the mail. Returns the final verdict, which differs if the mail was decided earlier.
+    /// Withdraws the mail as its sender. Returns the final verdict, which differs if the mail was decided earlier.
     ///
     /// **When dropped:** the withdrawal may have been submitted. Call again to get the verdict.
     ///
@@ -303,8 +304,8 @@ impl Client {
         self.submit(Method::Withdraw, identity, mail, withdrawal.bytes().to_vec()).await
     }
 
-    /// Either party learns the verdict; `None` while the mail is undecided. Once deadline and grace have passed, this
-    /// call makes the cluster record [`Verdict::Expired`].
+    /// Returns the verdict, or `None` while the mail is undecided. Either party may call this. Once the deadline and
+    /// the grace period have passed, this call makes the cluster record [`Verdict::Expired`].
     ///
     /// **When dropped:** nothing has changed, except that Expired may be on record if it was due.
     ///
@@ -320,8 +321,8 @@ impl Client {
         self.ask(Method::Status, identity, mail, None, call, judge).await
     }
 
-    /// Either party gets the proof of the verdict, whatever it is. The proof is verified, except for decrypting the
-    /// mail.
+    /// Fetches the proof of the verdict, whichever it is. Either party may call this. The proof is verified, except for
+    /// decrypting the mail.
     ///
     /// **When dropped:** as [`Client::status`].
     ///
@@ -338,8 +339,8 @@ impl Client {
         Box::pin(self.prove(identity, mail, Claim::Verdict, disclosure)).await
     }
 
-    /// The recipient gets the proof that the sender locked something other than what it signed. It is verified together
-    /// with the sealed mail.
+    /// Fetches the recipient's proof that the sender encrypted something other than what it signed. That proof is
+    /// verified together with the sealed mail.
     ///
     /// **When dropped:** as [`Client::status`].
     ///
@@ -404,14 +405,14 @@ impl Client {
         ResponseTally::new(self.trust.view().quorum())
     }
 
-    /// The server at `place` gave an answer that does not prove itself.
+    /// Logs that the server at `place` sent a response that failed verification, and marks it as Byzantine.
     fn lied(&self, place: usize, lie: &str) {
         let node = self.roster.nodes.get(place).map(|node| node.name.as_str());
         tracing::warn!(node, lie, "a server's answer does not verify");
         self.roster.lied(place);
     }
 
-    /// All that a recipient checks before it signs. Gives the lock.
+    /// Runs all of a recipient's checks before it signs a receipt. Returns the lock.
     async fn check_for_receipt(
         &self,
         identity: &Identity,
@@ -467,7 +468,7 @@ pub fn lock_for_recipient(identity: &Identity, mail: &SealedMail) -> Result<Encr
     Ok(mail.lock_for(identity.sealing_key())?)
 }
 
-/// That `identity` is this party of the exchange.
+/// Checks that `identity` is this party to the exchange.
 fn check_party(identity: &Identity, mail: &SealedMail, party: Party) -> Result<(), Error> {
     let (terms, key) = (mail.terms(), identity.key_id());
     let is_sender = terms.sender.address == *identity.address() && terms.sender.key == key;

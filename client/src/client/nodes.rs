@@ -15,14 +15,14 @@ use super::{Error, Options};
 
 /// How many answers to each method are remembered.
 const REMEMBERED: usize = 16;
-/// What an answer may take before any has come.
+/// The hedge delay before any latency has been measured.
 const UNKNOWN: Duration = Duration::from_millis(500);
 
-/// A server, and channels to it and nobody else.
+/// A server, with channels that are pinned to its identity key.
 pub(super) struct Node {
     pub(super) name: String,
     pub(super) channel: Channel,
-    /// For watches alone: each keeps a stream for minutes, and a connection has only so many.
+    /// A separate connection for watches: each occupies a stream for minutes, and a connection's streams are limited.
     pub(super) watches: Channel,
 }
 
@@ -83,24 +83,25 @@ impl NodeList {
         self.throttle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// All places, in the order in which to ask: round from the first, the fine ones before those that failed.
+    /// All server indexes in the order in which to ask them: round robin from the preferred server, with healthy
+    /// servers before failed ones.
     pub(super) fn order(&self) -> Vec<usize> {
         self.record().order()
     }
 
-    /// The server at `place` gave an answer that proved itself.
+    /// Records a verified response from the server at `place`, which becomes the preferred server.
     pub(super) fn answered(&self, place: usize) {
         let mut record = self.record();
         record.mark(place, Mark::Fine);
         record.first = place;
     }
 
-    /// An answer to a call of this method took so long.
+    /// Records the latency of a response to `method`.
     pub(super) fn took(&self, method: Method, took: Duration) {
         self.record().take(method, took);
     }
 
-    /// Three times what half of the last answers to this method took no longer than: who takes longer is slow.
+    /// Three times the median latency of recent responses to `method`. A server that takes longer counts as slow.
     pub(super) fn usual(&self, method: Method) -> Duration {
         self.record().median(method).map_or(UNKNOWN, |median| median * 3)
     }
@@ -110,12 +111,12 @@ impl NodeList {
         self.record().mark(place, Mark::Failed);
     }
 
-    /// The server at `place` gave an answer that did not prove itself.
+    /// Permanently marks the server at `place` as Byzantine, because its response failed verification.
     pub(super) fn lied(&self, place: usize) {
         self.record().mark(place, Mark::Lied);
     }
 
-    /// Whether the server at `place` has ever given an answer that did not prove itself.
+    /// Whether a response from the server at `place` has ever failed verification.
     pub(super) fn has_lied(&self, place: usize) -> bool {
         self.record().marks.get(place) == Some(&Mark::Lied)
     }

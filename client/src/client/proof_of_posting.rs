@@ -24,8 +24,8 @@ use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 
 impl Client {
-    /// The sender gets a proof that the mail was posted by now, regardless of its verdict. For many notices the date of
-    /// posting matters, and a verdict such as Expired does not show that a mail existed.
+    /// Obtains, for the sender, a proof that the mail was posted by now, regardless of its verdict. For many notices
+    /// the date of posting matters, and a verdict such as Expired does not show that a mail existed.
     ///
     /// **When dropped:** nothing was changed. Call again.
     ///

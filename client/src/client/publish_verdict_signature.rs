@@ -12,12 +12,12 @@ use tokio::time::timeout;
 
 use super::{Client, response};
 
-/// How long the servers may take: whoever asked waits meanwhile. One of them is enough, if it reaches the others.
+/// The submission timeout, short because the caller waits. One server is enough, if it can reach the others.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 impl Client {
-    /// Hands the token to all servers. One that can't take it, or knows no such call yet, is let be. What is never
-    /// polled sends nothing.
+    /// Submits the token to all servers, ignoring those that reject it or don't support the call yet. Nothing is sent
+    /// until the future is polled.
     pub(super) fn hand_in(&self, exchange: ExchangeId, state: i32, token: &Token) -> BoxFuture<'static, ()> {
         let verdict = response::verdict(state.try_into().unwrap_or_default());
         let code = verdict.map_or(0, |verdict| u32::from(verdict.code()));

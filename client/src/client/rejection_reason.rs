@@ -83,7 +83,7 @@ impl Reason {
         }
     }
 
-    /// What was expected, what came and what to do next, for a mail with these terms.
+    /// Explains the rejection of a mail with these terms: what was expected, what happened, and what to do next.
     pub(super) fn explain(&self, terms: &ExchangeTerms, now: Timestamp) -> String {
         let (created, expires) = (terms.created, terms.expires);
         match self {

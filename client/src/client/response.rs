@@ -15,15 +15,15 @@ use fairpost_proto::vote::QuorumCertificate;
 
 use super::Outcome;
 
-/// What an answer amounts to.
+/// A response that has passed the checks.
 pub(super) enum CheckedResponse<T> {
-    /// It proves itself.
+    /// A cryptographically verified result.
     Proven(T),
     /// It says that there is no verdict, which can't be proven.
     Undecided,
 }
 
-/// Judges the answer that `asker` got at `now` about `nro`'s exchange; or says how it lies.
+/// Verifies the response that `asker` received at `now` about `nro`'s exchange. The error says why it is invalid.
 pub(super) fn outcome(
     trust: &Trust,
     asker: KeyId,
@@ -91,7 +91,7 @@ pub(super) fn outcome(
     Ok(CheckedResponse::Proven(Outcome { verdict, token, evidence }))
 }
 
-/// Puts a proof together and has the judge look at it; or says how it lies. In CMP2 `lock` is disclosed if the mail was
+/// Assembles a proof and verifies it. The error says why it is invalid. In CMP2 `lock` is disclosed if the mail was
 /// released.
 pub(super) fn proof(
     trust: &Trust,
@@ -136,9 +136,9 @@ pub(super) fn verdict(state: State) -> Result<Verdict, String> {
     }
 }
 
-/// That `bytes` is evidence of its kind, for this exchange, signed by the key that the terms name; gives the digest of
-/// the NRO that it is for. The verdict itself rests on the token; whether the certificate was valid when it was
-/// recorded is in the proof.
+/// Checks that `bytes` is evidence of type `P` for this exchange, signed by the key that the terms name. Returns the
+/// digest of the NRO that it refers to. The verdict itself rests on the token; the proof shows whether the certificate
+/// was valid when the evidence was recorded.
 fn check<P>(bytes: &[u8], expected: ExchangeId, key: Option<KeyId>) -> Result<Digest, String>
 where
     P: Payload<Signer = Chain> + AsRef<MailReference>,

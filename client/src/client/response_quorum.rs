@@ -8,7 +8,7 @@ use tonic::Code;
 use super::error::{Error, Failure, FailureKind, Rejection};
 use super::rejection_reason::Reason;
 
-/// What a server said.
+/// A response that carries no proof, or a failure.
 #[derive(Clone, Debug)]
 pub(super) enum UnverifiableResponse {
     Undecided,
@@ -16,22 +16,22 @@ pub(super) enum UnverifiableResponse {
     Failed(FailureKind, String),
 }
 
-/// What can be trusted although it does not prove itself.
+/// An unverifiable response that is trusted because enough servers agree on it.
 #[derive(Debug)]
 pub(super) enum AgreedResponse {
     Undecided,
-    /// So far the servers agree. Their messages may differ, and any one server may be Byzantine.
+    /// The code and reason on which the servers agree. Their messages may differ, and any one server may be Byzantine.
     Rejected(Code, Reason),
 }
 
-/// The last word of each server.
+/// The latest response of each server.
 pub(super) struct ResponseTally {
-    /// One more than may be compromised: so many can't all be lying when they reject something.
+    /// `f + 1`: that many rejections include one from an honest server.
     enough: usize,
-    /// So many that those who hold a verdict, if there is one, can't all be among the others ([`Quorum::denials`]).
+    /// Enough servers to include one that has the verdict, if there is a verdict ([`Quorum::denials`]).
     denials: usize,
     said: BTreeMap<usize, UnverifiableResponse>,
-    /// The servers that may have got what was sent.
+    /// The servers that may have received the request.
     sent: BTreeSet<usize>,
 }
 
@@ -45,7 +45,7 @@ impl ResponseTally {
         }
     }
 
-    /// Takes down what the server at `place` said; says what can be trusted now.
+    /// Records the response of the server at `place`. Returns it as agreed if enough servers have now given it.
     pub(super) fn hear(&mut self, place: usize, said: UnverifiableResponse) -> Option<AgreedResponse> {
         let heard = said.clone();
         self.said.insert(place, said);
@@ -61,12 +61,13 @@ impl ResponseTally {
         }
     }
 
-    /// The server at `place` may have got what was sent, whatever it says from now on.
+    /// Records that the server at `place` may have received the request, regardless of its later responses.
     pub(super) fn sent(&mut self, place: usize) {
         self.sent.insert(place);
     }
 
-    /// Time ran out while the server at `place` was asked. What it said before stands; if that is nothing, this does.
+    /// Records that the call timed out during a request to the server at `place`. `said` counts only if that server has
+    /// no earlier response.
     pub(super) fn cut_off(&mut self, place: usize, said: UnverifiableResponse) {
         self.said.entry(place).or_insert(said);
     }
@@ -78,7 +79,7 @@ impl ResponseTally {
         if is_denial { self.denials } else { self.enough }
     }
 
-    /// The places of the servers that were silent.
+    /// The indexes of the servers that timed out.
     pub(super) fn silent(&self) -> Vec<usize> {
         let silent = |said: &UnverifiableResponse| {
             matches!(said, UnverifiableResponse::Failed(FailureKind::Silent, _))
@@ -86,7 +87,7 @@ impl ResponseTally {
         self.said.iter().filter(|(_, said)| silent(said)).map(|(place, _)| *place).collect()
     }
 
-    /// The error when time has run out. `names` are the servers' in the order of their places.
+    /// The error for a call that timed out. `names` lists the servers' names by index.
     pub(super) fn give_up(self, names: &[&str]) -> Error {
         let (needed, undecided) =
             (self.denials, |said: &&UnverifiableResponse| matches!(said, UnverifiableResponse::Undecided));
@@ -135,7 +136,7 @@ impl ResponseTally {
     }
 }
 
-/// Whether both say the same, but for the words.
+/// Whether two responses are the same, ignoring their message texts.
 fn agree(a: &UnverifiableResponse, b: &UnverifiableResponse) -> bool {
     match (a, b) {
         (UnverifiableResponse::Undecided, UnverifiableResponse::Undecided) => true,

@@ -3,15 +3,15 @@
 //! # Specification
 //!
 //! A server's response counts if it is consistent: a quorum certificate for a leaf of this exchange, and the NRO and
-//! the evidence that the leaf names. Shares that rest on the same (verdict, NRO and evidence; rounds may differ) are
-//! grouped, and `q` of them are combined without checking each. If the token is wrong, each is checked against its
-//! member's public share in the view; the wrong ones are discarded, and their senders reported.
+//! the evidence that the leaf names. Shares with the same verdict, NRO and evidence (rounds may differ) are grouped,
+//! and `q` of them are combined without checking each. If the token is wrong, each is checked against its member's
+//! public share in the view; the wrong ones are discarded, and their senders reported.
 //!
 //! Shares are those of the epoch that voted, which may be an earlier one than that of the members who are asked.
 //!
 //! # Guarantees
 //!
-//! - A token that comes out is the cluster's for this exchange and verdict, whatever the servers gave (test
+//! - A returned token is the cluster's for this exchange and verdict, whatever the servers sent (test
 //!   `a_wrong_share_is_done_without_and_its_giver_asked_last_from_then_on`).
 //! - A server is reported only if it sent something invalid (same test).
 
@@ -25,9 +25,9 @@ use fairpost_proto::vote::QuorumCertificate;
 
 use super::response;
 
-/// An answer that servers give with a token, and that a token and what it rests on make as well.
+/// A response type that can also be built locally from a combined token and its supporting data.
 pub(super) trait ResponseFromShares {
-    /// The answer.
+    /// Builds the response.
     fn of(parts: ShareParts, token: &Token) -> Self;
 }
 
@@ -48,17 +48,17 @@ impl ResponseFromShares for ProofParts {
     }
 }
 
-/// The shares of one exchange's token, as they come.
+/// The signature shares received so far for one exchange's token.
 pub(super) struct ReceivedSignatureShares {
     trust: Arc<Trust>,
     exchange: ExchangeId,
     sets: Vec<Set>,
 }
 
-/// A token, and what it rests on.
+/// A token with its supporting data: the state, NRO, evidence and quorum certificate.
 pub(super) type CombinedSignature = (ShareParts, Token);
 
-/// What shares rest on.
+/// What shares must agree on to be combined.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Ground {
     verdict: Verdict,
@@ -69,21 +69,21 @@ struct Ground {
     needed: usize,
 }
 
-/// Shares that rest on the same.
+/// Shares with the same `Ground`.
 struct Set {
     ground: Ground,
     parts: ShareParts,
-    /// The place of each one's giver among those who are asked, and its index in the view that voted.
+    /// For each share, its sender's index among the servers that are asked, and its index in the view that voted.
     shares: Vec<(usize, (u16, SignatureShare))>,
 }
 
 impl ReceivedSignatureShares {
-    /// None yet.
+    /// Creates an empty collection.
     pub(super) const fn new(trust: Arc<Trust>, exchange: ExchangeId) -> Self {
         Self { trust, exchange, sets: Vec::new() }
     }
 
-    /// Takes what the server at `place` gave, once; or says how it lies.
+    /// Checks and stores the share from the server at `place`, ignoring duplicates. The error says why it is invalid.
     pub(super) fn take(&mut self, place: usize, given: ShareParts) -> Result<(), String> {
         let (ground, share) = self.check(&given)?;
         let index = self.index(ground, place, &share)?;
@@ -95,7 +95,8 @@ impl ReceivedSignatureShares {
         Ok(())
     }
 
-    /// The token and what it rests on, if there are shares for it; and the places whose shares are wrong, with how.
+    /// Returns the token and its supporting data if there are enough valid shares, and the indexes of the servers whose
+    /// shares are invalid, each with the reason.
     pub(super) fn combine(&mut self) -> (Option<CombinedSignature>, Vec<(usize, String)>) {
         let mut liars = Vec::new();
         let mut sets = std::mem::take(&mut self.sets);
@@ -129,7 +130,7 @@ impl ReceivedSignatureShares {
         fullest.map_or(self.trust.view().quorum().q(), |set| set.ground.needed)
     }
 
-    /// The most shares that rest on the same.
+    /// The size of the largest set of matching shares.
     pub(super) fn found(&self) -> usize {
         self.sets.iter().map(|set| set.shares.len()).max().unwrap_or_default()
     }

@@ -1,20 +1,20 @@
-//! What keeps a client from making an overload worse: a retry budget, and which servers have shed a request. No I/O:
-//! the caller supplies the time.
+//! Keeps a client from making an overload worse, with a retry budget and a record of which servers have shed a request.
+//! No I/O: the caller supplies the time.
 //!
 //! # Specification
 //!
 //! Each `OVERLOADED` takes a token from the budget, and answers and time put tokens back, as in gRPC's retry
-//! throttling. While half of the budget is spent, a call waits as told before it asks any server again. Then, and while
-//! more servers shed than may be Byzantine, the client is *throttled*: a call has one request in progress, and asks for
-//! no shares. A server that sheds gets no hedged request either way. Servers that are down cost no tokens: failing over
-//! from them adds no load.
+//! throttling. While half of the budget is spent, a call waits for the requested retry delay before it asks any server
+//! again. Then, and while more servers shed than may be Byzantine, the client is *throttled*: a call has one request in
+//! progress, and asks for no shares. A server that sheds gets no hedged request either way. Servers that are down cost
+//! no tokens: failing over from them adds no load.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 const BUDGET: f64 = 20.0;
-/// What an answer puts back, and what a second does.
+/// The tokens that each response, and each second, return to the budget.
 const PER_ANSWER: f64 = 0.1;
 const PER_SECOND: f64 = 1.0;
 /// For how long a server counts as overloaded after a refusal, at least and at most.
@@ -35,7 +35,7 @@ impl Throttle {
         Self { faults, shedding: vec![None; nodes], spent: None }
     }
 
-    /// The server at `place` has shed a request, and told to wait so long.
+    /// Records that the server at `place` has shed a request, and requested the retry delay `told`.
     pub(super) fn shed(&mut self, place: usize, told: Duration, now: Instant) {
         if let Some(until) = self.shedding.get_mut(place) {
             *until = Some(now + told.clamp(SHEDDING.0, SHEDDING.1));
@@ -56,7 +56,7 @@ impl Throttle {
         self.is_spent(now) || shedding.count() > self.faults
     }
 
-    /// How long a call waits before it asks any server, after one has shed its request and told to wait so long.
+    /// How long a call waits before it asks any server, after one has shed its request with the retry delay `told`.
     pub(super) fn pause(&self, told: Duration, now: Instant) -> Duration {
         if self.is_spent(now) { told.min(SHEDDING.1) } else { Duration::ZERO }
     }

@@ -1,29 +1,29 @@
-//! Watching an exchange: the verdict as soon as there is one, from whichever server has it.
+//! Watches an exchange, and returns the verdict as soon as any server has it.
 //!
 //! # Specification
 //!
 //! One server is watched (`Exchange.Watch`). It must send the exchange's state within [`Options::attempt`], and from
 //! then on send a keepalive within [`Options::silence`]. One that is silent for longer, fails, sends something invalid,
-//! or ends its stream is replaced by the next, by the [`HedgingSchedule`]. However often it says that there is no
-//! verdict, the caller hears it once a second at most, and a server that floods the stream is replaced, too. A server
-//! that has not even accepted the call within [`Options::attempt`] gets as long again, because the connection may still
-//! be being established.
+//! or ends its stream is replaced by the next, by the [`HedgingSchedule`]. Its "undecided" reports reach the caller at
+//! most once a second, and a server that floods the stream is replaced, too. A server that has not even accepted the
+//! call within [`Options::attempt`] gets that time once more, because the connection may still be being established.
 //!
-//! Every [`Options::second_opinion`], other servers are asked for the status: as many as may be compromised. If the
-//! watched server hides the verdict, it is one of these itself, so that not all of the others can hide it as well.
+//! Every [`Options::second_opinion`], `f` other servers are polled for the status. If the watched server hides the
+//! verdict, it is itself one of the `f` that may be compromised, so at least one of the polled servers is honest.
 //!
 //! A server that is at its limit of watches may still answer status requests. So when one refuses the watch, others are
-//! asked for the status at once, and from then on four times within [`Options::deadline`] at least, until a server can
-//! be watched: one more than may be compromised, so that an honest one is always among them. The verdict comes later
-//! then, and the watch does not end (tests `where_no_node_has_a_place_for_a_watch_the_status_is_asked_for`,
-//! `where_no_node_has_a_place_for_a_watch_one_that_is_down_is_not_asked_alone`), also if no answer comes to one of these requests (test `where_no_node_has_a_place_for_a_watch_there_is_time_to_ask_again`).
+//! polled immediately, and then at least four times per [`Options::deadline`], until a server can be watched. Each poll
+//! goes to `f + 1` servers, so that an honest one is always among them. The verdict then arrives later, but the watch
+//! does not end (tests `where_no_node_has_a_place_for_a_watch_the_status_is_asked_for`,
+//! `where_no_node_has_a_place_for_a_watch_one_that_is_down_is_not_asked_alone`), even if one of these requests gets no
+//! answer (test `where_no_node_has_a_place_for_a_watch_there_is_time_to_ask_again`).
 //!
-//! Honest servers may have no token to give, since they do not reach each other. So when there has been no verdict for
+//! Honest servers may have no token because they can't reach each other. So when there has been no verdict for
 //! [`Options::second_opinion`], or a server sends something invalid, times out or makes no progress, all are asked for
 //! their shares (`collect_signature_shares`). A server that knows no verdict is asked again after about
 //! `second_opinion`, then after twice and four times as long: a watch that lasts for days asks each server every two
-//! minutes. The first valid share shows that there is a quorum certificate: from then on the others are asked as a call
-//! asks them.
+//! minutes. The first valid share shows that there is a quorum certificate: from then on the others are retried as in
+//! an ordinary call.
 //!
 //! When the cluster has a newer view, the watch starts over with its members (`membership_refresh`).
 //!
@@ -66,11 +66,11 @@ use super::{Client, FRESH, Outcome, Party, check_party};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 
-/// After a stream that lasted for so long, the pauses begin again.
+/// A stream that lasts this long resets the backoff.
 const GOOD: Duration = Duration::from_secs(5);
-/// For so long after a server's "undecided" the caller does not hear the same from it again.
+/// The minimum interval between a server's "undecided" reports that reach the caller.
 const QUIET: Duration = Duration::from_secs(1);
-/// A server that has said it so often within that time is left. An honest one says it more rarely in a whole stream.
+/// A stream with this many suppressed "undecided" reports is dropped. An honest server sends fewer in a whole stream.
 const TOO_EARLY: u32 = 32;
 
 /// An event of a watched exchange.
@@ -228,7 +228,7 @@ enum Happened {
 }
 
 impl Client {
-    /// Either party watches the exchange: [`Watch::next`] returns the verdict as soon as there is one, and reports
+    /// Watches the exchange, as either party. [`Watch::next`] returns the verdict as soon as there is one, and reports
     /// "undecided" meanwhile. Nothing is sent before it is called.
     ///
     /// # Errors
@@ -279,7 +279,7 @@ impl Client {
 }
 
 impl Watch<'_> {
-    /// The next event; none after the verdict.
+    /// Waits for the next event. Returns `None` after the verdict.
     ///
     /// **Cancel safety.** May be dropped at any moment, as by `select!`, and called again: no event is lost.
     ///
@@ -468,7 +468,7 @@ impl Watch<'_> {
         }
     }
 
-    /// Leaves the watched server for the next; it has told to wait for so long before it is asked again.
+    /// Closes the watched stream so that the next server is tried. `told` is the retry delay that the server requested.
     fn hang_up(&mut self, place: usize, now: Instant, told: Duration) {
         let line = mem::replace(&mut self.line, Line::Idle);
         if line.is_heard() {
@@ -480,7 +480,7 @@ impl Watch<'_> {
         self.schedule.failed(place, now, told, call::share());
     }
 
-    /// Whether an answer proves itself.
+    /// Verifies a response, and turns it into an event.
     fn judge(&mut self, place: usize, given: v1::Outcome) -> Result<Option<Event>, Error> {
         let client = self.client.clone();
         let asker = self.identity.key_id();
@@ -545,7 +545,7 @@ impl Watch<'_> {
         self.shares.clear();
     }
 
-    /// Takes down what does not prove itself.
+    /// Records an unverifiable response or a failure.
     fn take(&mut self, place: usize, said: UnverifiableResponse) -> Result<(), Error> {
         if let UnverifiableResponse::Failed(fault, _) = &said {
             if *fault != FailureKind::Lied {
