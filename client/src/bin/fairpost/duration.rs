@@ -14,7 +14,7 @@ const UNITS: [(u64, &[&str]); 5] = [
 /// The longest, in seconds: a century is more than any of this will take.
 const MOST: u64 = 100 * 366 * 86_400;
 
-/// A length of time: a number and a unit, in any letter case, with or without a blank between them.
+/// Parses a duration: a number and a unit, in any letter case, with or without a space between them.
 pub(crate) fn span(text: &str) -> Result<Span, String> {
     let expected = || {
         format!("{text:?} is not a duration; expected a number and a unit, such as 12h, 14d, 2w or 14 days")
@@ -36,7 +36,7 @@ pub(crate) fn span(text: &str) -> Result<Span, String> {
     total.map(Span::from_seconds).ok_or_else(|| format!("{text:?} is longer than a century"))
 }
 
-/// A length of time in one word that [`span`] reads. Weeks are given in days, which compare better.
+/// Formats a duration as one word that [`span`] parses. Weeks are written as days, which are easier to compare.
 pub(crate) fn in_units(span: Span) -> String {
     let seconds = span.millis() / 1000;
     let mut units = UNITS.iter().skip(1).filter_map(|(length, names)| Some((*length, *names.first()?)));

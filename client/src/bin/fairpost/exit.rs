@@ -1,4 +1,4 @@
-//! Exit codes, and which error has which.
+//! Exit codes, and the mapping from errors to them.
 
 use std::process::ExitCode;
 
@@ -11,18 +11,18 @@ pub(crate) const HELP: &str = "Exit codes: 0 success, 1 error, 3 no quorum, 4 ev
                                content not shown, 6 the sender's fraud is proved, 64 wrong usage, 75 no server \
                                reachable: try again.";
 
-/// How the command ends.
+/// The command's exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
-    /// Done; or the answer is yes.
+    /// Success, or the answer is yes.
     Yes = 0,
-    /// Not done; standard error says why.
+    /// Failure; standard error says why.
     Error = 1,
     /// The cluster was reached, and has no quorum just now.
     NoQuorum = 3,
     /// Evidence does not verify.
     Invalid = 4,
-    /// A proof holds, and what the mail says was not shown.
+    /// The proof is valid, but the mail's content was not shown.
     NotShown = 5,
     /// It is proved that the mail is not what its sender signed.
     Fraud = 6,
@@ -38,22 +38,22 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// A command line that clap lets pass, and that makes no sense.
+/// A command line that clap accepts, but that is invalid.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct UsageError(pub(crate) String);
 
-/// What was given as a proof, and is none.
+/// The file that was given as a proof is not one.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct NotAProof(pub(crate) &'static str);
 
-/// Something that came with a valid proof, and is not valid itself.
+/// Invalid supporting evidence that came with a valid proof.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct SupportingEvidenceError(pub(crate) String);
 
-/// An error and its causes, each said once: most of ours repeat their cause in their own words.
+/// Formats an error and its causes without repetition: most of our errors include their cause in their message.
 pub(crate) fn text(error: &anyhow::Error) -> String {
     error.chain().map(ToString::to_string).fold(String::new(), |text, cause| match text.as_str() {
         "" => cause,

@@ -80,7 +80,7 @@ pub(crate) struct SealedMailArgs {
     pub(crate) mail: PathBuf,
 }
 
-/// What [`SealedMailArgs`] names, read.
+/// The loaded identity, client and mail that [`SealedMailArgs`] names.
 pub(crate) struct SealedMailContext {
     pub(crate) identity: Identity,
     pub(crate) client: CachingClient,
@@ -88,13 +88,13 @@ pub(crate) struct SealedMailContext {
 }
 
 impl SealedMailArgs {
-    /// Who asks, and the client that asks; the mail is not read. To be called in a Tokio runtime.
+    /// Loads the caller's identity and creates the client, without reading the mail. Call this within a Tokio runtime.
     pub(crate) fn asker(&self) -> anyhow::Result<(Identity, CachingClient)> {
         let (identity, trust) = (self.who.load()?, trust_cache::or_cached(self.cluster.load()?));
         Ok((identity, CachingClient(Client::new(trust, patience(self.timeout))?)))
     }
 
-    /// Reads all of it. To be called in a Tokio runtime.
+    /// Loads the identity, the client and the whole mail. Call this within a Tokio runtime.
     pub(crate) fn load(&self) -> anyhow::Result<SealedMailContext> {
         let (identity, client) = self.asker()?;
         Ok(SealedMailContext { identity, client, mail: sealed_mail(&self.mail)? })
@@ -106,8 +106,8 @@ impl SealedMailArgs {
     }
 }
 
-/// What `--timeout` means: each server gets a sixth of it, but no less than usual, and not so much that a watch would
-/// stay with a silent one.
+/// The client options for `--timeout`: each attempt gets a sixth of it, but at least the default, and not so long that
+/// a watch would stay with a silent server.
 fn patience(timeout: Span) -> Options {
     const MOST: Duration = Duration::from_secs(30);
     let (usual, deadline) = (Options::default(), Duration::from_millis(timeout.millis()));
@@ -131,7 +131,7 @@ pub(crate) fn open(path: &Path) -> anyhow::Result<Box<dyn Read>> {
     Ok(Box::new(File::open(path).with_context(|| shown(path))?))
 }
 
-/// That at most one of the two is read from standard input: nothing would be left there for the other.
+/// Checks that at most one of the two paths is standard input, which can be read only once.
 pub(crate) fn not_both(first: &Path, second: &Path) -> Result<(), UsageError> {
     if is_dash(first) && is_dash(second) {
         let message = "only one input can come from standard input: give a file name for the other";
@@ -140,8 +140,7 @@ pub(crate) fn not_both(first: &Path, second: &Path) -> Result<(), UsageError> {
     Ok(())
 }
 
-/// That a result does not take the place of one of the files that it is made from, by whatever name: there may be no
-/// other copy.
+/// Checks that the output would not overwrite one of its inputs, under any name: there may be no other copy.
 pub(crate) fn not_in_place(output: &Path, inputs: &[&Path]) -> Result<(), UsageError> {
     let Some(place) = regular(output, io::stdout()) else { return Ok(()) };
     match inputs.iter().find(|input| regular(input, io::stdin()) == Some(place)) {
@@ -163,13 +162,13 @@ fn regular(path: &Path, standard: impl AsFd) -> Option<(u64, u64)> {
     found.ok().filter(fs::Metadata::is_file).map(|file| (file.dev(), file.ino()))
 }
 
-/// What stands in PEM in a file or standard input, be it a card, certificates, or a mail that brought them.
+/// Extracts the PEM blocks from a file or standard input: a card, certificates, or a saved mail that contains them.
 fn read_text(path: &Path) -> anyhow::Result<String> {
     file_import::text(open(path)?).with_context(|| shown(path))
 }
 
-/// Says what the file at `path` is if it is something else than `expected`: that helps more than what is wrong with it
-/// as that.
+/// If reading failed and the file at `path` has another type than `expected`, reports that type, which is more helpful
+/// than the parse error.
 fn told_apart<T, E: std::error::Error + Send + Sync + 'static>(
     read: Result<T, E>,
     path: &Path,
@@ -190,7 +189,7 @@ fn told_apart<T, E: std::error::Error + Send + Sync + 'static>(
     read.with_context(|| path.display().to_string())
 }
 
-/// The same, to be read as often as one likes.
+/// Like `open`, but seekable, so that the input can be read repeatedly.
 pub(crate) fn open_twice(path: &Path) -> anyhow::Result<Box<dyn ReadSeek>> {
     if !is_dash(path) {
         let file = File::open(path).with_context(|| shown(path))?;
@@ -210,7 +209,7 @@ fn is_dash(path: &Path) -> bool {
     path == Path::new("-")
 }
 
-/// A file's name for people.
+/// A path as it is shown in messages.
 pub(crate) fn shown(path: &Path) -> String {
     if is_dash(path) { "standard input".to_owned() } else { path.display().to_string() }
 }
@@ -228,14 +227,14 @@ impl OutputFileArgs {
         self.output.as_deref().filter(|path| !is_dash(path))
     }
 
-    /// Where the result goes; none is standard output. Complains before anything is done if it can't be written there,
-    /// or if that is one of `inputs`, which it is made from.
+    /// Resolves the output path; `None` is standard output. Fails before any work is done if the path is not writable,
+    /// or is one of `inputs`.
     pub(crate) fn find(&self, inputs: &[&Path]) -> anyhow::Result<Option<OutputPath>> {
         not_in_place(self.file().unwrap_or(Path::new("-")), inputs)?;
         Ok(self.file().map(OutputPath::find).transpose()?)
     }
 
-    /// For what no terminal can show: complains before anything is done.
+    /// For binary output: fails before any work is done if it would go to a terminal.
     pub(crate) fn not_to_a_terminal(&self) -> anyhow::Result<()> {
         if self.file().is_none() && io::stdout().is_terminal() {
             let message =
@@ -246,7 +245,7 @@ impl OutputFileArgs {
     }
 }
 
-/// Writes all of `result` there, or to standard output.
+/// Writes all of `result` to `to`, or to standard output.
 pub(crate) fn write(to: Option<OutputPath>, result: &mut impl Read) -> anyhow::Result<()> {
     if let Some(to) = to {
         return Ok(to.write(|file| copy(result, file))?);
@@ -255,15 +254,15 @@ pub(crate) fn write(to: Option<OutputPath>, result: &mut impl Read) -> anyhow::R
     copy(result, &mut out).and_then(|()| out.flush()).context("standard output")
 }
 
-/// Byte for byte, unless it goes to a terminal, which a mail could steer.
+/// Copies byte for byte, except to a terminal, where a mail could inject escape sequences.
 fn copy(result: &mut impl Read, out: &mut (impl Write + IsTerminal)) -> io::Result<()> {
     if out.is_terminal() { display(result, out) } else { io::copy(result, out).map(drop) }
 }
 
-/// So much of a line is displayed at once.
+/// The maximum number of bytes of a line that are displayed at once.
 const PIECE: u64 = 64 * 1024;
 
-/// Writes a text for a terminal: what would steer it is replaced, all but the ends of lines and tabs.
+/// Writes text to a terminal, replacing all control characters except line endings and tabs.
 fn display(text: &mut impl Read, out: &mut impl Write) -> io::Result<()> {
     let clean = |char: char| match char {
         '\n' | '\t' => char,
@@ -280,8 +279,8 @@ fn display(text: &mut impl Read, out: &mut impl Write) -> io::Result<()> {
     Ok(())
 }
 
-/// Runs what waits for the network. A name may still be looked up at its end: that can't be broken off, and nobody
-/// waits for it.
+/// Runs a future on a new runtime. A DNS lookup may still be running at the end: it can't be canceled, and is not
+/// waited for.
 pub(crate) fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let done = runtime.block_on(work);

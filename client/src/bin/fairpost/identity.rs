@@ -190,8 +190,8 @@ fn read_certificates(path: &Path) -> anyhow::Result<CertificateBundle> {
     CertificateBundle::read(&file).with_context(|| shown(path))
 }
 
-/// Takes over the certificate. The cluster that was given must trust it. Of the one in the environment it is only said
-/// whether it does: it is there for other subcommands.
+/// Installs the certificate. A cluster given with `--cluster` must trust it. The one in the environment only causes a
+/// warning, since it is set for other subcommands.
 fn certify(
     identity: &mut Identity,
     bundle: &CertificateBundle,

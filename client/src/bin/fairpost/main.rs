@@ -1,9 +1,9 @@
-//! `fairpost`: the command of senders, recipients and judges.
+//! `fairpost`: the command-line client for senders, recipients and verifiers.
 //!
 //! One file for each group of subcommands; [`exit`] has the exit codes, [`files`] loads keys, mails and clients,
 //! [`output`] formats the output. The subcommands are thin: what they do is in the library.
 
-/// Says something on standard error. If nobody reads it, there is nobody to tell: `eprintln!` would panic.
+/// Prints a line to standard error, ignoring write errors, on which `eprintln!` would panic.
 macro_rules! say {
     ($($text:tt)*) => {{
         use std::io::Write as _;

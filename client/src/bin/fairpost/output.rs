@@ -26,7 +26,7 @@ enum Format {
 }
 
 impl OutputFormat {
-    /// Prints `value`, as JSON or as `table` has it.
+    /// Prints `value` as JSON, or as formatted by `table`.
     pub(crate) fn print<T: Serialize>(
         self,
         value: &T,
@@ -51,7 +51,7 @@ impl OutputFormat {
     }
 }
 
-/// Writes to standard output. Whoever closed it, as `head` does, has seen enough.
+/// Writes to standard output. A broken pipe, as with `head`, is not an error.
 pub(crate) fn print(text: &str) -> anyhow::Result<()> {
     match io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush()) {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
@@ -73,12 +73,12 @@ pub(crate) struct MailSummary {
     size: u64,
     /// Whether an anchor of the cluster certifies the sender; none if that was not checked.
     pub(crate) sender_vouched_for: Option<bool>,
-    /// Why it was not.
+    /// Why the sender was not checked.
     #[serde(skip)]
     pub(crate) not_checked: String,
-    /// Whether the mail opens for the reader who signs the receipt; none if no identity was given, or it is too late.
+    /// Whether the reader can open the mail by signing the receipt; `None` if no identity was given, or it is too late.
     pub(crate) opens_for_you: Option<bool>,
-    /// Why it opens only if the receipt was signed before.
+    /// Why it is too late to sign: the mail then opens only if it was accepted earlier.
     #[serde(skip)]
     pub(crate) too_late: Option<String>,
 }
@@ -136,20 +136,20 @@ impl MailSummary {
     }
 }
 
-/// Two columns.
+/// Formats rows as two aligned columns.
 pub(crate) fn table(rows: &[(&str, String)]) -> String {
     let width = rows.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     rows.iter().map(|(name, value)| format!("{name:width$}  {value}\n")).collect()
 }
 
-/// Names in their order.
+/// The names, sorted and separated by commas.
 pub(crate) fn names(names: &[String]) -> String {
     let mut sorted = names.to_vec();
     sorted.sort();
     sorted.join(", ")
 }
 
-/// A verdict in a word for programs; none is "undecided".
+/// A verdict as a machine-readable word; `None` is "undecided".
 pub(crate) fn word(verdict: Option<Verdict>) -> String {
     verdict.map_or_else(|| "undecided".to_owned(), |verdict| verdict.to_string().to_lowercase())
 }

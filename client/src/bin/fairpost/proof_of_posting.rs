@@ -58,7 +58,7 @@ impl ProofOfPostingArgs {
     }
 }
 
-/// Has a mail's posting confirmed, and writes the proof to this file.
+/// Has the cluster confirm a mail's posting, and writes the proof to `path`.
 pub(crate) fn post(identity: &Identity, trust: &Trust, mail: &SealedMail, path: &Path) -> anyhow::Result<()> {
     let (proof, posted) = block_on(async {
         let client = CachingClient(Client::new(trust.clone(), client::Options::default())?);

@@ -38,8 +38,8 @@ impl WithdrawArgs {
     }
 }
 
-/// Who asks, the client that asks, and the header of the mail that it is about: the rest may be missing. To be called
-/// in a Tokio runtime.
+/// Loads the caller's identity, the client and the mail's header; the rest of the mail may be missing. Call this within
+/// a Tokio runtime.
 pub(crate) fn load_header(
     exchange: &SealedMailArgs,
 ) -> anyhow::Result<(Identity, CachingClient, SealedMail)> {
@@ -53,7 +53,7 @@ pub(crate) fn load_header(
     Ok((identity, client, mail))
 }
 
-/// Why somebody who signed an answer has no verdict. If it was on its way, it may count all the same.
+/// Converts the error of a signed request, adding a warning if the request may have arrived and can still take effect.
 pub(crate) fn no_verdict(error: client::Error) -> anyhow::Error {
     if !error.may_have_arrived() {
         return error.into();
@@ -65,7 +65,7 @@ pub(crate) fn no_verdict(error: client::Error) -> anyhow::Error {
     anyhow::Error::new(error).context(told)
 }
 
-/// Prints the verdict that stands; it is an error if another was asked for.
+/// Prints the final verdict, or fails if it differs from the one that was requested.
 pub(crate) fn stands(verdict: Verdict, wanted: Verdict) -> anyhow::Result<Exit> {
     if verdict != wanted {
         bail!(

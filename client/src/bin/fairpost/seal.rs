@@ -168,7 +168,7 @@ impl SealArgs {
         Ok(if self.as_is { draft.as_is()? } else { draft })
     }
 
-    /// Says what each recipient's mail gives reason for, once.
+    /// Prints the warnings for all recipients, without duplicates.
     fn warn<M: Read + Seek>(&self, draft: &Draft<M>, recipients: &[Recipient]) {
         let mut said: Vec<Warning> = Vec::new();
         for warning in recipients.iter().flat_map(|recipient| draft.warnings(recipient.address())) {
@@ -181,7 +181,7 @@ impl SealArgs {
         }
     }
 
-    /// The newest trust, and the time by which the mail is dated.
+    /// The latest trust file, and the time with which to date the mail.
     fn ask_cluster(&self, trust: Trust) -> anyhow::Result<(Trust, Timestamp)> {
         if self.offline {
             return Ok((trust, fairpost::now()));

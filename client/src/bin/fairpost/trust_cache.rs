@@ -23,7 +23,7 @@ fn folder() -> Option<PathBuf> {
     Some(state.join("fairpost"))
 }
 
-/// This trust, or the cached one of the same cluster if that is newer.
+/// Returns `trust`, or the same cluster's cached trust file if that is newer.
 pub(crate) fn or_cached(trust: Trust) -> Trust {
     match folder() {
         Some(folder) => trust::newest(&folder, trust),
@@ -37,13 +37,13 @@ pub(crate) fn is_offline() -> bool {
     !["", "0", "f", "false", "n", "no", "off"].contains(&value.as_str())
 }
 
-/// The newest trust of the cluster of this file, as far as it can be had in time.
+/// Loads a trust file, and updates it from the cache and, unless offline, from the cluster if that answers in time.
 pub(crate) fn load(path: &Path) -> anyhow::Result<Trust> {
     let trust = or_cached(load_trust(path)?);
     if is_offline() { Ok(trust) } else { block_on(async { Ok(fetch(&trust).await) }) }
 }
 
-/// The newest trust that the cluster gives in time, or this one.
+/// Returns the newest trust file that the cluster provides in time, or else `trust`.
 pub(crate) async fn fetch(trust: &Trust) -> Trust {
     let Ok(client) = Client::new(trust.clone(), Options::default()).map(CachingClient) else {
         return trust.clone();

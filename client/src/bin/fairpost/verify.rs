@@ -175,7 +175,7 @@ impl VerifyArgs {
         write(Some(OutputPath::find(path)?), &mut mail)
     }
 
-    /// Judges a proof of a verdict, or of the sender's fraud.
+    /// Verifies a proof of a verdict, or of the sender's fraud.
     fn decide(
         &self,
         evidence: &ProofBundle,
@@ -245,7 +245,7 @@ impl VerifyArgs {
         self.mail.as_deref().map_or_else(|| "the one in the certificate".to_owned(), shown)
     }
 
-    /// Judges a proof of posting, and whether the mail at hand is the one that was posted.
+    /// Verifies a proof of posting, and that the given mail is the one that was posted.
     fn date(
         &self,
         evidence: &ProofBundle,
@@ -273,7 +273,7 @@ impl VerifyArgs {
         judged.map(|_| Exit::Yes)
     }
 
-    /// Judges a proof of misconduct: it is against servers, and no mail belongs to it.
+    /// Verifies a proof of misconduct, which is about a server and involves no mail.
     fn convict(&self, bytes: &[u8], trust: &Trust, annex: &SupportingEvidenceReport) -> anyhow::Result<Exit> {
         if self.mail.is_some() || self.opening.is_some() {
             return Err(UsageError(
@@ -332,8 +332,8 @@ impl VerifiedMisconduct {
     }
 }
 
-/// What the judge found, unless a step before the opening failed; and how the command ends. The mail goes to `out`, and
-/// counts if it was shown.
+/// Returns the verifier's report, unless a step before the opening failed, and the exit code. The mail is written to
+/// `out`, and is valid only if its content was shown.
 fn judge(
     proof: &Proof,
     trust: &Trust,

@@ -91,8 +91,7 @@ impl WatchArgs {
     }
 }
 
-/// Waits until nobody reads standard output any more, as when `head` has seen enough. For ever if it is neither pipe
-/// nor socket.
+/// Waits until the reader of standard output closes it, as `head` does. Never completes unless it is a pipe or socket.
 async fn unread() {
     let output = io::stdout().as_fd().try_clone_to_owned();
     let Ok(output) = output.and_then(pipe::Sender::from_owned_fd_unchecked) else {

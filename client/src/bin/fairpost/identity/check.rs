@@ -43,7 +43,7 @@ impl CheckArgs {
     }
 }
 
-/// That the cluster trusts an identity; else why not, and what to do.
+/// Checks that the cluster trusts an identity. The error says why not, and what to do.
 pub(super) fn believed(identity: &Identity, cluster: &Path, now: Timestamp) -> Result<(), String> {
     let Ok(trust) = trust_cache::load(cluster) else { return Ok(()) };
     match identity.standing(Some(&trust), now).problem {
@@ -57,7 +57,7 @@ pub(super) fn believed(identity: &Identity, cluster: &Path, now: Timestamp) -> R
     }
 }
 
-/// What clusters of level 1 make of a certificate that all later ones take.
+/// The note for a certificate that clusters at feature level 1 reject, but all later levels accept.
 pub(super) fn level_1(why: &str) -> String {
     format!(
         "a cluster at feature level 1 refuses the certificate ({why}): ask its operators whether the cluster has been \

@@ -28,7 +28,7 @@ impl Recipient {
         }
     }
 
-    /// The protocol that lets the fewest read the mail.
+    /// The most restrictive protocol that works for this recipient.
     pub(super) const fn most_private(&self) -> Protocol {
         match self {
             Self::Card(..) => Protocol::Cmp2,

@@ -11,25 +11,25 @@ use fairpost::secret_file::OutputPath;
 use crate::exit::UsageError;
 use crate::files::{not_in_place, write};
 
-/// The longest name that file systems take, in bytes.
+/// The longest file name that file systems accept, in bytes.
 const LONGEST_NAME: usize = 255;
 
 /// Where the sealed mails of one command go.
 pub(crate) enum OutputDestination {
-    /// The only one: to this file, or to standard output.
+    /// A single mail: to this file, or to standard output.
     One(Option<OutputPath>),
     /// Each to a file that is named after its recipient.
     Folder {
         folder: PathBuf,
         extension: &'static str,
-        /// What has been written, to be taken back should one of them fail.
+        /// The files written so far, to be removed if a later one fails.
         written: Vec<PathBuf>,
     },
 }
 
 impl OutputDestination {
-    /// Finds the place for `count` sealed mails, and changes nothing. `inputs` is what they are made from; none of it
-    /// is replaced.
+    /// Resolves the destination of `count` sealed mails, without changing anything. None of `inputs` may be
+    /// overwritten.
     pub(crate) fn find(
         output: Option<&Path>,
         count: usize,
@@ -54,7 +54,7 @@ impl OutputDestination {
         Ok(Self::One(file.map(OutputPath::find).transpose()?))
     }
 
-    /// The same for the openings of those mails. `outputs` are the command's other results.
+    /// Like `find`, for the openings of those mails. `outputs` are the command's other output paths.
     pub(crate) fn for_openings<'p>(
         path: &Path,
         count: usize,
@@ -89,7 +89,7 @@ impl OutputDestination {
         Ok(Self::One(Some(OutputPath::find(path)?)))
     }
 
-    /// Complains before anything is written if two mails would go to one file, or one would replace another.
+    /// Fails before anything is written if two mails would go to one file, or one would replace another.
     pub(crate) fn check(&self, recipients: &[&Address]) -> anyhow::Result<()> {
         for (place, recipient) in recipients.iter().enumerate() {
             if recipients.iter().take(place).any(|other| other == recipient) {
@@ -112,7 +112,7 @@ impl OutputDestination {
         Ok(())
     }
 
-    /// Writes one of them, whole or not at all. Gives the file in the directory.
+    /// Writes one recipient's mail; a file is written atomically. Returns its path if the destination is a directory.
     pub(crate) fn write(
         &mut self,
         recipient: &Address,
@@ -132,7 +132,7 @@ impl OutputDestination {
         Ok(path)
     }
 
-    /// Takes back what was written into the directory: so the same command can be given again.
+    /// Removes the files written into the directory, so that the same command can be run again.
     pub(crate) fn take_back(self) {
         if let Self::Folder { written, .. } = self {
             for path in written {

@@ -14,16 +14,16 @@ use fairpost_proto::proof;
 use crate::exit::NotAProof;
 use crate::files::{open, shown};
 
-/// What a judge was given.
+/// The evidence found in the input of `fairpost verify`.
 #[derive(Default)]
 pub(crate) struct ProofBundle {
-    /// The proof; or, if there is none, how the file begins: what it is will be said of it.
+    /// The proof; or, if there is none, the start of the file, so that the error can say what it is instead.
     pub(crate) proof: Vec<u8>,
-    /// What else a certificate had inside.
+    /// The other files embedded in a delivery certificate.
     pub(crate) sealed: Option<Vec<u8>>,
     pub(crate) posting: Option<Vec<u8>>,
     pub(crate) opening: Option<Vec<u8>>,
-    /// The certificate, if it was one.
+    /// The delivery certificate, if the input was one.
     pub(crate) pdf: Option<Vec<u8>>,
 }
 
@@ -33,7 +33,8 @@ impl ProofBundle {
     }
 }
 
-/// The proof in a file or standard input: bare, in a certificate, or in a mail that was saved there with one of these.
+/// Reads the proof from a file or standard input: bare, in a delivery certificate, or attached to a saved mail as
+/// either.
 pub(crate) fn read_evidence(path: &Path) -> anyhow::Result<ProofBundle> {
     let (mut input, mut bytes) = (open(path)?, Vec::new());
     let limit = proof::MAX_BYTES as u64 + 1;
@@ -96,8 +97,8 @@ pub(super) fn find_sealed(path: &Path) -> anyhow::Result<Spool> {
     Ok(part)
 }
 
-/// Why these bytes are no proof. The parser's `error` helps whoever has a damaged one, and nobody who gave the wrong
-/// file.
+/// Explains why these bytes are not a proof. The parser's `error` is kept for a damaged proof, but would not help a
+/// user who gave the wrong file.
 pub(super) fn no_proof(bytes: &[u8], error: proof::Error) -> anyhow::Error {
     let why = if bytes.is_empty() {
         "the file is empty: `fairpost proof` wrote nothing. Was there a verdict on the mail yet?"
