@@ -7,7 +7,7 @@
 
 use fairpost_proto::exchange_terms::{Address, AddressError};
 
-/// So many characters of what was typed are shown.
+/// The maximum number of input characters quoted in an error.
 const SHOWN: usize = 80;
 
 /// Why the input is not a usable address.
@@ -62,7 +62,7 @@ pub fn read(typed: &str) -> Result<Address, Error> {
     Ok(Address::parse(&format!("{local}@{domain}"))?)
 }
 
-/// Whether what stands in the place of a display name holds another address, outside of quotes (RFC 5322 §3.4).
+/// Whether the display name contains another address outside of quotes (RFC 5322 §3.4).
 fn hides_address(name: &str, address: &str) -> bool {
     if name.trim().eq_ignore_ascii_case(address.trim()) {
         return false;

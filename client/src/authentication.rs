@@ -2,7 +2,7 @@
 //!
 //! # Specification
 //!
-//! Two attributes of the certificate's subject, which servers and judges of all versions ignore:
+//! Two attributes of the certificate's subject, which servers and verifiers of all versions ignore:
 //!
 //! | attribute | value |
 //! |---|---|
@@ -81,7 +81,7 @@ impl Authentication {
         std::iter::once(method).chain(self.name.clone().map(|name| (NAME, name))).collect()
     }
 
-    /// What the certificate under the recipient's receipt or refusal states. Verify the proof first.
+    /// Reads the statement from the certificate that signed the recipient's receipt or refusal. Verify the proof first.
     pub fn of_proof(proof: &Proof) -> Option<Self> {
         let evidence = proof.evidence.as_deref()?;
         match proof.certificate.leaf().verdict {

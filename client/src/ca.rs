@@ -36,7 +36,7 @@ pub const KEY: &str = "ca.key";
 
 /// How long the CA's own certificate lasts, in days: ten years.
 const CA_DAYS: u32 = 3652;
-/// How far back certificates begin: for clocks that go slow.
+/// How many seconds certificates are backdated, to tolerate slow clocks.
 const SLACK: u64 = 3600;
 
 /// Why a CA can't be created, or can't issue a certificate.
@@ -272,7 +272,7 @@ fn read_key(path: &Path) -> Result<SigningKey, Error> {
         .ok_or_else(|| Error::NoKey { path: path.to_owned() })
 }
 
-/// When the CA's certificate ends.
+/// When the CA's certificate expires.
 fn anchor_end(path: &Path, text: &str) -> Result<Timestamp, Error> {
     let (_, blocks) = pem::parse(text).map_err(|source| Error::Pem { path: path.to_owned(), source })?;
     let der = blocks.first().map(|block| block.bytes.to_vec()).unwrap_or_default();

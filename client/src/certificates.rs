@@ -1,8 +1,8 @@
 //! X.509 certificates as CAs deliver them: in PEM, DER or PKCS #7, in any order, possibly with unrelated ones.
 //!
-//! Windows' CAs save `.cer` (DER or PEM) and `.p7b` (PKCS #7), others send PEM with texts between, or a whole bundle.
-//! All of that is read. The owner's certificate is found by its key, and its chain by names and signatures:
-//! [`Identity::certify`](crate::Identity::certify).
+//! Windows' CAs save `.cer` (DER or PEM) and `.p7b` (PKCS #7), others send PEM with text between the blocks, or a whole
+//! bundle. All of these are accepted. The owner's certificate is found by its key, and its chain by names and
+//! signatures: [`Identity::certify`](crate::Identity::certify).
 
 pub(crate) mod asn1;
 mod file_type_detection;
@@ -130,7 +130,7 @@ fn first(others: &[UnexpectedContent]) -> UnexpectedContent {
     others.first().copied().unwrap_or(UnexpectedContent::Unknown)
 }
 
-/// All that is in a file, or in a mail that brought it, and what is wrong with a part that can't be read.
+/// Returns everything found in a file or a saved mail's attachments, and the error of a damaged PEM block, if any.
 fn read(file: &[u8]) -> Result<(FileContents, Option<pem::Error>), Error> {
     if file.len() > MAX_BYTES {
         return Err(Error::TooLarge);

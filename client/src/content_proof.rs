@@ -69,7 +69,7 @@ pub enum Error {
          truncated"
     )]
     Mismatch,
-    /// It should be inside a certificate, which can't be read.
+    /// The delivery certificate that should embed the opening can't be read.
     #[error(transparent)]
     Certificate(#[from] delivery_certificate::ReadError),
 }

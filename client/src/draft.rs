@@ -1,6 +1,6 @@
 //! Prepares a mail for sealing: removes its private header fields, and collects warnings for its sender.
 //!
-//! Whoever opens a sealed mail gets every byte of it. Mail servers remove fields such as `Bcc:` before they deliver,
+//! The recipient of a sealed mail gets every byte of it. Mail servers remove fields such as `Bcc:` before they deliver,
 //! but nobody can do that after sealing. So a program reads its mail as a [`Draft`], shows the [`Warning`]s, and seals
 //! the draft:
 //!
@@ -24,12 +24,12 @@
 //!
 //! # Guarantees
 //!
-//! - Of a mail's header, and of those of mails forwarded in it, the fields that are private to the sender are left out
+//! - Header fields that are private to the sender are removed from the mail and from the mails forwarded in it
 //!   (`private_headers`; test `private_lines_stay_behind_however_saved`). All other bytes stay as they are.
-//! - What is signed in the mail stays whole, since its signature would break: the lines in it are reported instead
+//! - Signed parts are left intact, since their signature would break: their private fields are reported instead
 //!   ([`Warning::Kept`]). A mail that is attached in base64 is not inspected.
-//! - A file that is not a mail is sealed as it is, with a warning. Nobody is asked to sign for an empty mail
-//!   ([`Error::Empty`]).
+//! - A file that is not a mail is sealed as it is, with a warning. An empty mail is rejected, so that nobody signs a
+//!   receipt for it ([`Error::Empty`]).
 //! - Memory does not grow with the mail (`tests/long_draft.rs`).
 
 mod header;
@@ -47,7 +47,7 @@ use fairpost_proto::exchange_terms::Address;
 use scan::ScanResult;
 pub use warning::{FileKind, Warning};
 
-/// The longest file that is looked at whole to tell whether anything but white space is in it, in bytes.
+/// The largest file that is checked for containing only white space, in bytes.
 const LONGEST_BLANK: u64 = 1024;
 
 /// Why a mail can't be sealed.

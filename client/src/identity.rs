@@ -123,7 +123,7 @@ pub enum Error {
     Sign(#[from] cose::Error),
 }
 
-/// A user's keys, address and, certificate, once a CA has issued one.
+/// A user's keys and address, and the certificate once a CA has issued one.
 ///
 /// The keys are wiped from memory when it is dropped.
 pub struct Identity {
@@ -266,7 +266,7 @@ impl Identity {
         request.pem().map_err(Error::Request)
     }
 
-    /// The card, as text: what others need to write to this address.
+    /// Returns the signed card as text: the public keys that others need to send mail to this address.
     pub fn card(&self, now: Timestamp) -> Result<String, Error> {
         let (address, sealing_key) = (self.address.clone(), self.sealing.public());
         let card = self.sign(public_key_card::PublicKeyCard { address, sealing_key, created: now })?;
@@ -288,12 +288,12 @@ impl Identity {
         cert_chain::key_id(&self.key.verifying_key())
     }
 
-    /// The key that opens copies of locks (CMP2).
+    /// The key that decrypts this identity's copy of a mail's lock (CMP2).
     pub const fn sealing_key(&self) -> &SealingKey {
         &self.sealing
     }
 
-    /// The certificates.
+    /// The certificate chain, or `Error::NoCertificate` if none is installed.
     pub fn chain(&self) -> Result<&Chain, Error> {
         self.chain.as_ref().ok_or_else(|| Error::NoCertificate(self.address.clone()))
     }
@@ -315,7 +315,7 @@ fn titled(preamble: &str) -> Option<&str> {
     })
 }
 
-/// The error that [`Identity::install`] has for this one.
+/// Converts a `CertifyError` to the error type that [`Identity::install`] was released with.
 fn released(error: CertifyError, address: Address) -> Error {
     let expected = address.to_string();
     let source = match error {

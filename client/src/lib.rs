@@ -2,7 +2,7 @@
 //!
 //! With certified mail, the recipient can read a mail if and only if the sender can prove that it was delivered. The
 //! trusted third party is a Byzantine-fault-tolerant cluster of servers. This library is its client, for senders,
-//! recipients and whoever verifies a proof.
+//! recipients and verifiers of proofs.
 //!
 //! # Terms
 //!
@@ -45,7 +45,7 @@
 //!
 //! # Guarantees
 //!
-//! - Nothing is signed before everything that can be checked has been ([`client`], [`sealed_mail`]).
+//! - Nothing is signed until all possible checks have passed ([`client`], [`sealed_mail`]).
 //! - No byte of a mail is returned before its content has been verified ([`Client::open`]).
 //! - Memory does not grow with a mail: large data is buffered on disk ([`spool`]).
 

@@ -1,6 +1,6 @@
-//! PEM (RFC 7468) for files that hold secrets: several blocks in one text, and no copy left behind in memory.
+//! PEM (RFC 7468) for files that contain secrets: supports several blocks in one text, and leaves no copies in memory.
 //!
-//! For what is public see [`crate::armor`].
+//! For public data see [`crate::armor`].
 
 use std::collections::BTreeSet;
 
@@ -39,7 +39,7 @@ pub(crate) struct Block {
     pub(crate) bytes: Zeroizing<Vec<u8>>,
 }
 
-/// Appends a block. `text` should have room for it, so that its memory is not moved.
+/// Appends a block. `text` should have enough capacity, since reallocating would leave a copy in memory.
 pub(crate) fn append(text: &mut Zeroizing<String>, label: &str, bytes: &[u8]) {
     let mut body = Zeroizing::new(String::with_capacity(bytes.len().div_ceil(3) * 4));
     STANDARD.encode_string(bytes, &mut body);
@@ -55,7 +55,7 @@ pub(crate) fn append(text: &mut Zeroizing<String>, label: &str, bytes: &[u8]) {
     text.push_str(&format!("-----END {label}-----\n"));
 }
 
-/// What stands before the first block, and the blocks in their order. Text between blocks is skipped.
+/// Returns the text before the first block, and the blocks in order. Text between blocks is skipped.
 pub(crate) fn parse(text: &str) -> Result<(&str, Vec<Block>), Error> {
     const BEGIN: &str = "-----BEGIN ";
     let mut blocks = Vec::new();
@@ -77,8 +77,8 @@ pub(crate) fn parse(text: &str) -> Result<(&str, Vec<Block>), Error> {
     Ok((preamble, blocks))
 }
 
-/// What the armoured block of this label holds; `several` makes the error for so many that differ. A saved mail may
-/// have the same block again, as HTML or quoted: one that can't be read is passed over if another can.
+/// Decodes the only armored block with this label; `several` builds the error from the number of distinct blocks. A
+/// saved mail may repeat a block, as HTML or quoted, so an unreadable copy is skipped if another one is readable.
 pub(crate) fn only<E: From<armor::Error>>(
     label: &'static str,
     text: &str,
@@ -92,7 +92,7 @@ pub(crate) fn only<E: From<armor::Error>>(
     }
 }
 
-/// A label for an error, which must not steer a terminal.
+/// Replaces the control characters in a label, so that an error message is safe to print.
 fn shown(label: &str) -> String {
     label.chars().map(|char| if char.is_control() { '\u{FFFD}' } else { char }).collect()
 }

@@ -57,7 +57,7 @@ impl Card {
         self.0.signer().leaf_key().key_id()
     }
 
-    /// The key that CMP2 seals to.
+    /// The public key to which CMP2 encrypts the owner's copy of the lock.
     pub fn sealing_key(&self) -> SealingPublicKey {
         self.0.payload().sealing_key
     }

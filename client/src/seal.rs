@@ -1,10 +1,10 @@
 //! Sealing a mail: draws up the terms, encrypts the mail, and signs the sender's statement (NRO). No server is
 //! contacted.
 //!
-//! [`seal`] takes any bytes, and the recipient's card; [`seal_to_address`] works without a card. What people write goes
-//! through a [`Draft`](crate::draft::Draft) first, which leaves out what is private and has warnings for its sender;
-//! [`clock_skew`] tells whether this machine has the right time, and [`cover_text`] customizes the text of the cover
-//! mail.
+//! [`seal`] accepts arbitrary bytes, and requires the recipient's card; [`seal_to_address`] works without a card. Mail
+//! written by users should go through a [`Draft`](crate::draft::Draft) first, which removes private header fields and
+//! collects warnings for the sender; [`clock_skew`] tells whether this machine has the right time, and [`cover_text`]
+//! customizes the text of the cover mail.
 
 pub mod clock_skew;
 pub mod cover_text;
@@ -30,7 +30,7 @@ use crate::spool::Spool;
 #[doc(hidden)]
 pub use self::{clock_skew as clock, cover_text as wording};
 
-/// Why a mail was not sealed. Nothing binding has left the caller.
+/// Why a mail was not sealed. The sender is not bound by anything yet.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The identity can't sign.
@@ -71,8 +71,8 @@ pub struct Options {
     pub protocol: Protocol,
     /// How long the recipient has to accept, in whole seconds. The default is three days.
     pub lifetime: Span,
-    /// The time of sealing: the terms begin with it, and certificates must be valid at it. `None`: the system time when
-    /// [`seal`] is called.
+    /// The time of sealing, which is the creation time in the terms, and at which certificates must be valid. `None`:
+    /// the system time when [`seal`] is called.
     pub now: Option<Timestamp>,
 }
 
@@ -114,7 +114,8 @@ pub struct Sealed {
 ///
 /// # Errors
 ///
-/// Any [`Error`]. What the cluster would refuse is refused here, with the same error; then nothing is written.
+/// Any [`Error`]. A mail that the cluster would reject is rejected here with the same error, before anything is
+/// written.
 pub fn seal(
     identity: &Identity,
     card: &Card,

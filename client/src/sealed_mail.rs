@@ -1,4 +1,4 @@
-//! A received sealed mail: what it says, and everything about it that can be checked before anything is signed.
+//! A received sealed mail: its terms, and all checks that are possible before anything is signed.
 //!
 //! # Specification
 //!
@@ -8,19 +8,19 @@
 //! certifies the sender, and the terms are within the rules. [`SealedMail::lock_for`] opens, in CMP2, the reader's own
 //! copy of the lock. A receipt is signed only after all three.
 //!
-//! Everything but opening needs only the sealed part's **header**: the container's with the NRO, and the age file's
-//! with the lock. It is a few kilobytes, however long the mail. [`SealedMail::read_header`] reads no more, also where
-//! the mail was truncated after it, and [`SealedMail::header`] gives its bytes to be saved. They are the sealed part's
-//! own first bytes, cut where the content begins: so there is no second format, and whatever reads a sealed mail's
-//! header reads them.
+//! Every operation except opening needs only the sealed part's **header**: the container's header with the NRO, and the
+//! age file's header with the lock. It is a few kilobytes, however long the mail. [`SealedMail::read_header`] reads
+//! only that, even if the mail is truncated after it, and [`SealedMail::header`] returns its bytes for saving. They are
+//! a prefix of the sealed part, ending where the content begins, so there is no second format: any reader of a sealed
+//! mail's header accepts them.
 //!
 //! # Guarantees
 //!
 //! What was checked is what is opened: the sealed part is kept in an unlinked file of this process from the first check
 //! on ([`Spool`]), until the mail is dropped or releases it ([`SealedMail::without_part`]).
 //!
-//! The NRO is signed, and is checked however little was read. The lock is covered by the body's digest alone: one that
-//! was read with the header, and was tampered with, makes a proof that does not show the content, and no other harm.
+//! The NRO is signed, and is checked however little was read. The lock is covered only by the body's digest. If only
+//! the header was read, a tampered lock yields a proof that does not show the content, but does no other harm.
 
 mod age_header;
 
@@ -123,7 +123,7 @@ impl SealedMail {
     /// The header is enough for [`Client::status`], [`Client::watch`], [`Client::withdraw`], [`Client::refuse`] and
     /// [`Client::proof`]. If the lock was cut off as well, a proof under CMP2 requires
     /// [`ContentDisclosure::Acceptance`]. [`Client::open`], [`Client::redeem`], [`SealedMail::part`] and
-    /// [`SealedMail::unlock`] fail: for them [`SealedMail::read`] the whole mail.
+    /// [`SealedMail::unlock`] fail: they require the whole mail, from [`SealedMail::read`].
     ///
     /// [`Client::status`]: crate::Client::status
     /// [`Client::watch`]: crate::Client::watch
@@ -136,7 +136,7 @@ impl SealedMail {
     ///
     /// # Errors
     ///
-    /// Those of [`SealedMail::read`], but [`Error::Body`]: the content is not looked at.
+    /// Those of [`SealedMail::read`], except [`Error::Body`], because the content is not checked.
     pub fn read_header(mut input: impl Read) -> Result<Self, Error> {
         let mut begin = Vec::new();
         input.by_ref().take(mail::MAGIC.len() as u64).read_to_end(&mut begin)?;
@@ -177,9 +177,9 @@ impl SealedMail {
         self.is_whole
     }
 
-    /// The same mail without its sealed part, which occupies a file descriptor and the mail's size on disk. The rest is
-    /// enough to query the cluster, also for a proof. From then on [`SealedMail::part`], [`SealedMail::unlock`] and
-    /// [`Client::open`](crate::Client::open) fail: for them the mail must be read again.
+    /// Drops the sealed part, which occupies a file descriptor and the mail's size on disk. The rest is enough to query
+    /// the cluster, even for a proof. Afterwards [`SealedMail::part`], [`SealedMail::unlock`] and
+    /// [`Client::open`](crate::Client::open) fail: they require the mail to be read again.
     #[must_use]
     pub fn without_part(self) -> Self {
         Self { part: None, ..self }
@@ -209,7 +209,7 @@ impl SealedMail {
         }
     }
 
-    /// What the sender signed.
+    /// The sender's signed statement (NRO).
     pub const fn nro(&self) -> &Signed<Nro> {
         &self.nro
     }
@@ -219,7 +219,7 @@ impl SealedMail {
         &self.nro.payload().terms
     }
 
-    /// The exchange.
+    /// The exchange ID.
     pub fn exchange(&self) -> ExchangeId {
         self.terms().exchange()
     }

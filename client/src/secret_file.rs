@@ -2,16 +2,16 @@
 //!
 //! # Guarantees
 //!
-//! - A file is made with mode 0600, and one that others can open is not read (`read`; test
+//! - A file is created with mode 0600, and one that others can open is not read (`read`; test
 //!   `a_file_that_others_may_read_is_refused`).
-//! - A file is created or replaced atomically; a link, a pipe, a device or what a process has open, such as
-//!   `/dev/stdout`, stays what it is ([`OutputPath`]; tests `a_link_stays_one_and_its_target_changes`,
+//! - A file is created or replaced atomically; a symbolic link, pipe, device or open file descriptor, such as
+//!   `/dev/stdout`, is kept and written through ([`OutputPath`]; tests `a_link_stays_one_and_its_target_changes`,
 //!   `a_pipe_stays_one_and_its_reader_gets_all`, `what_a_process_has_open_is_added_to`).
-//! - A file that may not be written is not replaced either, though its directory would allow it ([`OutputPath::find`];
-//!   test `a_write_protected_file_is_not_replaced_and_nothing_is_signed`).
-//! - One that can't be replaced, since something is mounted there, is refused before anything is done (`is_mounted`;
-//!   test `a_file_that_is_a_mount_point_is_refused_before_anything_is_signed`).
-//! - No part of a file stays behind when the process is killed while it writes, if the system supports unnamed files
+//! - A write-protected file is not replaced, even if its directory would allow it ([`OutputPath::find`]; test
+//!   `a_write_protected_file_is_not_replaced_and_nothing_is_signed`).
+//! - A file that can't be replaced because it is a mount point is rejected before anything is done (`is_mounted`; test
+//!   `a_file_that_is_a_mount_point_is_refused_before_anything_is_signed`).
+//! - No partial file is left behind if the process is killed while writing, if the system supports unnamed files
 //!   (`whole`; test `an_ended_command_leaves_no_part_of_secrets`).
 
 use std::fs::{self, File, OpenOptions};
@@ -71,14 +71,14 @@ pub enum Error {
     },
 }
 
-/// Writes a file that is not there yet, whole or not at all.
+/// Creates a file atomically. Fails if it already exists.
 pub(crate) fn create(path: &Path, text: &str) -> Result<(), Error> {
     let written = whole(directory_of(path), |file| file.write_all(text.as_bytes()))
         .and_then(|file| Ok(file.persist_noclobber(path)?));
     written.map_err(|source| Error::Io { path: path.to_owned(), source })
 }
 
-/// Writes a file in the place of the one that is there, if one is.
+/// Writes a file, replacing any existing one.
 pub(crate) fn replace(path: &Path, text: &str) -> Result<(), Error> {
     OutputPath::find(path)?.write(|file| file.write_all(text.as_bytes()))
 }
@@ -136,7 +136,8 @@ impl OutputPath {
         Ok(Self { path, other: None })
     }
 
-    /// Writes what `fill` writes. A file is created or replaced atomically, and only its owner can read it.
+    /// Writes the output that `fill` produces. A file is created or replaced atomically, and only its owner can read
+    /// it.
     ///
     /// # Errors
     ///
@@ -151,7 +152,8 @@ impl OutputPath {
     }
 }
 
-/// A file in `folder` with mode 0600 and what `fill` writes. Before that is all there it has no name.
+/// Writes a temporary file of mode 0600 in the directory `folder` with `fill`. Where the system supports it, the file
+/// has no name until it is complete.
 fn whole(folder: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<TempPath> {
     let Some(mut file) = unnamed(folder) else {
         let mut file = NamedTempFile::new_in(folder)?;
@@ -168,8 +170,8 @@ fn whole(folder: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::R
     Ok(named?.into_temp_path())
 }
 
-/// A file in `folder` without a name, if it can be given one later: not every file system has such, and not every
-/// chroot `/proc`.
+/// Creates an unnamed file (`O_TMPFILE`) in the directory `folder`, if it can be linked later: not every file system
+/// supports that, and not every chroot has `/proc`.
 #[cfg(target_os = "linux")]
 fn unnamed(folder: &Path) -> Option<File> {
     use rustix::fs::{Mode, OFlags, open};

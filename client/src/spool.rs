@@ -73,7 +73,7 @@ impl Seek for Spool {
     }
 }
 
-/// The error with the directory's name: "no space left" helps only whoever knows where.
+/// Adds the temporary directory's name to the error: "no space left" is useful only if it says where.
 fn in_directory(error: io::Error) -> io::Error {
     if error.kind() == io::ErrorKind::Interrupted {
         return error;

@@ -1,7 +1,7 @@
-//! The trust file, `cluster.trust`: a cluster's public key and members, which a client or a judge must get from a
+//! The trust file, `cluster.trust`: a cluster's public key and members, which a client or a verifier must get from a
 //! trusted source.
 //!
-//! One block of [`armor`] around the bytes of a [`Trust`].
+//! The file is one [`armor`] block that contains an encoded [`Trust`].
 
 use std::fs::File;
 use std::io;
@@ -65,19 +65,21 @@ pub fn save(path: &Path, trust: &Trust) -> Result<(), Error> {
     std::fs::write(path, to_text(trust)).map_err(|source| Error::Io { path: path.to_owned(), source })
 }
 
-/// The path at which [`keep`] caches this cluster's trust.
+/// The path at which [`keep`] caches this cluster's trust file.
 pub fn kept(folder: &Path, trust: &Trust) -> PathBuf {
     folder.join(format!("{}.trust", trust.cluster()))
 }
 
-/// This trust, or the one of the same cluster that [`keep`] has cached in the directory, if that has later views.
+/// Returns `trust`, or the same cluster's trust file that [`keep`] has cached in the directory, if that has later
+/// views.
 pub fn newest(folder: &Path, trust: Trust) -> Trust {
     let newer =
         |kept: &Trust| kept.cluster() == trust.cluster() && kept.view().epoch() > trust.view().epoch();
     load(&kept(folder, &trust)).ok().filter(newer).unwrap_or(trust)
 }
 
-/// Caches a trust in the directory, for [`newest`], so that a trust file from years ago still leads to today's servers.
+/// Caches a trust file in the directory, for [`newest`], so that a trust file from years ago still leads to today's
+/// servers.
 pub fn keep(folder: &Path, trust: &Trust) -> Result<(), Error> {
     let path = kept(folder, trust);
     let new = path.with_extension(std::process::id().to_string());

@@ -70,7 +70,7 @@ impl rcgen::SigningKey for Signer<'_> {
     }
 }
 
-/// A key that a certificate is about.
+/// The subject public key of a certificate.
 pub(crate) struct PublicKey([u8; 32]);
 
 impl PublicKey {
@@ -89,7 +89,7 @@ impl PublicKeyData for PublicKey {
     }
 }
 
-/// `time` for a certificate. Both ranges end with the year 9999.
+/// Converts `time` for use in a certificate. Both types' ranges end with the year 9999.
 pub(crate) fn date(time: Timestamp) -> OffsetDateTime {
     i64::try_from(time.seconds())
         .ok()

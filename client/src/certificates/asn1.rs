@@ -1,5 +1,5 @@
-//! Just enough of ASN.1 to tell what a file contains, and which certificate issued which. Whether a certificate is
-//! valid is for [`fairpost_proto::cert_chain`] to say.
+//! Just enough ASN.1 to tell what a file contains, and which certificate issued which. Validation is left to
+//! [`fairpost_proto::cert_chain`].
 //!
 //! BER is read as well as DER: many CAs write PKCS #7 with indefinite lengths (X.690 §8.1.3.6).
 
@@ -13,13 +13,13 @@ const SUBJECT_ALT_NAME: &[u8] = &[0x55, 0x1d, 0x11];
 const SUBJECT_KEY: &[u8] = &[0x55, 0x1d, 0x0e];
 /// authorityKeyIdentifier (RFC 5280 §4.2.1.1).
 const AUTHORITY_KEY: &[u8] = &[0x55, 0x1d, 0x23];
-/// What the signature algorithms of RSA begin with (RFC 8017 §A.2).
+/// The OID prefix of the RSA signature algorithms (RFC 8017 §A.2).
 const RSA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01];
 
-/// A value.
+/// An ASN.1 value.
 #[derive(Clone, Copy)]
 pub(crate) struct Element<'a> {
-    /// With its tag and length.
+    /// The full encoding, including tag and length.
     pub(crate) whole: &'a [u8],
     pub(crate) content: &'a [u8],
     class: Class,
@@ -36,13 +36,13 @@ impl<'a> Element<'a> {
         self.class == Class::ContextSpecific && self.tag.0 == number
     }
 
-    /// The values within it.
+    /// The child elements.
     pub(crate) fn elements(&self) -> impl Iterator<Item = Element<'a>> + use<'a> {
         elements(self.content)
     }
 }
 
-/// The values that stand one after the other in `bytes`, up to the first that is none.
+/// Iterates over the consecutive values in `bytes`, up to the first that fails to parse.
 pub(crate) fn elements(bytes: &[u8]) -> impl Iterator<Item = Element<'_>> {
     let mut rest = bytes;
     iter::from_fn(move || {
@@ -53,7 +53,7 @@ pub(crate) fn elements(bytes: &[u8]) -> impl Iterator<Item = Element<'_>> {
     })
 }
 
-/// What links a certificate to others.
+/// The parts of a certificate that are needed for path building.
 #[derive(Clone, Debug)]
 pub(super) struct Certificate<'a> {
     pub(super) der: &'a [u8],
@@ -68,7 +68,7 @@ impl<'a> Certificate<'a> {
         Some(Self { der, subject: name(subject), issuer: name(issuer) })
     }
 
-    /// Whether `other` says, by name or by key, that this one is its issuer.
+    /// Whether `other` names this certificate as its issuer, by name or by key identifier.
     pub(super) fn is_issuer_of(&self, other: &Self) -> bool {
         self.subject == other.issuer || self.has_key_that_signed(other)
     }
@@ -77,7 +77,7 @@ impl<'a> Certificate<'a> {
         self.subject == self.issuer
     }
 
-    /// Whether both say that this one's key signed `other`.
+    /// Whether the authority key identifier of `other` matches this certificate's subject key identifier.
     pub(super) fn has_key_that_signed(&self, other: &Self) -> bool {
         let named = extension(other.der, AUTHORITY_KEY)
             .and_then(|value| value.elements().find(|element| element.is_numbered(0)));

@@ -6,7 +6,7 @@ use super::asn1::{Element, elements};
 
 /// signedData (RFC 5652 §5.1), as the content of an OBJECT IDENTIFIER.
 const SIGNED_DATA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07, 0x02];
-/// What the types of PKCS #7 begin with.
+/// The OID prefix of the PKCS #7 content types.
 const PKCS7: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07];
 
 /// What a file contains instead of the expected content. Its `Display` text tells the user what to do.
@@ -71,17 +71,17 @@ pub(super) struct FileContents {
     pub(super) certificates: Vec<Vec<u8>>,
     pub(super) requests: Vec<Vec<u8>>,
     pub(super) revocation_lists: Vec<Vec<u8>>,
-    /// What else there is.
+    /// The kinds of any other content.
     pub(super) others: Vec<UnexpectedContent>,
 }
 
 impl FileContents {
-    /// Whether there is nothing that is known here.
+    /// Whether nothing was recognized.
     pub(super) const fn is_empty(&self) -> bool {
         self.certificates.is_empty() && self.requests.is_empty() && self.others.is_empty()
     }
 
-    /// Adds what stands in `bytes`: values in BER, one after the other.
+    /// Classifies and adds the consecutive BER values in `bytes`.
     pub(super) fn add(&mut self, bytes: &[u8]) {
         // Texts are no BER, but may look so for a while.
         for element in elements(bytes).take_while(|element| element.is(Tag::Sequence)) {
@@ -134,8 +134,8 @@ fn kind(value: Element<'_>) -> Option<UnexpectedContent> {
     }
 }
 
-/// Of what has a signature below it: a certificate has six fields at least, a request four at most, and a list of
-/// revoked certificates a time among them.
+/// Classifies a signed structure: a certificate has at least six fields, a request at most four, and a CRL has a time
+/// among them.
 fn signed_kind(signed: Element<'_>) -> UnexpectedContent {
     let fields: Vec<Element<'_>> = signed.elements().take(6).collect();
     if fields.iter().any(|field| field.is(Tag::UtcTime) || field.is(Tag::GeneralizedTime)) {

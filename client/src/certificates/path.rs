@@ -2,16 +2,16 @@
 //!
 //! # Specification
 //!
-//! Of all given certificates, in any order, those are selected that lead upwards from the person's. Each link is
+//! The certificates may be given in any order; those that chain upwards from the person's are selected. Each link is
 //! validated as clusters validate it: the certificate above is treated as a trust anchor, and what is below must verify
 //! under it. So a damaged certificate is detected whenever its issuer's is available.
 //!
-//! A self-signed root is left out: whoever trusts it has it, and above an anchor it would spoil the chain.
+//! A self-signed root is omitted: a verifier that trusts it already has it, and above a trust anchor it would
+//! invalidate the chain.
 //!
 //! # Guarantees
 //!
-//! However many certificates of one name there are, a bounded number of them is tried ([`MAX_VISITS`],
-//! [`MAX_NAMESAKES`]).
+//! The search is bounded, however many certificates have the same name ([`MAX_VISITS`], [`MAX_NAMESAKES`]).
 
 use fairpost_proto::cert_chain::{self, Anchor, Chain};
 use fairpost_proto::feature_level::FeatureLevel;
@@ -19,36 +19,37 @@ use fairpost_proto::ids::Timestamp;
 
 use super::asn1::Certificate;
 
-/// So many beginnings of a path are looked at.
+/// The maximum number of partial paths that are explored.
 const MAX_VISITS: usize = 32;
-/// So many CAs of one name are tried for one certificate.
+/// The maximum number of CAs with the same name that are tried for one certificate.
 const MAX_NAMESAKES: usize = 16;
 
-/// For whom, when and for which cluster a path must hold.
+/// The address, time and cluster for which a path must be valid.
 #[derive(Clone, Copy)]
 pub(crate) struct ValidationContext<'p> {
     pub(crate) address: &'p str,
     pub(crate) at: Timestamp,
-    /// The CAs of the cluster that is to trust it; none where no cluster is asked for.
+    /// The trust anchors of the cluster that must accept the path; `None` to validate without a cluster.
     pub(crate) anchors: Option<&'p [Anchor]>,
 }
 
-/// Certificates from a person's upwards.
+/// A certification path, starting at the person's certificate.
 #[derive(Debug)]
 pub(crate) struct CertificatePath {
     pub(crate) chain: Chain,
-    /// The issuer of the last one, if its certificate is not at hand: then nobody has checked the last signature.
+    /// The issuer of the last certificate, if the issuer's own is unavailable, so that the last signature is
+    /// unverified.
     pub(crate) unproven: Option<String>,
 }
 
 /// Why there is no path.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// A certificate is none, or not for this.
+    /// A certificate is malformed, or not valid for this purpose.
     Certificate(cert_chain::Error),
-    /// The issuer's certificate is at hand, and the one below does not hold under it.
+    /// The issuer's certificate is available, but the certificate below it does not verify under it.
     Link { issuer: String, problem: cert_chain::Error },
-    /// The certificates hold, and no CA of the cluster certifies them.
+    /// The certificates are valid, but do not chain to any of the cluster's CAs.
     NotBelieved { problem: cert_chain::Error },
 }
 
@@ -80,7 +81,7 @@ struct Search<'s> {
     authorities: Vec<Certificate<'s>>,
     purpose: ValidationContext<'s>,
     unvisited: Vec<Vec<Certificate<'s>>>,
-    /// The best path that holds as far as it goes.
+    /// The best path whose links all verify, even if it is incomplete.
     longest: Option<CertificatePath>,
     /// The longest one that the cluster trusts.
     believed: Option<CertificatePath>,
@@ -166,14 +167,13 @@ impl<'s> Search<'s> {
     }
 }
 
-/// Whether a certificate that is not as it was issued gives this error under its issuer's: a signature does not verify,
-/// or a name is another one.
+/// Whether an altered certificate causes this error under its issuer's: a bad signature or a name mismatch.
 pub(crate) const fn is_damage(problem: &cert_chain::Error) -> bool {
     matches!(problem, cert_chain::Error::Path { .. } | cert_chain::Error::NoAnchor { .. })
         && !problem.is_forbidden()
 }
 
-/// The name of the last certificate's issuer, if each certificate by itself is for this purpose.
+/// Returns the name of the last certificate's issuer, if each certificate on its own is valid for `address` at `at`.
 pub(crate) fn issuer(chain: &Chain, address: &str, at: Timestamp) -> Result<String, cert_chain::Error> {
     // Without any anchor, this is the one error that may be left.
     match chain.verify(&[], address, at) {
@@ -182,8 +182,8 @@ pub(crate) fn issuer(chain: &Chain, address: &str, at: Timestamp) -> Result<Stri
     }
 }
 
-/// The CA of the cluster whose key the last certificate names as its issuer's, though its signature does not verify. Of
-/// another CA of the same name nothing can be said: CAs for development often have one.
+/// Returns the cluster's CA whose key the last certificate names as its issuer's, although the signature does not
+/// verify. A matching name alone proves nothing: development CAs often have the same name.
 fn damaged_below(chain: &Chain, anchors: &[Anchor]) -> Option<String> {
     let last = Certificate::parse(chain.certificates().last()?)?;
     let issuer = anchors.iter().find(|anchor| {
@@ -192,7 +192,8 @@ fn damaged_below(chain: &Chain, anchors: &[Anchor]) -> Option<String> {
     Some(issuer.subject().to_owned())
 }
 
-/// That each certificate is for this purpose, and signed by the one behind it, by the rules of a cluster's level.
+/// Checks, by the rules of feature level `level`, that each certificate is valid for this purpose and signed by the
+/// next one.
 pub(crate) fn check_links(
     level: FeatureLevel,
     chain: &Chain,

@@ -8,7 +8,7 @@ use super::Error;
 static REGULAR: &[u8] = include_bytes!("fonts/NotoSans-Regular.ttf");
 static BOLD: &[u8] = include_bytes!("fonts/NotoSans-Bold.ttf");
 
-/// What stands for a character that the typeface lacks.
+/// The replacement for a character that the typeface lacks.
 const MISSING: char = '\u{FFFD}';
 
 /// One weight of the typeface.
@@ -42,16 +42,16 @@ impl Weight {
         Ok(Self { font, metrics })
     }
 
-    /// How wide `text` is at this size, at most: letters that go together stand closer.
+    /// An upper bound on the width of `text` at this size: kerning is ignored.
     pub(super) fn width(&self, text: &str, size: f32) -> f32 {
         let advance = |character| self.metrics.glyph_hor_advance(self.metrics.glyph_index(character)?);
         let units: f32 = text.chars().map(|character| f32::from(advance(character).unwrap_or(0))).sum();
         units * size / f32::from(self.metrics.units_per_em())
     }
 
-    /// `text` in lines no wider than `width`, of which at most `most` are given: what is left out is marked with `…`.
-    /// Words that are too long, as addresses and ids may be, are broken where the line ends. A line that ends with its
-    /// word has a space behind it.
+    /// Wraps `text` into at most `most` lines no wider than `width`, and marks truncation with `…`. Overlong words,
+    /// such as addresses and IDs, are broken at the end of the line. A line that breaks between words keeps its
+    /// trailing space.
     pub(super) fn wrap(&self, text: &str, size: f32, width: f32, most: usize) -> Vec<String> {
         let (mut lines, mut line) = (Vec::new(), String::new());
         for word in self.shown(text).split_whitespace() {

@@ -10,7 +10,7 @@ use super::page::{LayoutBlock, Row};
 
 /// A4, in points.
 pub(super) const PAGE: (f32, f32) = (595.28, 841.89);
-/// The room on all sides.
+/// The margin on all sides.
 pub(super) const MARGIN: f32 = 54.0;
 const RIGHT: f32 = PAGE.0 - MARGIN;
 const BOTTOM: f32 = PAGE.1 - MARGIN;
@@ -27,7 +27,7 @@ const SCALES: [f32; 4] = [1.0, 0.96, 0.92, 0.88];
 const LOGO: (f32, f32) = (110.0, 34.0);
 const QR_SIDE: f32 = 78.0;
 
-/// How something looks.
+/// The color of a text.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum TextStyle {
     Text,
@@ -36,7 +36,7 @@ pub(super) enum TextStyle {
     Verdict,
 }
 
-/// Something that is drawn, at the baseline of a text or the top of a picture.
+/// An item to draw, positioned at the baseline of a text or the top of an image.
 pub(super) struct DrawItem {
     pub(super) page: usize,
     pub(super) x: f32,
@@ -53,7 +53,7 @@ pub(super) enum Shape {
 /// Consecutive entries of [`Layout::marks`].
 pub(super) type DrawItemRange = Range<usize>;
 
-/// What marks are, for screen readers.
+/// The structural role of drawn items, for screen readers.
 pub(super) enum AccessibilityTag {
     Title(DrawItemRange),
     Heading(DrawItemRange),
@@ -63,16 +63,16 @@ pub(super) enum AccessibilityTag {
     Figure(DrawItemRange, String),
     /// Names and values.
     Table(Vec<(DrawItemRange, DrawItemRange)>),
-    /// Signs and texts.
+    /// Bullets and their texts.
     List(Vec<(DrawItemRange, DrawItemRange)>),
 }
 
-/// All pages, with everything in its place.
+/// The positioned content of all pages.
 #[derive(Default)]
 pub(super) struct Layout {
     pub(super) marks: Vec<DrawItem>,
     pub(super) parts: Vec<AccessibilityTag>,
-    /// From where to where the verdict stands on the first page.
+    /// The top and bottom of the verdict on the first page.
     pub(super) verdict: (f32, f32),
     /// Page, top and bottom of each tinted area.
     pub(super) tints: Vec<(usize, f32, f32)>,

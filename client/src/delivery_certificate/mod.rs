@@ -7,13 +7,13 @@
 //!
 //! | file | relationship | what it is |
 //! |---|---|---|
-//! | `proof.cbor` | Data | the [`Proof`] that the page sums up; in a certificate of posting, the [`PostingProof`] |
+//! | `proof.cbor` | Data | the [`Proof`] that the page summarizes; in a certificate of posting, the [`PostingProof`] |
 //! | `posting.cbor` | Data | the [`PostingProof`] that accompanies a [`Proof`], after the bytes [`SELF_DESCRIBED`] |
 //! | `message.fairpost` | Supplement | the sealed part of the mail |
 //! | `message.opening` | Supplement | the [opening](content_proof) of the mail's commitment |
 //!
-//! [`read()`] extracts them, also where a viewer has saved the PDF again, or where it is attached to a mail. It
-//! recognizes them by their first bytes, whatever they are called by then.
+//! [`read()`] extracts them, even if a viewer has saved the PDF again, or it is attached to a mail. It recognizes them
+//! by their first bytes, regardless of their names.
 //!
 //! # Guarantees
 //!
@@ -21,10 +21,10 @@
 //!   the content without [`Certificate::describe_mail`] or [`Certificate::subject`] (test
 //!   `the_page_says_what_was_proved`).
 //! - A recipient's copy has nothing of a mail that was not released (test `recipient_copy_hides_unreleased_content`).
-//! - Whoever reads a certificate trusts the embedded evidence alone ([`read()`] gives nothing else).
-//! - No text breaks the page or its conformity, whatever its length and characters (test
+//! - Only the embedded evidence is trusted when a certificate is read ([`read()`] returns nothing else).
+//! - No text breaks the page or its PDF/A conformance, whatever its length and characters (test
 //!   `any_subject_fits_on_the_page`).
-//! - The same inputs make the same bytes (test `the_same_proof_makes_the_same_file`).
+//! - The same inputs produce the same bytes (test `the_same_proof_makes_the_same_file`).
 
 mod brand;
 mod fonts;
@@ -217,13 +217,14 @@ impl<'c> Certificate<'c> {
     }
 
     /// Embeds the mail's [opening](content_proof). **Anybody who has the certificate can then read the mail.** It is
-    /// left out if the sealed mail inside opens.
+    /// omitted if the embedded sealed mail can be decrypted.
     #[must_use]
     pub const fn opening(self, opening: &'c [u8]) -> Self {
         Self { opening: Some(opening), ..self }
     }
 
-    /// Prints Subject, Message-ID and attachments, if the certificate has the opening or a sealed mail that opens.
+    /// Prints Subject, Message-ID and attachments, if the certificate has the opening or a sealed mail that can be
+    /// decrypted.
     #[must_use]
     pub const fn describe_mail(self) -> Self {
         Self { describes_mail: true, ..self }

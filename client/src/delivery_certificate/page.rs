@@ -1,4 +1,4 @@
-//! What the pages say, in their order.
+//! Builds the certificate's content as a sequence of layout blocks.
 
 use fairpost_proto::ids::{Timestamp, Verdict};
 
@@ -11,9 +11,9 @@ const COMMAND: &str = "fairpost verify certificate.pdf --cluster cluster.trust";
 /// The most events of a time line that are listed.
 const MAX_EVENTS: usize = 60;
 
-/// Something on the page.
+/// A block of content on the page.
 pub(super) enum LayoutBlock {
-    /// A logo at the top right, and whose it is.
+    /// A logo at the top right, with its owner's name.
     Logo(Logo, String),
     /// Who issued the document.
     Issuer(String),
@@ -27,14 +27,14 @@ pub(super) enum LayoutBlock {
     Rows(Vec<Row>),
     /// Times and what happened.
     TimeLine(Vec<Row>),
-    /// What the blocks below are about.
+    /// A section heading.
     Heading(String),
     Text(String),
-    /// What to bear in mind of the rows above.
+    /// A note on the rows above.
     Note(String),
     Command(String),
     Points(Vec<String>),
-    /// Blocks on a tinted background: what is only the provider's word.
+    /// Blocks on a tinted background, which marks the provider's unverified statements.
     Tinted(Vec<LayoutBlock>),
     /// Blocks that stay on one page, with the QR code of a URL beside them.
     Together(Option<String>, Vec<LayoutBlock>),
@@ -46,7 +46,7 @@ pub(super) struct Row {
     pub(super) value: String,
 }
 
-/// Turns facts into words.
+/// Turns the verified facts into localized text blocks.
 pub(super) struct PageContentBuilder<'p> {
     pub(super) facts: &'p VerifiedFacts,
     pub(super) options: &'p Certificate<'p>,

@@ -16,11 +16,11 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::{MAX_SEALED, ReadError};
 
-/// The longest PDF that is read, in bytes; also how much may be embedded in it.
+/// The maximum size of a PDF in bytes, and also of the files embedded in it.
 pub(crate) const MAX_BYTES: usize = MAX_SEALED + (32 << 20);
 /// The most objects that a PDF may have.
 pub(super) const MAX_OBJECTS: usize = 100_000;
-/// How long what describes the objects may get when it is decompressed, each stream and all of them.
+/// The maximum decompressed size of the streams that describe the objects: for each stream, and in total.
 const MAX_STREAM: usize = 4 << 20;
 const MAX_STREAMS: usize = 64 << 20;
 
@@ -92,7 +92,7 @@ pub(crate) struct PdfLoader {
 }
 
 impl PdfLoader {
-    /// Reads the document's objects. `rebuild` searches for them, whatever the document says of where they are.
+    /// Parses the document's objects. `rebuild` scans the file for them, ignoring the cross-reference table.
     pub(crate) fn load(&self, bytes: &[u8], rebuild: bool) -> Result<Document, ReadError> {
         let options = LoadOptions {
             filter: Some(admit),
@@ -118,7 +118,7 @@ pub(super) const fn is_too_large(error: &lopdf::Error) -> bool {
     matches!(error, lopdf::Error::Decompress(DecompressError::MemoryLimitExceeded { .. }))
 }
 
-/// What a document that is being loaded may still bring.
+/// The remaining budget of the document that is being loaded.
 #[derive(Clone, Copy)]
 struct Room {
     objects: usize,
@@ -129,11 +129,11 @@ struct Room {
 }
 
 thread_local! {
-    /// `lopdf` takes a function for its filter, which can hold nothing, and calls it on the thread that loads.
+    /// Thread-local, because `lopdf`'s filter is a function pointer without state, called on the loading thread.
     static ROOM: Cell<Room> = const { Cell::new(Room { objects: 0, bytes: 0, time: Duration::ZERO }) };
 }
 
-/// Lets objects in as long as there is room. Without this, thousands of streams could each be unpacked to
+/// Accepts objects while the budget lasts. Without this, thousands of streams could each be decompressed to
 /// [`MAX_STREAM`].
 fn admit(id: ObjectId, object: &mut Object) -> Option<(ObjectId, Object)> {
     let mut room = ROOM.get();

@@ -26,7 +26,7 @@ pub(super) struct Attachment {
 }
 
 impl Summary {
-    /// None if `mail` has no header: anything can be sealed.
+    /// Returns `None` if `mail` has no header, since arbitrary bytes can be sealed.
     pub(super) fn of(mail: &[u8]) -> Option<Self> {
         let mail = mail.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(mail);
         let message = MessageParser::default().parse(mail)?;

@@ -1,4 +1,4 @@
-//! The provider's time line.
+//! The provider's timeline of a mail.
 
 use fairpost_proto::ids::Timestamp;
 

@@ -1,4 +1,4 @@
-//! Verifies the evidence for a certificate, and decides what of it is shown and embedded.
+//! Verifies the evidence for a certificate, and decides which parts are shown and embedded.
 
 use std::io::{self, Cursor};
 
@@ -19,9 +19,9 @@ use crate::authentication::Authentication;
 use crate::certificates::path;
 use crate::{content_proof, mail};
 
-/// All that is verified for a certificate, in no language yet.
+/// The verified data for a certificate, independent of its language.
 pub(super) struct VerifiedFacts {
-    /// With the time at which it was recorded; none in a certificate of posting.
+    /// The verdict and when it was recorded; `None` in a certificate of posting.
     pub(super) verdict: Option<(Verdict, Timestamp)>,
     pub(super) posted: Option<Timestamp>,
     pub(super) from: String,
@@ -47,14 +47,14 @@ pub(super) struct VerifiedFacts {
     pub(super) files: Vec<EmbeddedFile>,
 }
 
-/// What the file has of the mail.
+/// The form in which the PDF contains the mail.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum EmbeddedMailKind {
-    /// Nothing.
+    /// The mail is not embedded.
     Absent,
-    /// The sealed mail, which this file does not open.
+    /// The sealed mail, which the embedded proof can't decrypt.
     Locked,
-    /// The sealed mail, and what it takes to open it.
+    /// The sealed mail, and everything that is needed to decrypt it.
     Opened,
     /// The opening of its commitment.
     Committed,
@@ -224,7 +224,7 @@ fn authority<P: Payload<Signer = Chain>>(envelope: &[u8], address: &str) -> Opti
     path::issuer(&own, address, own.not_before()).ok().map(|name| plain_name(&name))
 }
 
-/// A name of X.509 for people: of `CN=Trust Center,O=Example\, Inc.,C=IT` the values, without what they are called.
+/// Formats an X.509 name for display, keeping only the attribute values of `CN=Trust Center,O=Example\, Inc.,C=IT`.
 fn plain_name(name: &str) -> String {
     let (mut values, mut value, mut is_value, mut is_escaped) = (Vec::new(), String::new(), false, false);
     for character in name.chars() {

@@ -32,7 +32,7 @@ use crate::sanitize::printable;
 /// The background of what only the provider states.
 const TINT: [u8; 3] = [0xf3, 0xf0, 0xe8];
 
-/// The document, with the files of `facts` inside.
+/// Renders the PDF, with the files of `facts` embedded.
 pub(super) fn document(options: &Certificate<'_>, facts: VerifiedFacts) -> Result<Vec<u8>, Error> {
     let texts = options.texts.unwrap_or_else(|| Texts::builtin(options.language));
     let words = PageContentBuilder {

@@ -1,4 +1,4 @@
-//! One header: which of its lines are private, who is named in it, and what is below it.
+//! Parses one header: its private lines, its addresses, and the kind of body that follows.
 
 use std::ops::Range;
 
@@ -7,7 +7,7 @@ use mail_parser::{MessageParser, MimeHeaders as _};
 use super::line_reader::Lines;
 use super::private_headers;
 
-/// So much is kept of the fields that name people, and of those that say what a part is.
+/// The maximum number of bytes kept of the address fields, and of the MIME fields.
 const MAX_KEPT: usize = 1 << 20;
 
 /// Fields that name people, in lower case.
@@ -29,7 +29,7 @@ const USUAL: &[&str] = &[
     "fcc",
 ];
 
-/// What may be below a header.
+/// The kind of body that follows a header.
 pub(super) enum BodyKind {
     Multipart(Multipart),
     Mail,
@@ -40,11 +40,11 @@ pub(super) enum BodyKind {
 pub(super) struct Multipart {
     pub(super) boundary: Vec<u8>,
     pub(super) is_signed: bool,
-    /// Its parts are mails if they say nothing else.
+    /// Whether its parts default to `message/rfc822`.
     pub(super) is_digest: bool,
 }
 
-/// Whom a header names.
+/// The addresses in a header.
 #[derive(Debug, Default)]
 pub(super) struct Addressees {
     pub(super) from: Vec<String>,
@@ -52,14 +52,14 @@ pub(super) struct Addressees {
     pub(super) to: Option<Vec<String>>,
 }
 
-/// A header as far as it has been read.
+/// The state of a header while it is parsed.
 #[derive(Default)]
 pub(super) struct Header {
-    /// A field was there.
+    /// Whether any field has been read.
     pub(super) is_begun: bool,
-    /// One was there that mails have.
+    /// Whether a field that is typical of mails has been read.
     pub(super) is_mail: bool,
-    /// Where its private lines are.
+    /// The byte ranges of its private lines.
     pub(super) cuts: Vec<Range<u64>>,
     /// The names of the private fields.
     pub(super) private: Vec<String>,
@@ -90,7 +90,7 @@ enum About {
 }
 
 impl Header {
-    /// Takes the present line; false if it shows that this is no header.
+    /// Consumes the current line. Returns false if the line shows that this is not a header.
     pub(super) fn take(&mut self, lines: &Lines<'_>) -> bool {
         let (text, place) = (lines.text(), lines.place());
         let goes_on = self.is_begun && (text.starts_with(b" ") || text.starts_with(b"\t"));
@@ -119,7 +119,7 @@ impl Header {
         true
     }
 
-    /// What is below it. A part that says nothing is a mail in some multiparts.
+    /// The kind of body that follows. `default_is_mail` applies to a part without a `Content-Type`, as in a digest.
     pub(super) fn content(&self, default_is_mail: bool) -> BodyKind {
         let text = self.media.whole();
         let parsed = MessageParser::new().parse_headers(&text);
@@ -142,7 +142,7 @@ impl Header {
         if is_mail && !is_encoded { BodyKind::Mail } else { BodyKind::Other }
     }
 
-    /// Whom it names.
+    /// The authors and recipients in this header.
     pub(super) fn people(&self) -> Addressees {
         let text = self.people.whole();
         let Some(parsed) = MessageParser::new().parse_headers(&text) else { return Addressees::default() };

@@ -1,25 +1,25 @@
-//! The lines of a mail as somebody saved it, and where they are: in UTF-8 or UTF-16, with CRLF, LF, CR or CR CR LF at
-//! their ends.
+//! Reads the lines of a saved mail with their byte offsets. Accepts UTF-8 and UTF-16, and the line endings CRLF, LF, CR
+//! and CR CR LF.
 
 use std::io::{self, BufRead as _, BufReader, Read};
 use std::ops::Range;
 
-/// So much of a line is kept.
+/// The maximum number of bytes kept of a line.
 const KEPT: usize = 64 << 10;
 
-/// How characters are written.
+/// The character encoding of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Encoding {
-    /// ASCII, or what holds it: UTF-8, Latin-1.
+    /// ASCII or a superset of it, such as UTF-8 or Latin-1.
     Bytes,
-    /// UTF-16, the lower half of each character first.
+    /// UTF-16, little-endian.
     Utf16Little,
-    /// UTF-16, the higher half first.
+    /// UTF-16, big-endian.
     Utf16Big,
 }
 
 impl Encoding {
-    /// What a file is written in that begins like this. One without a mark is known by its first two letters.
+    /// Detects the encoding from a file's byte order mark or, without one, from its first two characters.
     pub(super) const fn of(first: &[u8]) -> Self {
         match first {
             [0xff, 0xfe, ..] => Self::Utf16Little,
@@ -31,7 +31,7 @@ impl Encoding {
     }
 }
 
-/// Reads lines, and tells where they are.
+/// A line reader that tracks byte offsets.
 pub(super) struct Lines<'a> {
     input: BufReader<Box<dyn Read + 'a>>,
     /// Bytes to a character.
@@ -55,7 +55,7 @@ impl<'a> Lines<'a> {
         Self { input, width, at: 0, empty: 0, line: 0..0, text: Vec::new(), is_short: false }
     }
 
-    /// Goes to the next line; false at the end.
+    /// Advances to the next line. Returns false at the end of the input.
     pub(super) fn next(&mut self) -> io::Result<bool> {
         self.text.clear();
         self.is_short = false;
@@ -70,22 +70,22 @@ impl<'a> Lines<'a> {
         Ok(self.at > start)
     }
 
-    /// The line without its end, as far as it is kept.
+    /// The current line without its line ending, truncated to `KEPT` bytes.
     pub(super) fn text(&self) -> &[u8] {
         &self.text
     }
 
-    /// Whether more of it was there.
+    /// Whether the current line was truncated.
     pub(super) const fn is_short(&self) -> bool {
         self.is_short
     }
 
-    /// Which bytes it is, with its end.
+    /// The byte range of the current line, including its line ending.
     pub(super) fn place(&self) -> Range<u64> {
         self.line.clone()
     }
 
-    /// Takes a byte order mark off the present line, which is the first.
+    /// Strips a byte order mark from the current line, which must be the first.
     pub(super) fn strip_mark(&mut self) {
         let mark = match self.text.as_slice() {
             [0xef, 0xbb, 0xbf, ..] => 3,

@@ -1,7 +1,7 @@
 //! The header fields that are private to a mail's sender.
 //!
-//! Mail programs write them into "Sent" and "Drafts", and take them out of what they send: whom a blind copy goes to,
-//! where the copy is kept, by which account it is sent, which mail it answers, how its sender has filed it.
+//! Mail clients store them in "Sent" and "Drafts", and strip them when sending. They reveal Bcc recipients, where the
+//! copy is stored, the sending account, the mail that is replied to, and how the sender has filed it.
 
 /// Whole names, in lower case.
 const NAMES: &[&str] = &[
@@ -41,7 +41,7 @@ const NAMES: &[&str] = &[
     "x-imp-forward",
     // Outlook opens what has this as a draft of whoever opens it.
     "x-unsent",
-    // How it is filed: Dovecot's and others' folders, Google Takeout.
+    // Filing information: mailboxes of Dovecot and others, Google Takeout.
     "x-keywords",
     "x-gmail-labels",
     "x-gm-thrid",
@@ -74,8 +74,8 @@ pub(super) fn is_private(name: &str) -> bool {
     NAMES.contains(&name.as_str()) || BEGINNINGS.iter().any(|beginning| name.starts_with(beginning))
 }
 
-/// Whether this field ends the lines that Claws Mail and Sylpheed put above a mail that is still to be sent. They have
-/// names of one letter or a few, and one has all recipients.
+/// Whether this field ends the envelope lines that Claws Mail and Sylpheed put above a queued mail. Their names have
+/// one or a few letters, and one of them lists all recipients.
 pub(super) fn ends_envelope(name: &str) -> bool {
     ["x-claws-end-special-headers", "x-sylpheed-end-special-headers"]
         .iter()

@@ -20,7 +20,7 @@ pub(super) struct ScanResult {
     pub(super) left_out: Vec<String>,
     /// The names of private fields in signed parts.
     pub(super) kept: Vec<String>,
-    /// What it is, if it is no mail.
+    /// The file's type, if it is not a mail.
     pub(super) no_mail: Option<FileKind>,
     pub(super) is_utf16: bool,
     /// How many mails are in the file.
@@ -28,7 +28,7 @@ pub(super) struct ScanResult {
     pub(super) people: Addressees,
 }
 
-/// Reads `mail` to its end, and tells what to leave out, counted from where it stood.
+/// Scans `mail`, and returns the byte ranges to remove, relative to its initial position, and the findings.
 pub(super) fn scan(mail: &mut (impl Read + Seek)) -> io::Result<(Vec<Range<u64>>, ScanResult)> {
     let begin = mail.stream_position()?;
     let mut first = Vec::new();

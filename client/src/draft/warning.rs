@@ -6,10 +6,10 @@ use fairpost_proto::exchange_terms::Address;
 
 use super::scan::ScanResult;
 
-/// From this length on, some mail systems refuse a mail: many take 25 MB, several 20 MB.
+/// The size above which some mail systems reject a mail: many accept 25 MB, several only 20 MB.
 const LONG: u64 = 20_000_000;
 
-/// So many names are listed.
+/// The maximum number of names listed in a warning.
 const LISTED: usize = 5;
 
 /// A warning for the sender of a mail. No warning prevents sealing.
@@ -177,7 +177,7 @@ impl ScanResult {
     }
 }
 
-/// What the mail says, as it may be shown: not too much, and nothing that steers a terminal.
+/// Lists texts from the mail for display: truncated, and without control characters.
 fn listed(texts: &[String]) -> String {
     let plain = |text: &String| text.chars().filter(|char| !char.is_control()).take(80).collect::<String>();
     let mut listed: Vec<String> = texts.iter().take(LISTED).map(plain).collect();

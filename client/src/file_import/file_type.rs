@@ -111,12 +111,12 @@ impl FileType {
         }
     }
 
-    /// Whether nothing in it can be read: it must be opened with another program first.
+    /// Whether this is an opaque container that must be opened with another program first.
     pub(crate) const fn is_closed(&self) -> bool {
         matches!(self, Self::OutlookMail | Self::Zip | Self::Pdf | Self::Encrypted)
     }
 
-    /// What an attachment is, if something may be in it that was to be found, and it can't be read.
+    /// The type of an attachment, if it is an opaque container that might hold what is searched for.
     pub(crate) fn closed_in(media_type: Option<&str>, name: Option<&str>, head: &[u8]) -> Option<Self> {
         let has = |extension: &str, types: &[&str]| {
             name.is_some_and(|name| name.trim_end().to_ascii_lowercase().ends_with(extension))

@@ -1,14 +1,14 @@
 //! Extracts a card, a trust file, a certificate or a proof from a mail or file that a user has saved.
 //!
-//! A mail may bring such a thing in its text or as an attachment, in any encoding, in HTML alone, forwarded, quoted;
-//! and Windows may have converted it to UTF-16. [`pieces`] returns all parts, decoded; [`text`] returns the PEM blocks.
-//! For the sealed part, which may be long, see [`crate::mail::find`], which uses the same traversal.
+//! These may be in a mail's text or in an attachment, in any encoding, only in HTML, forwarded or quoted, and Windows
+//! may have converted the file to UTF-16. [`pieces`] returns all parts, decoded; [`text`] returns the PEM blocks. For
+//! the sealed part, which may be long, see [`crate::mail::find`], which uses the same traversal.
 //!
 //! # Guarantees
 //!
 //! - Memory stays within a few times [`MAX_PIECE`], however long the mail is (`Pieces`).
-//! - What is longer than [`MAX_MAIL`], or longer than [`MAX_PIECE`] and not a mail, is refused and not read to its end
-//!   ([`pieces`]; test `what_is_too_long_is_refused`).
+//! - Input that is longer than [`MAX_MAIL`], or longer than [`MAX_PIECE`] and not a mail, is rejected without being
+//!   read to its end ([`pieces`]; test `what_is_too_long_is_refused`).
 
 mod file_type;
 
@@ -151,7 +151,7 @@ pub fn text(input: impl Read) -> Result<String, Error> {
     }
 }
 
-/// Gives the leaves of a mail away as pieces.
+/// Passes each leaf part of a mail to the callback.
 struct Pieces<T> {
     take: T,
 }

@@ -132,7 +132,7 @@ impl Identity {
         Ok(InstallResult { address_before, unproven_issuer: path.unproven })
     }
 
-    /// The certificates to take, and how they write the address.
+    /// Finds the certificate path to install, and the address as the certificate spells it.
     pub(super) fn find_path(
         &self,
         bundle: &CertificateBundle,

@@ -1,4 +1,4 @@
-//! Parses an identity file, tolerating what editors do to it.
+//! Parses an identity file, tolerating the changes that text editors make.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -12,7 +12,7 @@ use crate::secret_file::{self, Error};
 /// The largest text that is looked at, as in [`secret_file`].
 const MAX_BYTES: u64 = 64 * 1024;
 
-/// What people take for an identity: the label of its block, and what to say.
+/// Files that users mistake for an identity: the PEM label, and the error message.
 const MISTAKEN: [(&str, &str); 4] = [
     (
         "-----BEGIN FAIRPOST CARD-----",
@@ -34,7 +34,7 @@ const MISTAKEN: [(&str, &str); 4] = [
     ),
 ];
 
-/// Reads the file, if nobody but its owner may.
+/// Reads the file, provided that only its owner has access to it.
 pub(super) fn read(path: &Path) -> Result<Zeroizing<String>, Error> {
     match secret_file::read(path) {
         // Editors of Windows write UTF-16 as "Unicode". The file's mode has been looked at by now.
@@ -50,7 +50,7 @@ pub(super) fn read(path: &Path) -> Result<Zeroizing<String>, Error> {
     }
 }
 
-/// What the file is, if it is no identity but something else that Fairpost's users have.
+/// An explanatory error, if the file is another kind of Fairpost file instead of an identity.
 pub(super) fn mistaken(path: &Path, text: &str) -> Option<Error> {
     if text.contains("PRIVATE KEY-----") {
         return None;

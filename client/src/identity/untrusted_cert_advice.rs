@@ -2,7 +2,7 @@
 
 use fairpost_proto::cert_chain::Error;
 
-/// A sentence for whoever's certificate has this problem.
+/// One sentence of advice for the owner of a certificate with this problem.
 pub(super) fn for_problem(problem: &Error) -> &'static str {
     match problem {
         forbidden if forbidden.is_forbidden() => {

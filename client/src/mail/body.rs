@@ -1,4 +1,4 @@
-//! The content of one part, decoded while it is read (RFC 2045 §6).
+//! A streaming decoder for the content of one MIME part (RFC 2045 §6).
 //!
 //! Unlike a general MIME decoder, this one undoes what relays and mailing lists do to a part: it skips banners and
 //! footers around base64, and restores the line ends of quoted-printable.
@@ -13,7 +13,7 @@ const CHUNK: usize = 8192;
 /// A Content-Transfer-Encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Encoding {
-    /// 7bit, 8bit, binary, and all that nobody knows: bytes as they are.
+    /// 7bit, 8bit, binary, and any unknown encoding: the bytes are passed through.
     Identity,
     /// base64.
     Base64,
@@ -21,7 +21,7 @@ pub(super) enum Encoding {
     Quoted,
 }
 
-/// Reads the decoded content of a part up to the stop that ends it.
+/// Reads the decoded content of a part, up to its terminator.
 pub(super) struct Body<'l, 'i> {
     lines: &'l mut Lines<'i>,
     decoder: Decoder,
@@ -33,7 +33,7 @@ pub(super) struct Body<'l, 'i> {
 }
 
 impl<'l, 'i> Body<'l, 'i> {
-    /// The base64 that begins within a text with the next line, as [`begins_run`] tells it.
+    /// Reads a run of base64 that is embedded in text and starts at the next line, as detected by [`begins_run`].
     pub(super) fn run(lines: &'l mut Lines<'i>) -> Self {
         Self { is_run: true, ..Self::new(lines, Encoding::Base64) }
     }
@@ -47,7 +47,7 @@ impl<'l, 'i> Body<'l, 'i> {
         Self { lines, decoder, is_run: false, decoded: Vec::new(), given: 0, stop: None }
     }
 
-    /// Passes over the rest, undecoded, and tells what ended the part.
+    /// Skips the rest without decoding it, and returns what terminated the part.
     pub(super) fn finish(self) -> io::Result<MimePartTerminator> {
         match self.stop {
             Some(stop) => Ok(stop),
@@ -123,7 +123,7 @@ impl Decoder {
 /// How the base64 of a sealed part begins, that of a block in [`fairpost_proto::armor`], and that of a PDF.
 const RUNS: [&[u8]; 3] = [b"RlBTRUFMMQ", b"LS0tLS1CRUdJTiB", b"JVBERi0"];
 
-/// Whether base64 that Fairpost knows begins with this line of a text, whatever has become of the header above it.
+/// Whether this line starts the base64 of a format that Fairpost recognizes, even if its MIME header was lost.
 pub(super) fn begins_run(line: &[u8]) -> bool {
     let line = unquoted(line);
     RUNS.iter().any(|run| line.starts_with(run))
@@ -143,12 +143,12 @@ fn unquoted(mut line: &[u8]) -> &[u8] {
 
 /// The longest line of base64 (RFC 2045 §6.8).
 const LINE: usize = 76;
-/// A word with so many letters is none of a sentence.
+/// A word of at least this length is taken for data, not prose.
 const WORD: usize = 40;
 
-/// Base64 ends with its padding, or above a footer; a banner above it is passed over. A line belongs to one of these if
-/// it holds other characters than base64, or is a sentence. So do short lines above it, but for the first: that is the
-/// last line of the data.
+/// A base64 decoder that skips a banner above the data, and stops at padding or at a footer. A line belongs to a banner
+/// or footer if it has non-base64 characters or is a sentence. So do the short lines above it, except the first of
+/// them, which is the last line of the data.
 #[derive(Default)]
 struct Base64 {
     bits: u32,
@@ -226,7 +226,7 @@ impl Base64 {
     }
 }
 
-/// Whether a line holds nothing but digits, blanks and, perhaps, padding.
+/// Whether a line contains only base64 digits, white space and optional padding.
 fn is_data(line: &[u8]) -> bool {
     let belongs = |byte: &u8| digit(*byte).is_some() || *byte == b'=' || byte.is_ascii_whitespace();
     !line.starts_with(b"=") && line.iter().all(belongs)

@@ -1,7 +1,8 @@
 //! Writes the cover mail around a sealed part.
 //!
-//! The mail is written by hand: `mail-builder` wants each part whole in memory, and a sealed part may be of any size.
-//! The English text is ASCII in short lines, so it needs no encoding; custom texts get theirs from `mail-builder`.
+//! The mail is written by hand: `mail-builder` needs each part entirely in memory, and a sealed part may be of any
+//! size. The English text is ASCII in short lines, so it needs no encoding; custom texts get theirs from
+//! `mail-builder`.
 
 use std::fmt::Write as _;
 use std::io::{self, Read, Write};
@@ -38,7 +39,7 @@ pub struct CoverMail<'a> {
     pub expires: Timestamp,
     /// The exchange.
     pub exchange: ExchangeId,
-    /// How the mail is locked.
+    /// The protocol variant, which determines who can decrypt the mail.
     pub protocol: Protocol,
     /// The Message-ID, without angle brackets: `left@right`.
     pub message_id: &'a str,
@@ -46,9 +47,9 @@ pub struct CoverMail<'a> {
     pub date: Timestamp,
 }
 
-/// Writes a mail to `out` that carries all of `sealed`.
+/// Writes a cover mail to `out`, with all of `sealed` as its attachment.
 ///
-/// Both stream: memory does not grow with the sealed part. Its text is in English;
+/// Input and output are streamed, so memory does not grow with the sealed part. The cover's text is in English;
 /// [`CoverText::pack`](crate::seal::cover_text::CoverText::pack) uses a custom text.
 ///
 /// # Errors
@@ -60,8 +61,8 @@ pub fn pack(cover: &CoverMail<'_>, sealed: impl Read, out: impl Write) -> Result
 }
 
 impl CoverMail<'_> {
-    /// Writes the mail with this subject, encoded and with its line end, and these texts, which are a part with a
-    /// header of its own.
+    /// Writes the mail. `subject` is already encoded and has its line ending; `texts` is a MIME part with its own
+    /// header.
     pub(crate) fn write(
         &self,
         subject: &[u8],
@@ -105,7 +106,8 @@ Content-Disposition: attachment; filename=\"{FILE_NAME}\"
         Ok(out.flush()?)
     }
 
-    /// A text and the same in HTML, in any language, as [`CoverMail::write`] takes them.
+    /// Builds the `multipart/alternative` part for [`CoverMail::write`] from a text and its HTML version, in any
+    /// language.
     pub(crate) fn alternatives(&self, text: String, html: String) -> Vec<u8> {
         let Boundaries { alternative, .. } = Boundaries::of(self.exchange);
         let parts = vec![MimePart::new("text/plain", text), MimePart::new("text/html", html)];
@@ -115,14 +117,14 @@ Content-Disposition: attachment; filename=\"{FILE_NAME}\"
         written
     }
 
-    /// `text` as HTML text or attribute value.
+    /// Escapes `text` for use as HTML text or an attribute value.
     pub(crate) fn escape(text: &str) -> String {
         escape(text)
     }
 }
 
-/// The two boundaries. They hold "=_", which neither base64 nor quoted-printable can produce, and no line of the
-/// texts begins with "--"; so they occur nowhere else. They differ between exchanges, for mails within mails.
+/// The two MIME boundaries. They contain "=_", which neither base64 nor quoted-printable can produce, and no line of
+/// the texts begins with "--", so they occur nowhere else. They differ between exchanges, so that mails can be nested.
 struct Boundaries {
     mixed: String,
     alternative: String,
@@ -135,7 +137,7 @@ impl Boundaries {
     }
 }
 
-/// The texts in English, as [`CoverMail::write`] takes them, in lines that end with LF.
+/// The English texts as a MIME part for [`CoverMail::write`], with LF line endings.
 fn english(cover: &CoverMail<'_>) -> Result<String, Error> {
     let Boundaries { alternative, .. } = Boundaries::of(cover.exchange);
     let (text, html) = (text(cover)?, html(cover)?);

@@ -1,11 +1,11 @@
-//! A mail as lines, and the boundaries among them.
+//! Splits a mail into lines, and recognizes MIME boundaries.
 
 use std::io::{self, BufRead, Read as _};
 
 /// The longest piece of a line that is held at once. Longer lines come in several pieces.
 const MAX_PIECE: u64 = 8192;
 
-/// The longest boundary that counts as one. RFC 2046 §5.1.1 allows 70.
+/// The maximum length of a recognized boundary. RFC 2046 §5.1.1 allows 70.
 pub(super) const MAX_BOUNDARY: usize = 1000;
 
 /// Where the text of a part ends.
@@ -19,8 +19,8 @@ pub(super) enum MimePartTerminator {
     End,
 }
 
-/// Reads lines, however they end, and stops at the boundaries of all multiparts that are open, and at each mail of an
-/// mbox file.
+/// Reads lines with any line ending, and stops at the boundaries of all open multiparts, and at each mail of an mbox
+/// file.
 pub(super) struct Lines<'a> {
     input: &'a mut dyn BufRead,
     is_mbox: bool,
@@ -50,7 +50,8 @@ impl<'a> Lines<'a> {
         }
     }
 
-    /// Goes to the next piece, or tells what stops it. A boundary's line is consumed; the end comes again and again.
+    /// Advances to the next piece of a line, or returns the terminator that comes instead. A boundary line is consumed;
+    /// the end of the input is returned on every further call.
     pub(super) fn next(&mut self) -> io::Result<Option<MimePartTerminator>> {
         if std::mem::take(&mut self.again) {
             return Ok(None);
@@ -76,7 +77,7 @@ impl<'a> Lines<'a> {
         Ok(self.boundary())
     }
 
-    /// Has [`Lines::next`] give the present piece once more.
+    /// Makes [`Lines::next`] yield the current piece again.
     pub(super) fn again(&mut self) {
         self.again = true;
     }
@@ -96,7 +97,7 @@ impl<'a> Lines<'a> {
         self.piece.split_at(self.piece.len() - end)
     }
 
-    /// Passes over everything up to the next stop.
+    /// Skips to the next terminator.
     pub(super) fn skip(&mut self) -> io::Result<MimePartTerminator> {
         loop {
             if let Some(stop) = self.next()? {
@@ -105,7 +106,7 @@ impl<'a> Lines<'a> {
         }
     }
 
-    /// Enters a multipart; gives its level.
+    /// Enters a multipart, and returns its nesting level.
     pub(super) fn enter(&mut self, boundary: Vec<u8>) -> usize {
         self.boundaries.push(boundary);
         self.boundaries.len() - 1

@@ -1,7 +1,7 @@
-//! The header fields that say what a part is (RFC 2045 §5, RFC 2183, RFC 2231).
+//! Parses the header fields that describe a MIME part (RFC 2045 §5, RFC 2183, RFC 2231).
 //!
-//! A parser of its own, because it must be linear in what it is given: each of a hostile mail's many parts may bring a
-//! header as long as the limits allow.
+//! The parser is custom because it must run in linear time: each of a malicious mail's many parts may have a header as
+//! long as the limits allow.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,15 +13,15 @@ use super::{EXTENSION, Error, MAX_FIELD, MAX_HEADER, MEDIA_TYPE};
 /// What a part's header says about it.
 #[derive(Debug)]
 pub(super) struct Part {
-    /// In lower case, for people too: visible ASCII, shortened.
+    /// In lower case, and safe to display: without control characters, and truncated.
     pub(super) media_type: String,
-    /// The file name, for people: no controls, shortened.
+    /// The file name for display: without control characters, and truncated.
     pub(super) name: Option<String>,
     /// A file name ends in [`EXTENSION`].
     pub(super) has_extension: bool,
     pub(super) kind: MimePartKind,
     pub(super) encoding: Encoding,
-    /// There was a header field at all.
+    /// Whether the part had any header field.
     pub(super) has_header: bool,
 }
 
@@ -52,8 +52,8 @@ pub(super) enum MimePartKind {
 
 const NAMES: [&str; 3] = ["Content-Type", "Content-Disposition", "Content-Transfer-Encoding"];
 
-/// Reads a header. `default` is the media type of a part that names none. The stop is there when the header ran
-/// into it, so that there is no content.
+/// Reads a header. `default` is the media type of a part that declares none. A terminator is returned if the header ran
+/// into one, so that the part has no content.
 pub(super) fn read(
     lines: &mut Lines<'_>,
     default: &str,

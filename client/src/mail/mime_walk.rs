@@ -19,38 +19,38 @@ const MAX_SEEN: usize = 16;
 /// How much is read at a time.
 const BUFFER: usize = 8192;
 
-/// Content that a walk comes to: neither a multipart nor a mail.
+/// A leaf of the MIME tree: a part that is neither a multipart nor a mail.
 #[derive(Debug, Default)]
 pub(crate) struct MimeLeafPart {
-    /// The media type that its header gives, in lower case; none if it has no header.
+    /// The declared media type, in lower case; `None` if it has no header.
     pub(crate) media_type: Option<String>,
     /// Its file name, without control characters.
     pub(crate) name: Option<String>,
     /// Its file name ends in [`EXTENSION`](super::EXTENSION).
     pub(crate) has_extension: bool,
-    /// In how many levels of forwarded mails it lies.
+    /// How deeply it is nested in forwarded mails.
     pub(crate) forwarded: usize,
-    /// How it begins: up to 8 KiB.
+    /// Its first bytes, up to 8 KiB.
     pub(crate) head: Vec<u8>,
 }
 
-/// What a visitor has taken of a leaf.
+/// How much of a leaf a visitor has consumed.
 pub(crate) enum PartVisitResult {
-    /// What it wanted: nobody needs to look into it.
+    /// The visitor is done with the leaf, which is not searched further.
     All,
-    /// Nothing: it has read nothing of it.
+    /// The visitor has read nothing of it.
     Nothing,
-    /// A copy of all of it, which is to be looked into.
+    /// The visitor has read all of it, and returns a copy to be searched for nested content.
     Copy(Vec<u8>),
 }
 
-/// Looks for something.
+/// A search over the leaves of a mail.
 pub(crate) trait Visitor {
-    /// Looks at a leaf, and may read `content`, which begins with its head.
+    /// Inspects a leaf, and may read `content`, which starts with `leaf.head`.
     fn visit(&mut self, leaf: &MimeLeafPart, content: &mut dyn Read) -> Result<PartVisitResult, Error>;
 }
 
-/// Shows `visitor` all leaves of `input`: a mail, an mbox file, or any text. Gives the media types that were seen.
+/// Calls `visitor` for each leaf of `input`: a mail, an mbox file, or any text. Returns the media types seen.
 pub(crate) fn walk(input: impl Read, visitor: &mut dyn Visitor) -> Result<SeenMediaTypes, Error> {
     let mut input = BufReader::with_capacity(64 << 10, plain(input)?);
     let is_mbox = io::BufRead::fill_buf(&mut input)?.starts_with(b"From ");
@@ -177,8 +177,8 @@ impl Walk<'_> {
         }
     }
 
-    /// What lies in a leaf: attachments that Outlook has packed, what a gateway has signed, a mail that became a text,
-    /// and, in any text, what begins there in base64.
+    /// Searches inside a leaf: TNEF attachments, opaque-signed content, a mail that was pasted as text, and runs of
+    /// base64 in any text.
     fn within(&mut self, leaf: &MimeLeafPart, content: &mut dyn Read, depth: Depth) -> Result<(), Error> {
         let has_no_text = ["image/", "audio/", "video/", "font/"]
             .iter()
@@ -228,7 +228,7 @@ impl Walk<'_> {
     }
 }
 
-/// How deep a part lies.
+/// The nesting depth of a part.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct Depth {
     forwarded: usize,
@@ -254,7 +254,7 @@ impl Depth {
     }
 }
 
-/// The media types of a mail, the first few.
+/// The first few distinct media types in a mail.
 #[derive(Default)]
 pub(crate) struct SeenMediaTypes {
     types: Vec<String>,

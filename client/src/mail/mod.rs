@@ -8,21 +8,21 @@
 //! └─ application/vnd.fairpost.sealed+cose; name="message.fairpost"                       in base64
 //! ```
 //!
-//! (RFC 5322, RFC 2045 to 2047.) Nothing outside the sealed bytes counts: relays rewrite headers, add footers, recode,
-//! flatten, and people forward. So the part is recognized by, in this order, its media type, the extension of its file
-//! name, or its first bytes; in the mail itself, in a mail forwarded as `message/rfc822` (or as a `.eml` file, or as a
-//! text), or as nothing but the saved attachment. Where a header was lost in transit, its base64 is recognized by its
-//! first bytes, whatever surrounds it. What Outlook has packed (`winmail.dat`) or a gateway has signed (`smime.p7m`) is
-//! searched too.
+//! (RFC 5322, RFC 2045 to 2047.) Nothing outside the sealed bytes is relied on: relays rewrite headers, add footers,
+//! re-encode and flatten parts, and people forward mails. So the part is recognized by, in this order, its media type,
+//! the extension of its file name, or its first bytes; in the mail itself, in a mail forwarded as `message/rfc822` (or
+//! as a `.eml` file, or as a text), or as the bare saved attachment. Where a header was lost in transit, its base64 is
+//! recognized by its first bytes, whatever surrounds it. Outlook's TNEF containers (`winmail.dat`) and opaque-signed
+//! mails from gateways (`smime.p7m`) are searched too.
 //!
 //! # Guarantees
 //!
 //! - The sealed bytes come out as they went in ([`pack()`], [`find`]; `a_mangled_mail_gives_back_the_same_bytes`).
 //! - Neither the sealed mail's subject nor anything else of its content gets into the cover: [`CoverMail`] has no place
 //!   for it. No value can add a header of its own ([`pack()`]; `a_message_id_cannot_add_a_header`).
-//! - Memory does not grow with the mail: both stream. [`find`] puts what may be the sealed part into a
+//! - Memory does not grow with the mail: both functions stream. [`find`] buffers candidate parts in a
 //!   [`Spool`](crate::spool::Spool) (`a_long_mail_is_never_held_in_memory`).
-//! - No input makes [`find`] panic or take more than its limits: [`MAX_FORWARDED`], [`MAX_NESTED`], [`MAX_HEADER`],
+//! - No input makes [`find`] panic or exceed its limits: [`MAX_FORWARDED`], [`MAX_NESTED`], [`MAX_HEADER`],
 //!   [`MAX_FIELD`] (`any_bytes_are_survived`, and a test for each limit).
 
 mod body;
@@ -56,13 +56,13 @@ pub const MEDIA_TYPE: &str = "application/vnd.fairpost.sealed+cose";
 /// The extension of a sealed part's file name.
 pub const EXTENSION: &str = ".fairpost";
 
-/// How a sealed part begins.
+/// The first bytes of a sealed part.
 pub const MAGIC: &[u8] = &fairpost_proto::mail_sealing::MAGIC;
 
-/// How many levels of mails forwarded in mails [`find`] follows.
+/// The maximum nesting depth of forwarded mails that [`find`] follows.
 pub const MAX_FORWARDED: usize = 8;
 
-/// How many multiparts within each other [`find`] follows.
+/// The maximum nesting depth of multiparts that [`find`] follows.
 pub const MAX_NESTED: usize = 32;
 
 /// The longest header that [`find`] reads, in bytes, for each part.
@@ -71,28 +71,28 @@ pub const MAX_HEADER: usize = 4 << 20;
 /// The longest header field that [`find`] keeps, in bytes. It keeps only the three that describe a part.
 pub const MAX_FIELD: usize = 64 << 10;
 
-/// Why a mail could not be packed, or no sealed part be found in it.
+/// Why a mail could not be packed, or its sealed part could not be found.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// Reading or writing failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The text given for the Message-ID is not one.
+    /// The Message-ID is invalid.
     #[error(
         "{found:?} is not a valid Message-ID: expected left@right, at most 250 visible ASCII characters, no \
          brackets"
     )]
     MessageId {
-        /// What was given, shortened.
+        /// The input, truncated.
         found: String,
     },
-    /// The calendar of mail headers does not have this time.
+    /// The time can't be represented in a mail header.
     #[error("the time {found} can't be written in a mail header")]
     Date {
-        /// What was given.
+        /// The time.
         found: Timestamp,
     },
-    /// Mails are forwarded within each other too often.
+    /// Forwarded mails are nested too deeply.
     #[error(
         "the mail is forwarded more than {limit} levels deep: save the innermost attachment and open that"
     )]
@@ -100,7 +100,7 @@ pub enum Error {
         /// [`MAX_FORWARDED`].
         limit: usize,
     },
-    /// Multiparts lie within each other too deeply.
+    /// Multiparts are nested too deeply.
     #[error("the mail has more than {limit} nested multiparts")]
     NestedTooDeep {
         /// [`MAX_NESTED`].
@@ -125,11 +125,11 @@ pub enum Error {
         "found no sealed part (an encrypted Fairpost attachment, usually called message{EXTENSION}), only {seen}"
     )]
     NoSealedPart {
-        /// The media types that the mail has, in their order, and whether there are more; or what else was given, and
-        /// what to do with it.
+        /// The mail's media types in order, and whether there are more; or the type of file that was given instead,
+        /// with advice on what to do.
         seen: String,
     },
-    /// Several parts have equal claims, and are not the same.
+    /// Several different parts are equally good candidates for the sealed part.
     #[error(
         "the mail has {count} different sealed parts (encrypted attachments): save the one that you mean and open that"
     )]

@@ -6,13 +6,13 @@ use std::io::{self, Cursor, Read};
 /// How much is converted at a time, and looked at to tell whether it has to be.
 const CHUNK: usize = 8192;
 
-/// In so much of a mail, its header tells how lines end.
+/// The number of leading bytes that are inspected to detect the line ending.
 const HEADER: usize = 1024;
 
 /// How two bytes make a unit of UTF-16.
 type Unit = fn([u8; 2]) -> u16;
 
-/// `input` as it was before it was saved so. Other bytes come through unchanged.
+/// Wraps `input` in a reader that undoes these conversions. Other input passes through unchanged.
 pub(crate) fn plain<'r>(mut input: impl Read + 'r) -> io::Result<Box<dyn Read + 'r>> {
     let head = peek(&mut input)?;
     let (mark, unit): (usize, Option<Unit>) = match head.as_slice() {
@@ -41,7 +41,7 @@ fn with_line_ends<'r>(mut input: impl Read + 'r) -> io::Result<Box<dyn Read + 'r
     if is_old { Ok(Box::new(Converted::new(input, from_returns()))) } else { Ok(Box::new(input)) }
 }
 
-/// The beginning of `input`, which is taken from it.
+/// Reads and returns up to `CHUNK` bytes from the start of `input`. They are consumed.
 pub(crate) fn peek(input: &mut impl Read) -> io::Result<Vec<u8>> {
     let mut head = Vec::new();
     input.take(CHUNK as u64).read_to_end(&mut head)?;

@@ -1,6 +1,6 @@
 //! Opaque-signed mails, as signing gateways produce them: `smime.p7m` (S/MIME, RFC 8551 §3.5.2; CMS, RFC 5652 §5).
 //!
-//! Only what was signed is read, as it streams by. Whose signature it is doesn't matter: the sealed part has its own.
+//! Only the signed content is read, as a stream. The signature is not checked: the sealed part has its own.
 
 use std::io::{self, Read};
 
@@ -29,13 +29,13 @@ const WAY: [(u8, bool); 9] = [
     (TAGGED, true),
 ];
 
-/// Whether content that begins so is signed data.
+/// Whether `head` is the start of CMS signed data.
 pub(super) fn is(head: &[u8]) -> bool {
     let start = head.get(..20).unwrap_or_default();
     start.starts_with(&[SEQUENCE]) && start.windows(SIGNED_DATA.len()).any(|window| window == SIGNED_DATA)
 }
 
-/// Reads what was signed; nothing if that is elsewhere, as where the signature is an attachment.
+/// Reads the signed content. Yields nothing for a detached signature.
 pub(super) struct SignedContentReader<'r> {
     input: &'r mut dyn Read,
     state: State,
@@ -44,7 +44,7 @@ pub(super) struct SignedContentReader<'r> {
 #[derive(Clone, Copy)]
 enum State {
     Before,
-    /// So much of this piece is still to come.
+    /// The number of bytes that remain in the current chunk.
     Piece(u64),
     After,
 }

@@ -12,12 +12,12 @@ const SIGNATURE: [u8; 4] = [0x78, 0x9F, 0x3E, 0x22];
 /// The content of an attachment (attAttachData), and the mail's text (attBody).
 const CONTENTS: [u32; 2] = [0x0006_800F, 0x0002_800C];
 
-/// Whether content that begins so is one.
+/// Whether `head` is the start of a TNEF stream.
 pub(super) fn is(head: &[u8]) -> bool {
     head.starts_with(&SIGNATURE)
 }
 
-/// Gives all that is packed in `packed` to `take`, one after the other. What follows where it is damaged is left out.
+/// Calls `take` with the body and each attachment in `packed`. Stops silently where the stream is damaged.
 pub(super) fn unpack(
     packed: &mut dyn Read,
     mut take: impl FnMut(&mut dyn Read) -> Result<(), Error>,

@@ -1,4 +1,4 @@
-//! CMS SignedData (RFC 5652) with one signer, as seals and time stamps have it.
+//! CMS SignedData (RFC 5652) with one signer, as used in seals and time stamps.
 
 use asn1_rs::{BitString, FromDer as _, Tag};
 use ring::digest::{self, SHA256};
@@ -120,7 +120,7 @@ pub(super) enum VerifyError {
     Signature,
 }
 
-/// A SignedData whose signature verifies under the signer's certificate. Nobody certifies that certificate yet.
+/// A SignedData whose signature verifies under the signer's certificate. That certificate is not validated yet.
 pub(super) struct VerifiedSignature<'v> {
     pub(super) signer: &'v [u8],
     pub(super) certificates: Vec<&'v [u8]>,
@@ -130,7 +130,7 @@ pub(super) struct VerifiedSignature<'v> {
     pub(super) token: Option<&'v [u8]>,
 }
 
-/// Verifies a signature of the concatenation of `detached`, or without that a time-stamp token.
+/// Verifies a signature of the concatenation of `detached`, or a time-stamp token if that is `None`.
 pub(super) fn verify<'v>(
     cms: &'v [u8],
     detached: Option<&[&[u8]]>,

@@ -31,7 +31,7 @@ pub fn generate(name: &str) -> Result<TestCertificate, Error> {
     with_extensions(name, Vec::new())
 }
 
-/// The same for a time-stamp service, whose extended key usage must be critical (RFC 3161 §2.3).
+/// Like `generate`, for a time-stamp service, whose extended key usage must be critical (RFC 3161 §2.3).
 pub(super) fn for_timestamps(name: &str) -> Result<TestCertificate, Error> {
     let mut usage =
         CustomExtension::from_oid_content(&[2, 5, 29, 37], der::sequence(&[der::oid::TIME_STAMPING]));

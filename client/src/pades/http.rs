@@ -19,7 +19,7 @@ pub(super) fn parse_url(text: &str) -> Option<Url> {
     Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"))
 }
 
-/// A service for messages, without the credentials that its URL may have.
+/// Describes a service for error messages, omitting any credentials in its URL.
 pub(super) fn describe(service: &str, url: &Url) -> String {
     format!("{service} at {}", url.origin().ascii_serialization())
 }

@@ -3,7 +3,7 @@
 //! # Specification
 //!
 //! [`PdfSigner::seal`] appends one incremental update with an invisible signature field (`ETSI.CAdES.detached`,
-//! SHA-256, RSA or ECDSA on P-256). A PDF/A-3 file stays one.
+//! SHA-256, RSA or ECDSA on P-256). PDF/A-3 conformance is preserved.
 //!
 //! | level | when | adds |
 //! |---|---|---|
@@ -96,12 +96,13 @@ impl std::fmt::Debug for PdfSigner {
 }
 
 impl PdfSigner {
-    /// A sealer for `key`. `chain_pem` has its certificate, and those of its CAs up to the root. Makes no network
-    /// request.
+    /// Creates a signer for `key`. `chain_pem` contains its certificate, and those of its CAs up to the root. Makes no
+    /// network request.
     ///
     /// # Errors
     ///
-    /// [`Error::Configuration`] if the certificate is unusable, or is not that of a key from a file.
+    /// [`Error::Configuration`] if the certificate is unusable, or does not match the key (not checked here for a key
+    /// in an HSM).
     pub fn new(key: PdfSigningKey, chain_pem: &str) -> Result<Self, Error> {
         let mut chain = x509::read_pem(chain_pem).map_err(|cause| {
             Error::Configuration(format!("cannot read the certificate for signing PDFs: {cause}"))
@@ -163,7 +164,7 @@ impl PdfSigner {
         self.validity.1
     }
 
-    /// Uses the key and all services once, without a document.
+    /// Tests the key and all services once, without a document.
     ///
     /// # Errors
     ///

@@ -20,7 +20,7 @@ pub(super) struct UnsignedPdf {
     bytes: Vec<u8>,
     /// The hexadecimal string for the signature, with its brackets.
     gap: Range<usize>,
-    /// Of all but the gap.
+    /// The digest of everything except the gap.
     pub(super) digest: Digest,
 }
 

@@ -57,7 +57,7 @@ impl HsmKey {
         }
     }
 
-    /// Blocks.
+    /// Signs `message`. This call blocks.
     pub(super) fn sign(&mut self, algorithm: Algorithm, message: &[u8]) -> Result<Vec<u8>, Error> {
         // A session that was kept may have ended meanwhile.
         if let Some(Ok(signature)) =

@@ -20,7 +20,7 @@ pub(super) struct ValidationData {
     pub(super) certificates: BTreeSet<Vec<u8>>,
     pub(super) ocsp_responses: BTreeSet<Vec<u8>>,
     pub(super) crls: BTreeSet<Vec<u8>>,
-    /// When the first of them goes stale.
+    /// The earliest `nextUpdate` among them.
     pub(super) next_update: Option<Timestamp>,
 }
 

@@ -19,7 +19,7 @@ use super::http::TIMEOUT;
 use super::pkcs11::HsmKey;
 use crate::pem;
 
-/// The kinds of key that seal.
+/// The key types that are supported for seals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Algorithm {
     Rsa,

@@ -14,14 +14,14 @@ const SERVICE: &str = "the time-stamp service";
 /// How far the service's clock may be from this machine's, in seconds.
 const MAX_SKEW: u64 = 300;
 
-/// A time stamp that was just made.
+/// A newly issued time stamp.
 pub(super) struct TimestampToken {
     pub(super) token: Vec<u8>,
     pub(super) time: Timestamp,
     pub(super) certificates: Vec<Vec<u8>>,
 }
 
-/// Has `message` time-stamped, and verifies the answer.
+/// Requests a time stamp for `message`, and verifies the response.
 pub(super) async fn fetch(http: &HttpClient, url: &Url, message: &[u8]) -> Result<TimestampToken, Error> {
     let nonce = der::integer(&rand::random::<[u8; 8]>());
     let imprint =

@@ -101,7 +101,8 @@ pub struct Report {
 
 /// Verifies the first signature of a PDF, which must cover the whole file.
 ///
-/// The seal certificate must be valid at the time stamp if that is trusted, and else now.
+/// The seal certificate must be valid at the time of the time stamp if that is trusted, and otherwise at the current
+/// time.
 pub fn verify(pdf: &[u8], trusted: &TrustedCas) -> Report {
     let mut report = Report {
         status: Status::Unsealed,

@@ -1,4 +1,4 @@
-//! What sealing needs to know of X.509 certificates.
+//! X.509 helpers for sealing PDFs.
 
 use fairpost_proto::ids::Timestamp;
 use x509_parser::prelude::{ASN1Time, FromDer as _, X509Certificate, X509Name};
@@ -34,7 +34,7 @@ pub(super) fn timestamp(time: ASN1Time) -> Timestamp {
     u64::try_from(time.timestamp()).ok().and_then(Timestamp::from_seconds).unwrap_or(Timestamp::EPOCH)
 }
 
-/// From when to when it is valid.
+/// The start and end of its validity period.
 pub(super) fn validity(certificate: &X509Certificate<'_>) -> (Timestamp, Timestamp) {
     (timestamp(certificate.validity().not_before), timestamp(certificate.validity().not_after))
 }

@@ -1,13 +1,14 @@
-//! Whether this machine's clock agrees with a cluster's, before a mail is dated by it.
+//! Compares this machine's clock with a cluster's, before the clock is used to date a mail.
 //!
 //! A mail that is dated in the future can't be opened: the cluster does not decide about it yet, and the recipient is
-//! told that one of the two clocks is wrong. Its sender learns it here, when the mail is sealed.
+//! told that one of the two clocks is wrong. This check lets the sender find out when sealing.
 //!
 //! # Guarantees
 //!
 //! - A clock counts as wrong only if more servers say so than may be compromised, and the smallest offset that they
 //!   report is used (test `one_lying_node_moves_no_clock`).
-//! - It takes no longer than its caller allows, whether or not servers answer (test `silent_nodes_cost_the_limit`).
+//! - The check never exceeds the caller's time limit, whether or not servers answer (test
+//!   `silent_nodes_cost_the_limit`).
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -29,7 +30,7 @@ use crate::client::{Client, FRESH, Options};
 #[doc(hidden)]
 pub use self::ClockSkew as Clock;
 
-/// An answer may be on its way for so long: less than this is no difference.
+/// The allowance for network latency: a smaller offset is ignored.
 const UNCERTAIN: Span = Span::from_seconds(2);
 
 /// How this machine's clock compares with the cluster's.
@@ -126,7 +127,7 @@ async fn ahead_of(node: &Member, limit: Duration) -> Option<i64> {
     (told > 0).then(|| now.saturating_sub(told))
 }
 
-/// What the answers say when `faults` of them may be lies: how far the clock is ahead, in milliseconds.
+/// Classifies the measured offsets, of which `faults` may be Byzantine. `ahead` is in milliseconds.
 fn judge(ahead: &mut [i64], faults: usize, most: Span) -> ClockSkew {
     let by = |millis: i64| Span::from_millis(millis.unsigned_abs());
     let is_right = |millis: &&i64| by(**millis) <= most;

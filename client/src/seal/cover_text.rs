@@ -18,9 +18,10 @@
 //!
 //! # Guarantees
 //!
-//! - Deadline and exchange are in each text: they are appended to a text that has no placeholder for them (test
-//!   `the_facts_are_in_every_wording`).
-//! - No wording and no address adds a header or an element of HTML (test `a_wording_adds_no_header`).
+//! - The deadline and the exchange ID are in every text: they are appended to a text that has no placeholder for them
+//!   (test `the_facts_are_in_every_wording`).
+//! - Neither a custom text nor an address can inject a header field or an HTML element (test
+//!   `a_wording_adds_no_header`).
 
 use std::io::{Read, Write};
 
@@ -76,7 +77,7 @@ impl CoverText {
     }
 }
 
-/// The places in a text, and what goes there.
+/// The placeholders and their values.
 type Facts = [(&'static str, String); 4];
 
 fn facts(cover: &CoverMail<'_>) -> Facts {
@@ -93,7 +94,7 @@ fn facts(cover: &CoverMail<'_>) -> Facts {
 const EXPIRES: &str = "{expires}";
 const EXCHANGE: &str = "{exchange}";
 
-/// `text` with places for the facts that it lacks, at the end of what is shown.
+/// Appends the required placeholders that `text` lacks, at the end of its visible content.
 fn with_facts(text: &str, line_end: &str, paragraph: impl Fn(&str) -> String) -> String {
     let missing =
         [("Expires", EXPIRES), ("Exchange", EXCHANGE)].into_iter().filter(|(_, place)| !text.contains(place));
@@ -107,7 +108,7 @@ fn with_facts(text: &str, line_end: &str, paragraph: impl Fn(&str) -> String) ->
     format!("{}\n\n{missing}\n{rest}", shown.trim_end())
 }
 
-/// Puts the facts in their places.
+/// Replaces the placeholders with their values.
 fn fill(text: &str, facts: &Facts, written: impl Fn(&str) -> String) -> String {
     let (mut rest, mut filled) = (text, String::with_capacity(text.len()));
     while let Some(start) = rest.find('{') {

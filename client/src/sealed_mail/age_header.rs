@@ -8,23 +8,23 @@ use fairpost_proto::mail_sealing::{self, MAX_AGE_HEADER, Stanza};
 /// How its last line begins.
 const MAC: &[u8] = b"---";
 
-/// A header in order.
+/// A well-formed age header.
 #[derive(Debug)]
 pub(super) struct AgeHeader {
-    /// As it stands in the sealed part, its last newline included.
+    /// Its bytes as they are in the sealed part, including the final newline.
     pub(super) bytes: Vec<u8>,
     pub(super) stanza: Stanza,
 }
 
 impl AgeHeader {
-    /// Takes bytes as [`read`] gives them, if they are the header of a mail with these terms.
+    /// Parses the output of [`read`], and checks that it is the header of a mail with these terms.
     pub(super) fn parse(bytes: Vec<u8>, terms: &ExchangeTerms) -> Result<Self, mail_sealing::Error> {
         let stanza = mail_sealing::inspect(bytes.as_slice(), terms.protocol, terms.exchange())?;
         Ok(Self { bytes, stanza })
     }
 }
 
-/// Reads a body up to the end of its header, or as much as a header can have. More may be taken from the reader.
+/// Reads a body up to the end of its header, or to the header's size limit. May consume more from the reader.
 pub(super) fn read(body: &mut impl Read) -> io::Result<Vec<u8>> {
     let mut lines = BufReader::new(body).take(MAX_AGE_HEADER);
     let (mut bytes, mut line) = (Vec::new(), 0);

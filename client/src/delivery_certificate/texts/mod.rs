@@ -48,7 +48,7 @@ impl Language {
         Self::ALL.iter().copied().find(|language| language.code().eq_ignore_ascii_case(primary))
     }
 
-    /// `time` in words, in UTC: "Thursday, 24 December 2026, 06:33:04 UTC".
+    /// Formats `time` for display, in UTC: "Thursday, 24 December 2026, 06:33:04 UTC".
     pub fn moment(self, time: Timestamp) -> String {
         Texts::builtin(self).moment(time, &TimeZone::default())
     }
@@ -142,7 +142,7 @@ impl Texts {
         Self { code: bundle.locales.first().map(ToString::to_string).unwrap_or_default(), bundle }
     }
 
-    /// `time` in words: "Thursday, 24 December 2026, 07:33:04 CET (UTC+01:00)".
+    /// Formats `time` for display: "Thursday, 24 December 2026, 07:33:04 CET (UTC+01:00)".
     pub fn moment(&self, time: Timestamp, zone: &TimeZone) -> String {
         let Some((date, zone)) = zone.local(time) else { return time.to_string() };
         let nth = |id, place: i8| {
@@ -171,7 +171,7 @@ impl Texts {
         self.with(id, &[])
     }
 
-    /// The same with variables.
+    /// The message `certificate-{id}`, formatted with these variables.
     pub(super) fn with(&self, id: &str, arguments: &[(&str, &str)]) -> String {
         // An override can still fail in a branch of a selector that loading did not reach.
         let english = || Self::builtin(Language::English).format(id, arguments);
