@@ -8,50 +8,51 @@
 //! unknown, an issuer that is not the next certificate's subject, and a key of the signer that is not Ed25519, not
 //! canonical or of small order.
 //!
-//! Fields that are not evaluated may be malformed, and a FALSE that DER omits may be written out: CAs do so.
-//! docs/protocol.md lists what other judges have to accept.
+//! Fields that are not evaluated may be malformed, and a FALSE that DER omits may be encoded explicitly, because real
+//! CAs do so. docs/protocol.md lists what other verifiers must accept.
 //!
 //! [`Chain::verify`] accepts that the key belongs to an address, at a given time, if
 //!
-//! - the signer's certificate has an rfc822Name in its SubjectAltName that equals the address, but for the case of
-//!   ASCII letters. It may have others: one certificate can serve all addresses of a person. The subject's name is not
-//!   read;
-//! - all certificates are valid at that time, which counts in whole seconds, the last one included;
-//! - the signer's certificate is no CA's, and is for digitalSignature or nonRepudiation if it has KeyUsage;
-//! - all other certificates are CAs', with keyCertSign if they have KeyUsage;
-//! - each certificate that has ExtendedKeyUsage allows emailProtection, or all. It may be missing, since CAs of a
-//!   company's own often leave it out;
+//! - the signer's certificate has an rfc822Name in its SubjectAltName that equals the address, ignoring ASCII case. It
+//!   may have others, so that one certificate can serve all addresses of a person. The subject name is ignored;
+//! - all certificates are valid at that time, compared in whole seconds and including the last second;
+//! - the signer's certificate is not a CA certificate, and allows digitalSignature or nonRepudiation if it has
+//!   KeyUsage;
+//! - all other certificates are CA certificates, with keyCertSign if they have KeyUsage;
+//! - each certificate that has ExtendedKeyUsage allows emailProtection or any purpose. The extension may be missing,
+//!   since private CAs often omit it;
 //! - signatures (Ed25519, ECDSA with P-256 or P-384, or RSA), path lengths and name constraints lead to one of the
 //!   anchors, as RFC 5280 §6 has it. Constraints are evaluated on mail addresses, DNS names, IP addresses and directory
 //!   names;
-//! - every certificate is on that path, in its place: each one's key signed the one before it, and the anchor signed
-//!   the last, or is the last. Else a signer could add certificates of its own making, over which judges differ;
+//! - every certificate is on that path, in order: each one's key signed the one before it, and the anchor signed the
+//!   last, or is the last. Otherwise a signer could add self-made certificates on which verifiers disagree;
 //! - and that anchor is valid at that time itself.
 //!
-//! Those are the rules of the newest [`FeatureLevel`]. The first one's are narrower, and are in the module
+//! These are the rules of the newest [`FeatureLevel`]. The stricter rules of level 1 are in the module
 //! `legacy_validation`.
 //!
-//! Revocation is not checked here: that is for the servers' log ([`crate::revocation`]).
+//! Revocation is not checked here: the servers track it in their log ([`crate::revocation`]).
 //!
 //! # Relies on
 //!
-//! rustls-webpki for signatures, and at the first level for the path. It knows no constraints on mail addresses, and
-//! x509-cert no long object identifiers: so a certificate's fields are read here, as far as they are needed.
+//! rustls-webpki for signatures, and at level 1 for path building. It does not support name constraints on mail
+//! addresses, and x509-cert does not support long object identifiers, so this module parses the certificate fields that
+//! it needs itself.
 //!
 //! # Guarantees
 //!
 //! - For any input, the answer is a chain or an [`Error`] (tests `mutated_certificates_never_panic`,
 //!   `random_bytes_never_panic`).
-//! - No bit of a certificate that verified can be changed ([`Chain::verify`]; test `no_changed_bit_convinces`).
+//! - Changing any bit of a valid certificate invalidates it ([`Chain::verify`]; test `no_changed_bit_convinces`).
 //! - What verifies at the first level verifies at the newest ([`Chain::verify_at`]; tests
 //!   `later_levels_take_all_of_the_first`, `no_signed_certificate_loses_by_a_later_level`).
 //! - A key in a [`Chain`] is Ed25519 in its canonical encoding, so that [`key_id`] names it
 //!   ([`Ed25519PublicKey::from_bytes`]; vectors `chain/chains.json`).
-//! - Attributes of names that are in another order than DER's cost no more than others (test
+//! - Names whose attributes are not in DER order take no longer to parse than others (test
 //!   `attributes_in_reverse_are_read_as_fast_as_in_order`).
-//! - A forger's CAs that have the anchor's name cost hardly more than the forged certificate alone ([`Chain::verify`];
-//!   test `an_anchors_namesakes_cost_little`).
-//! - Every rule above has a certificate that breaks it, and no other (vectors `chain/`).
+//! - Forged CAs with the anchor's name add almost nothing to the cost of rejecting a forged certificate
+//!   ([`Chain::verify`]; test `an_anchors_namesakes_cost_little`).
+//! - For every rule above, a test certificate violates that rule and no other (vectors `chain/`).
 
 mod certificate;
 mod constraints;
@@ -87,7 +88,7 @@ use fields::CertificateFields;
 #[doc(hidden)]
 pub use self::Ed25519PublicKey as Key;
 
-/// The certificates of a signer, well-formed. Whether to trust them is for [`Chain::verify`] to say.
+/// A signer's well-formed certificate chain. [`Chain::verify`] decides whether to trust it.
 #[derive(Clone)]
 pub struct Chain(Arc<Parsed>);
 
@@ -105,8 +106,8 @@ const REMEMBERED: usize = 1024;
 /// A longer chain is not remembered, in bytes.
 const REMEMBERED_BYTES: usize = 4096;
 
-/// Chains that were parsed lately, by their certificates: a person's certificate comes with everything that the person
-/// signs, and what it parses to follows from its bytes alone.
+/// A cache of recently parsed chains, keyed by their certificates. A person's certificate accompanies everything that
+/// the person signs, and the parse result depends only on its bytes.
 static PARSED: LazyLock<Mutex<LruCache<Vec<Vec<u8>>, Chain>>> =
     LazyLock::new(|| Mutex::new(LruCache::new(REMEMBERED)));
 
@@ -150,7 +151,7 @@ impl Chain {
         Ok(Self(Arc::new(Parsed { certificates, digest, key, parsed, first: OnceLock::new() })))
     }
 
-    /// The certificates as they came: the signer's, then each one's issuer's.
+    /// The certificates as received: the signer's first, each followed by its issuer's.
     pub fn certificates(&self) -> &[Vec<u8>] {
         &self.0.certificates
     }
@@ -160,17 +161,17 @@ impl Chain {
         &self.0.key
     }
 
-    /// From when on all certificates of the chain are valid.
+    /// The time from which all certificates of the chain are valid.
     pub fn not_before(&self) -> Timestamp {
         self.0.parsed.iter().map(|certificate| certificate.not_before).max().unwrap_or(Timestamp::MAX)
     }
 
-    /// Until when all certificates of the chain are valid: the first end among them.
+    /// The earliest expiry time among the chain's certificates.
     pub fn not_after(&self) -> Timestamp {
         self.0.parsed.iter().map(|certificate| certificate.not_after).min().unwrap_or(Timestamp::EPOCH)
     }
 
-    /// That one of `anchors` vouches, at `at`, for the signer's key being that of `address`: by the newest rules.
+    /// Checks, by the newest rules, that one of `anchors` certifies the signer's key for `address` at time `at`.
     pub fn verify(&self, anchors: &[Anchor], address: &str, at: Timestamp) -> Result<(), Error> {
         self.verify_at(FeatureLevel::NEWEST, anchors, address, at)
     }
@@ -187,7 +188,8 @@ impl Chain {
         self.find_path(level, anchors, at).map(drop)
     }
 
-    /// As [`Chain::verify`], where a path that `memo` knows is not searched for again. `memo` is for these anchors.
+    /// As [`Chain::verify`], but skips the path search if `memo` has the path cached. `memo` must belong to these
+    /// anchors.
     pub(crate) fn verify_once(
         &self,
         anchors: &[Anchor],
@@ -219,7 +221,7 @@ impl Chain {
         Ok(())
     }
 
-    /// That a cluster of this level can read the certificates at all.
+    /// Checks that the certificates can be parsed by the rules of this level.
     pub(crate) fn check_form(&self, level: FeatureLevel) -> Result<(), Error> {
         if level == FeatureLevel::FIRST { self.first().map(drop) } else { Ok(()) }
     }

@@ -29,7 +29,7 @@ pub(super) enum Role {
     Issuer,
 }
 
-/// What counts in a certificate by itself. Subject and issuer are as in [`CertificateFields`].
+/// The fields needed to check a certificate on its own. Subject and issuer are as in [`CertificateFields`].
 #[derive(Clone)]
 pub(super) struct Certificate {
     pub(super) subject: Vec<u8>,
@@ -43,7 +43,7 @@ pub(super) struct Certificate {
 }
 
 impl Certificate {
-    /// Parses the DER of the certificate at `place`.
+    /// Parses a DER certificate. `place` is its index in the chain, for errors.
     pub(super) fn parse(der: &[u8], place: usize) -> Result<Self, Error> {
         let (most, found) = (Chain::MAX_BYTES, der.len());
         if found > most {
@@ -81,7 +81,7 @@ impl Certificate {
         names::text(&self.issuer)
     }
 
-    /// That it is for this address.
+    /// Checks that the certificate is issued for this address.
     pub(super) fn check_address(&self, level: FeatureLevel, expected: &str) -> Result<(), Error> {
         let is_expected = |address: &String| match level {
             FeatureLevel::FIRST => address == expected,
@@ -93,7 +93,7 @@ impl Certificate {
         Err(Error::Address { expected: expected.to_owned(), found: quote_input::list(&self.addresses) })
     }
 
-    /// That it is valid at this time.
+    /// Checks that the certificate is valid at this time.
     pub(super) fn check_time(&self, place: usize, at: Timestamp) -> Result<(), Error> {
         let (not_before, not_after) = (self.not_before, self.not_after);
         if at < not_before {
@@ -105,7 +105,7 @@ impl Certificate {
         Ok(())
     }
 
-    /// That it may be used in this role.
+    /// Checks that the certificate may be used in this role.
     pub(super) fn check_role(&self, level: FeatureLevel, place: usize, role: Role) -> Result<(), Error> {
         let is_authority = self.constraints.as_ref().is_some_and(|constraints| constraints.ca);
         let (is_for_role, expected) = match role {
@@ -144,7 +144,7 @@ impl Certificate {
     }
 }
 
-/// X.509's times lie between 1970 and the end of 9999 here: the parser knows no others.
+/// Converts an X.509 time. The parser only accepts times from 1970 to the end of 9999.
 pub(super) fn time(time: Time) -> Timestamp {
     Timestamp::from_seconds(time.to_unix_duration().as_secs()).unwrap_or(Timestamp::MAX)
 }

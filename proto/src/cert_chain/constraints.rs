@@ -1,7 +1,7 @@
 //! Names for which a CA may issue certificates (NameConstraints, RFC 5280 §4.2.1.10).
 //!
-//! Those on mail addresses, DNS names, IP addresses and directory names are evaluated. A name of another kind that is
-//! constrained is refused.
+//! Constraints on mail addresses, DNS names, IP addresses and directory names are evaluated. A constrained name of any
+//! other type is rejected.
 
 use webpki::Error;
 
@@ -17,7 +17,7 @@ pub(super) const DIRECTORY: u8 = 0xa4;
 pub(super) const URI: u8 = 0x86;
 const IP: u8 = 0x87;
 
-/// That `issuer` may issue certificates for all names in those `below` it.
+/// Checks that the name constraints of `issuer` allow all names in the certificates `below` it.
 pub(super) fn check(issuer: &CertificateFields<'_>, below: &[CertificateFields<'_>]) -> Result<(), Error> {
     let Some(constraints) = issuer.extension(NAME_CONSTRAINTS) else { return Ok(()) };
     let (permitted, excluded) = subtrees(constraints).map_err(malformed)?;

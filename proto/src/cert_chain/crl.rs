@@ -1,6 +1,6 @@
-//! Certificate revocation lists (RFC 5280 §5), as far as one says that a certificate is revoked permanently.
+//! Certificate revocation lists (RFC 5280 §5), parsed only to prove that a certificate is permanently revoked.
 //!
-//! What a CA has revoked stays so: a list's times say nothing here, and an old one counts as well.
+//! Such a revocation is final, so a list's dates are ignored, and an old list is accepted too.
 
 use x509_cert::der::Decode as _;
 use x509_cert::ext::pkix::KeyUsage;
@@ -19,11 +19,11 @@ const PASSING: [&[u8]; 2] = [&[0x0a, 1, 6], &[0x0a, 1, 8]];
 const GENERALIZED_TIME: u8 = 0x18;
 const UTC_TIME: u8 = 0x17;
 
-/// Why a list revokes no certificate.
+/// Why a CRL does not prove that a certificate is revoked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CrlError {
-    /// It is larger than one may be.
+    /// The CRL exceeds the size limit.
     #[error(
         "the revocation list has {found} bytes, but the limit is {most}: have the operators revoke the certificate"
     )]
@@ -33,10 +33,10 @@ pub enum CrlError {
         /// Its size.
         found: usize,
     },
-    /// It is no list, or none in DER.
+    /// The input is not valid DER of the expected structure.
     #[error("the revocation list is malformed: {0}")]
     Der(String),
-    /// It is another CA's.
+    /// The CRL is from another CA.
     #[error("the revocation list is from {found}, but the certificate was issued by {expected}")]
     Issuer {
         /// Who issued the certificate.
@@ -47,13 +47,13 @@ pub enum CrlError {
     /// The CA has not signed it.
     #[error("the revocation list is not signed by the CA that issued the certificate")]
     Signature,
-    /// Its key is not for that.
+    /// The CA's key usage does not include cRLSign.
     #[error("the CA's certificate does not allow it to sign revocation lists (cRLSign)")]
     KeyUsage,
-    /// It must not be read by who does not know an extension.
+    /// The CRL has an unsupported critical extension, and so must not be used.
     #[error("the revocation list has the critical extension {oid}, which is not supported")]
     Extension {
-        /// Which.
+        /// The extension's OID.
         oid: String,
     },
     /// The certificate is not in it.

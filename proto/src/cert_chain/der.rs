@@ -1,6 +1,6 @@
-//! DER (X.690), as far as certificates need it: a value's content is parsed only on demand.
+//! A minimal DER (X.690) reader for certificates, which parses a value's content only on demand.
 //!
-//! The parser x509-cert reads a certificate whole, and refuses values that no rule here asks for.
+//! x509-cert parses a whole certificate, and rejects values that are irrelevant to the rules here.
 
 pub(super) const BOOLEAN: u8 = 0x01;
 pub(super) const INTEGER: u8 = 0x02;
@@ -10,19 +10,19 @@ pub(super) const OBJECT_IDENTIFIER: u8 = 0x06;
 pub(super) const SEQUENCE: u8 = 0x30;
 pub(super) const SET: u8 = 0x31;
 
-/// Why bytes are not the DER that is expected.
+/// A DER parse error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Error {
-    /// A value is cut, or its length is not written as DER has it.
+    /// A value is truncated, or its length is not valid DER.
     #[error("a DER value has an invalid length, or is truncated")]
     Length,
-    /// A value of another kind stands here, or none.
+    /// The value with this tag is missing.
     #[error("a DER value with the tag {0:#04x} is missing")]
     Missing(u8),
-    /// There is more than there should be.
+    /// Unexpected bytes follow the last value.
     #[error("trailing bytes follow the end of a DER value")]
     Trailing,
-    /// A value is not one of its kind.
+    /// A value is invalid for its type.
     #[error("{0}")]
     Value(&'static str),
 }
@@ -32,11 +32,11 @@ pub(super) enum Error {
 pub(super) struct Value<'a> {
     pub(super) tag: u8,
     pub(super) content: &'a [u8],
-    /// With its tag and length.
+    /// The whole encoding, including tag and length.
     pub(super) whole: &'a [u8],
 }
 
-/// Reads values that stand one after the other.
+/// Reads consecutive values.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reader<'a>(&'a [u8]);
 
@@ -45,7 +45,7 @@ impl<'a> Reader<'a> {
         Self(bytes)
     }
 
-    /// The next value, which has this tag.
+    /// Reads the next value, which must have this tag.
     pub(super) fn expect(&mut self, tag: u8) -> Result<Value<'a>, Error> {
         self.accept(tag)?.ok_or(Error::Missing(tag))
     }
@@ -55,7 +55,7 @@ impl<'a> Reader<'a> {
         if self.0.first() == Some(&tag) { self.read() } else { Ok(None) }
     }
 
-    /// That nothing is left.
+    /// Checks that no input is left.
     pub(super) const fn end(self) -> Result<(), Error> {
         if self.0.is_empty() { Ok(()) } else { Err(Error::Trailing) }
     }

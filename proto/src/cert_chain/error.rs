@@ -21,7 +21,7 @@ pub enum Error {
     /// A certificate is too large.
     #[error("certificate {place} has {found} bytes, at most {most} are allowed")]
     TooLarge {
-        /// Its place.
+        /// The certificate's index in the chain.
         place: usize,
         /// How many bytes it may have.
         most: usize,
@@ -31,16 +31,16 @@ pub enum Error {
     /// A certificate is not DER, or something is left over at its end or at the end of a part.
     #[error("certificate {place} is not an X.509 certificate in DER: {problem}")]
     Der {
-        /// Its place.
+        /// The certificate's index in the chain.
         place: usize,
         /// The parser's error.
         problem: String,
     },
-    /// A certificate has something that its verification does not support: another version than 3, unique identifiers,
-    /// or a critical extension that is unknown.
+    /// A certificate uses an unsupported feature: a version other than 3, unique identifiers, or an unknown critical
+    /// extension.
     #[error("certificate {place} is not supported: {problem}")]
     Unsupported {
-        /// Its place.
+        /// The certificate's index in the chain.
         place: usize,
         /// The error from rustls-webpki.
         problem: webpki::Error,
@@ -48,7 +48,7 @@ pub enum Error {
     /// An extension occurs twice.
     #[error("certificate {place} has extension {oid} twice")]
     DuplicateExtension {
-        /// Its place.
+        /// The certificate's index in the chain.
         place: usize,
         /// Which extension.
         oid: String,
@@ -56,9 +56,9 @@ pub enum Error {
     /// A certificate expires before it becomes valid.
     #[error("certificate {place} has an empty validity period, from {not_before} to {not_after}")]
     Validity {
-        /// Its place.
+        /// The certificate's index in the chain.
         place: usize,
-        /// When it begins.
+        /// The start of its validity period.
         not_before: Timestamp,
         /// When it expires.
         not_after: Timestamp,
@@ -68,7 +68,7 @@ pub enum Error {
         "certificate {place} of the chain has the subject {found:?}, but the one before it was issued by {expected:?}"
     )]
     Order {
-        /// Its place.
+        /// The certificate's index in the chain.
         place: usize,
         /// The issuer of the one before it.
         expected: String,
@@ -78,12 +78,12 @@ pub enum Error {
     /// A key uses an algorithm that is not accepted here.
     #[error("the key is for algorithm {found}, not {expected}")]
     Algorithm {
-        /// What it should be for.
+        /// The accepted algorithms.
         expected: &'static str,
         /// The OID that it has.
         found: String,
     },
-    /// A key's bytes are no Ed25519 key in its canonical encoding (RFC 8032 §5.1.2).
+    /// A key is not a canonically encoded Ed25519 key (RFC 8032 §5.1.2).
     #[error("{found} is not the encoding of an Ed25519 key")]
     Key {
         /// Its bytes in hexadecimal, the first 64 of them.
@@ -106,9 +106,9 @@ pub enum Error {
     /// A certificate is not valid yet.
     #[error("certificate {place} is not valid before {not_before}, and the time is {at}")]
     NotYetValid {
-        /// Its place.
+        /// The certificate's index in the chain.
         place: usize,
-        /// When it begins.
+        /// The start of its validity period.
         not_before: Timestamp,
         /// The time of validation.
         at: Timestamp,
@@ -116,29 +116,29 @@ pub enum Error {
     /// A certificate is no longer valid.
     #[error("certificate {place} expired at {not_after}, and the time is {at}")]
     Expired {
-        /// Its place.
+        /// The certificate's index in the chain.
         place: usize,
-        /// When it ended.
+        /// When it expired.
         not_after: Timestamp,
         /// The time of validation.
         at: Timestamp,
     },
-    /// A certificate's key may not be used for this.
+    /// A certificate's KeyUsage does not allow its role in the chain.
     #[error("the key of certificate {place} must allow {expected}, but its KeyUsage is {found}")]
     KeyUsage {
-        /// Its place.
+        /// The certificate's index in the chain.
         place: usize,
-        /// What it should be for.
+        /// The required key usage.
         expected: &'static str,
-        /// What it is for.
+        /// Its key usage.
         found: String,
     },
     /// A certificate is for other purposes than mail.
     #[error("certificate {place} has the extended key usage {found:?} only, not {expected}")]
     Purpose {
-        /// Its place.
+        /// The certificate's index in the chain.
         place: usize,
-        /// What it should be for.
+        /// The required purpose.
         expected: &'static str,
         /// The OIDs in its ExtendedKeyUsage.
         found: Vec<String>,
@@ -152,7 +152,7 @@ pub enum Error {
     /// A certificate that should be a CA's is not (BasicConstraints).
     #[error("certificate {place} is not a CA certificate: {subject:?}")]
     NotAuthority {
-        /// Its place.
+        /// The certificate's index in the chain.
         place: usize,
         /// Its subject.
         subject: String,
@@ -175,12 +175,12 @@ pub enum Error {
         /// The error from rustls-webpki.
         problem: webpki::Error,
     },
-    /// A certificate has no part in what leads to the anchor, or not in its place.
+    /// A certificate is not on the path to the anchor, or is out of order.
     #[error(
         "certificate {place} is not on the path from the one before it to trust anchor {anchor:?}: leave it out"
     )]
     Aside {
-        /// Its place.
+        /// The certificate's index in the chain.
         place: usize,
         /// The anchor's subject.
         anchor: String,
@@ -200,7 +200,7 @@ pub enum Error {
     AnchorNotYetValid {
         /// The anchor's subject.
         anchor: String,
-        /// When it begins.
+        /// The start of its validity period.
         not_before: Timestamp,
         /// The time of validation.
         at: Timestamp,
@@ -210,7 +210,7 @@ pub enum Error {
     AnchorExpired {
         /// The anchor's subject.
         anchor: String,
-        /// When it ended.
+        /// When it expired.
         not_after: Timestamp,
         /// The time of validation.
         at: Timestamp,
@@ -240,7 +240,7 @@ impl Error {
     }
 }
 
-/// What a name of rustls-webpki means, where people meet it without a fault in a file.
+/// Explains a rustls-webpki error that users can encounter even though their files are intact.
 const fn explained(problem: &webpki::Error) -> &'static str {
     match problem {
         webpki::Error::NameConstraintViolation => {

@@ -1,4 +1,4 @@
-//! The fields of a certificate, as they came (RFC 5280 §4.1).
+//! The raw fields of a certificate (RFC 5280 §4.1).
 
 use super::der::{
     BIT_STRING, BOOLEAN, Error, INTEGER, OBJECT_IDENTIFIER, OCTET_STRING, Reader, SEQUENCE, Value, sequence,
@@ -13,7 +13,7 @@ pub(super) const PURPOSES: &[u8] = &[0x55, 0x1d, 37];
 const REVOCATION_LISTS: &[u8] = &[0x55, 0x1d, 31];
 /// The list of SCTs (RFC 6962 §3.3).
 const TIMESTAMPS: &[u8] = &[0x2b, 0x06, 0x01, 0x04, 0x01, 0xd6, 0x79, 0x02, 0x04, 0x02];
-/// A critical extension of another kind can't be left out of account.
+/// The known extensions. Any other extension that is critical makes the certificate invalid.
 const KNOWN: [&[u8]; 7] = [
     ALTERNATIVE_NAMES,
     KEY_USAGE,
@@ -27,26 +27,26 @@ const KNOWN: [&[u8]; 7] = [
 /// A SubjectPublicKeyInfo in parts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PublicKey<'a> {
-    /// What its AlgorithmIdentifier holds.
+    /// The content of its AlgorithmIdentifier.
     pub(super) algorithm: &'a [u8],
     pub(super) key: &'a [u8],
 }
 
-/// The fields that count.
+/// The certificate fields that validation uses.
 #[derive(Clone, Debug)]
 pub(super) struct CertificateFields<'a> {
     /// What the issuer signed, with its tag and length.
     pub(super) signed: &'a [u8],
-    /// What the AlgorithmIdentifier of the signature holds.
+    /// The content of the signature's AlgorithmIdentifier.
     pub(super) algorithm: &'a [u8],
     pub(super) signature: &'a [u8],
-    /// What the INTEGER holds.
+    /// The content of the INTEGER.
     pub(super) serial: &'a [u8],
-    /// With its tag and length, as the next ones.
+    /// Includes tag and length, as do `subject` and `spki`.
     pub(super) issuer: &'a [u8],
     pub(super) subject: &'a [u8],
     pub(super) spki: &'a [u8],
-    /// What the SEQUENCE holds.
+    /// The content of the SEQUENCE.
     pub(super) validity: &'a [u8],
     pub(super) extensions: Vec<Extension<'a>>,
 }
@@ -99,12 +99,12 @@ impl<'a> CertificateFields<'a> {
         })
     }
 
-    /// What the extension of this kind holds.
+    /// The content of the extension with this OID.
     pub(super) fn extension(&self, oid: &[u8]) -> Option<&'a [u8]> {
         self.extensions.iter().find(|extension| extension.oid == oid).map(|extension| extension.content)
     }
 
-    /// The other names of its subject (GeneralNames), by their tags.
+    /// The subject alternative names (GeneralNames), each with its tag.
     pub(super) fn names(&self) -> Result<Vec<Value<'a>>, Error> {
         self.extension(ALTERNATIVE_NAMES).map_or_else(|| Ok(vec![]), |names| sequence(names)?.all())
     }
@@ -119,7 +119,7 @@ impl<'a> CertificateFields<'a> {
 }
 
 impl<'a> Extension<'a> {
-    /// Those in the SEQUENCE that fills `bytes`.
+    /// Parses the extensions in the SEQUENCE that fills `bytes`.
     pub(super) fn all(bytes: &'a [u8]) -> Result<Vec<Self>, Error> {
         sequence(bytes)?.all()?.into_iter().map(Self::read).collect()
     }
@@ -138,7 +138,7 @@ impl<'a> Extension<'a> {
         Ok(Self { oid, is_critical, content })
     }
 
-    /// Whether it has to be understood, and is not.
+    /// Whether the extension is critical and unknown.
     pub(super) fn is_in_the_way(&self) -> bool {
         self.is_critical && !KNOWN.contains(&self.oid)
     }

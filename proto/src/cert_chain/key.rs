@@ -1,4 +1,4 @@
-//! Ed25519 keys as certificates hold them (RFC 8410).
+//! Ed25519 public keys in certificates (RFC 8410).
 
 use core::fmt;
 
@@ -65,7 +65,7 @@ impl fmt::Debug for Ed25519PublicKey {
     }
 }
 
-/// Which key it is: SHA-256 of its DER SubjectPublicKeyInfo.
+/// The key's identifier: SHA-256 of its DER SubjectPublicKeyInfo.
 pub fn key_id(key: &VerifyingKey) -> KeyId {
     KeyId::new(*Digest::of_parts(&[&SPKI_PREFIX, key.as_bytes()]).as_bytes())
 }

@@ -1,8 +1,8 @@
 //! The validation rules of feature level 1: what servers accepted before clusters had levels, and must still agree on
 //! until their level is raised.
 //!
-//! Nothing here may change. Two parsers read each certificate, x509-cert and rustls-webpki, and what one of them
-//! refuses is rejected. rustls-webpki looks for the path, and knows no constraints on mail addresses.
+//! Nothing here may change. Both x509-cert and rustls-webpki parse each certificate, and it is rejected if either
+//! fails. rustls-webpki builds the path, and does not support name constraints on mail addresses.
 //!
 //! # What level 1 rejects and later levels accept
 //!
@@ -37,7 +37,7 @@ use crate::verify_cache::VerifiedCertificatePath;
 /// id-kp-emailProtection (RFC 5280 §4.2.1.12), as the content of a DER OBJECT IDENTIFIER.
 const EMAIL_PROTECTION: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x04];
 
-/// The signatures under certificates that count. The last two serve CAs that hash by another size than the curve's.
+/// The accepted certificate signature algorithms. The last two are for CAs whose hash size differs from the curve's.
 const ALGORITHMS: &[&dyn SignatureVerificationAlgorithm] = &[
     webpki::ring::ED25519,
     webpki::ring::ECDSA_P256_SHA256,
@@ -46,7 +46,7 @@ const ALGORITHMS: &[&dyn SignatureVerificationAlgorithm] = &[
     webpki::ring::ECDSA_P384_SHA256,
 ];
 
-/// That these certificates can be read, and each is the issuer of the one before it. Gives what was read.
+/// Parses the certificates, and checks that each is the issuer of the one before it.
 pub(super) fn parse(certificates: &[Vec<u8>]) -> Result<Vec<Certificate>, Error> {
     let mut parsed: Vec<Certificate> = Vec::with_capacity(certificates.len());
     for (place, der) in certificates.iter().enumerate() {
@@ -60,7 +60,7 @@ pub(super) fn parse(certificates: &[Vec<u8>]) -> Result<Vec<Certificate>, Error>
     Ok(parsed)
 }
 
-/// The first anchor to which all certificates lead, each in its place. `parsed` is what [`parse`] gave for them.
+/// Finds the first anchor to which the whole chain leads, in order. `parsed` is the result of [`parse`].
 pub(super) fn find_path(
     certificates: &[Vec<u8>],
     parsed: &[Certificate],
@@ -123,7 +123,7 @@ pub(super) fn find_path(
     }))
 }
 
-/// The place of the first certificate that is not on this path, or elsewhere on it.
+/// The index of the first certificate that is missing from this path, or is at another position on it.
 fn find_aside(path: &VerifiedPath<'_>, between: &[CertificateDer<'_>]) -> Option<usize> {
     let mut found = path.intermediate_certificates();
     let aside = between.iter().position(|der| found.next().is_none_or(|next| next.der() != *der))?;

@@ -1,4 +1,4 @@
-//! Names of people and CAs (RFC 5280 §4.1.2.4), as they came: each is the DER of an RDNSequence.
+//! X.509 distinguished names (RFC 5280 §4.1.2.4), each as the raw DER of an RDNSequence.
 
 use x509_cert::attr::AttributeTypeAndValue;
 use x509_cert::der::asn1::Any;
@@ -10,7 +10,7 @@ use super::der::{Error, OBJECT_IDENTIFIER, Reader, SET, Value, sequence};
 use super::legacy_validation::{der_lengths, der_sets};
 use crate::quote_input;
 
-/// A name as text (RFC 4514), or its beginning.
+/// Formats a name as text (RFC 4514), truncated if it is long.
 pub(super) fn text(name: &[u8]) -> String {
     if der_lengths::check(name, 0, 0).is_ok()
         && let Ok(name) = Name::from_der(&der_sets::sort(name))
@@ -23,7 +23,7 @@ pub(super) fn text(name: &[u8]) -> String {
     quote_input::plain(&sets.collect::<Vec<_>>().join(","))
 }
 
-/// Whether a name begins with another one, or is it: a directory's subtree (RFC 5280 §4.2.1.10).
+/// Whether `name` is in the directory subtree `tree`, that is, equals it or begins with it (RFC 5280 §4.2.1.10).
 pub(super) fn is_within(name: &[u8], tree: &[u8]) -> Result<bool, Error> {
     Ok(comparable(name)?.starts_with(&comparable(tree)?))
 }

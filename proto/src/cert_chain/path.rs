@@ -6,7 +6,7 @@ use super::{Anchor, Error, constraints, signature};
 use crate::ids::Timestamp;
 use crate::verify_cache::VerifiedCertificatePath;
 
-/// The first anchor to which all certificates lead, each in its place. `parsed` is what each of them says by itself.
+/// Finds the first anchor to which the whole chain leads, in order. `parsed` holds the parsed `certificates`.
 pub(super) fn find(
     certificates: &[Vec<u8>],
     parsed: &[Certificate],

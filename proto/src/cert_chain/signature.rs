@@ -1,4 +1,4 @@
-//! Signatures under certificates, and the keys that make them.
+//! Signatures on certificates, and the issuers' keys.
 
 use rustls_pki_types::SignatureVerificationAlgorithm;
 use webpki::Error as Problem;
@@ -30,7 +30,7 @@ const ALGORITHMS: &[&dyn SignatureVerificationAlgorithm] = &[
 /// rsaEncryption (RFC 8017 §A.1) with its NULL: what the AlgorithmIdentifier of an RSA key holds.
 const RSA: &[u8] = &[0x06, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 1, 0x05, 0];
 
-/// That `issuer`'s key signed the certificate.
+/// Checks that `issuer`'s key signed the certificate.
 pub(super) fn check(
     certificate: &CertificateFields<'_>,
     issuer: &CertificateFields<'_>,
@@ -38,7 +38,7 @@ pub(super) fn check(
     verify(certificate.algorithm, certificate.signed, certificate.signature, issuer)
 }
 
-/// That `issuer`'s key signed this.
+/// Checks that `issuer`'s key signed the bytes `signed`.
 pub(super) fn verify(
     algorithm: &[u8],
     signed: &[u8],
@@ -54,12 +54,12 @@ pub(super) fn verify(
         .ok_or(Problem::InvalidSignatureForPublicKey)
 }
 
-/// Whether signatures of this kind count. That of an old root under itself, with SHA-1, does not.
+/// Whether the certificate's signature algorithm is supported. An old root's SHA-1 self-signature is not.
 pub(super) fn is_known(certificate: &CertificateFields<'_>) -> bool {
     ALGORITHMS.iter().any(|known| known.signature_alg_id().as_ref() == certificate.algorithm)
 }
 
-/// That certificates signed by its key could ever count.
+/// Checks that the issuer's key has a supported algorithm and size.
 pub(super) fn check_key(issuer: &CertificateFields<'_>) -> Result<(), Error> {
     let malformed = |problem: super::der::Error| Error::Der { place: 0, problem: problem.to_string() };
     let key = issuer.public_key().map_err(malformed)?;

@@ -11,9 +11,9 @@ use crate::ids::Timestamp;
 
 /// The certificate of a CA that is trusted because a view names it.
 ///
-/// It is a CA's, with keyCertSign if it has KeyUsage and emailProtection if it has ExtendedKeyUsage, and its key is one
-/// that can sign certificates here. If it names itself as its issuer, it signed itself; a CA that another one issued
-/// may be an anchor too.
+/// It must be a CA certificate, with keyCertSign if it has KeyUsage and emailProtection if it has ExtendedKeyUsage, and
+/// with a supported key. If it names itself as its issuer, its self-signature is checked, provided that the algorithm
+/// is supported. An intermediate CA may be an anchor too.
 #[derive(Clone)]
 pub struct Anchor {
     der: Vec<u8>,
@@ -40,7 +40,7 @@ impl Anchor {
         Ok(Self { der, subject, certificate, first: OnceLock::new() })
     }
 
-    /// The certificate as it came.
+    /// The certificate as received.
     pub fn der(&self) -> &[u8] {
         &self.der
     }
@@ -50,12 +50,12 @@ impl Anchor {
         &self.subject
     }
 
-    /// From when on it is valid.
+    /// The start of its validity period.
     pub const fn not_before(&self) -> Timestamp {
         self.certificate.not_before
     }
 
-    /// Until when it is valid.
+    /// The end of its validity period.
     pub const fn not_after(&self) -> Timestamp {
         self.certificate.not_after
     }
@@ -66,7 +66,7 @@ impl Anchor {
         if self.first().is_some() { FeatureLevel::FIRST } else { FeatureLevel::SECOND }
     }
 
-    /// Whether its key signed this certificate, DER.
+    /// Whether its key signed this DER certificate.
     pub fn has_issued(&self, certificate: &[u8]) -> bool {
         let (Ok(certificate), Ok(own)) =
             (CertificateFields::read(certificate), CertificateFields::read(&self.der))
@@ -85,7 +85,7 @@ impl Anchor {
         &self.certificate
     }
 
-    /// What the first level reads of it, if it takes it.
+    /// The anchor as parsed by the rules of level 1; `None` if that level rejects it.
     pub(super) fn first(&self) -> Option<&legacy_validation::Anchor> {
         let read = || {
             self.certificate.check_role(FeatureLevel::FIRST, 0, Role::Issuer).ok()?;
@@ -94,7 +94,7 @@ impl Anchor {
         self.first.get_or_init(read).as_ref()
     }
 
-    /// That it is valid at `at`, and allows so many CAs between itself and a signer.
+    /// Checks that it is valid at `at`, and allows `between` intermediate CAs between itself and a signer.
     pub(super) fn check(&self, between: usize, at: Timestamp) -> Result<(), Error> {
         let anchor = || self.subject.clone();
         match self.certificate.check_time(0, at) {

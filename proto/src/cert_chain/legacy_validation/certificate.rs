@@ -21,7 +21,7 @@ use crate::quote_input;
 const READ: [ObjectIdentifier; 4] =
     [SubjectAltName::OID, ExtendedKeyUsage::OID, BasicConstraints::OID, KeyUsage::OID];
 
-/// Of a certificate that both parsers can read, what the rest does not read itself.
+/// A certificate that both parsers accept, reduced to the fields that only level 1 reads this way.
 #[derive(Clone)]
 pub(in crate::cert_chain) struct Certificate {
     pub(super) subject: Name,
@@ -30,7 +30,7 @@ pub(in crate::cert_chain) struct Certificate {
 }
 
 impl Certificate {
-    /// Parses the DER of the certificate at `place`.
+    /// Parses a DER certificate. `place` is its index in the chain, for errors.
     pub(super) fn parse(der: &[u8], place: usize) -> Result<Self, Error> {
         let (most, found) = (Chain::MAX_BYTES, der.len());
         if found > most {

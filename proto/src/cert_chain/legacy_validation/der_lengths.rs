@@ -1,29 +1,29 @@
 //! Checks that no DER length exceeds the input.
 //!
 //! x509-cert allocates memory for a value before it checks whether the value is there, up to 256 MiB for a certificate
-//! of a few bytes. So lengths are checked before it gets to see them.
+//! of a few bytes. So lengths are checked first.
 
 /// More levels than any certificate needs.
 const MAX_DEPTH: usize = 24;
 
-/// A bit of a tag: the content is values in turn.
+/// The tag bit that marks a constructed value, whose content consists of further values.
 pub(super) const CONSTRUCTED: u8 = 0x20;
 
 /// What is wrong with a length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(in crate::cert_chain) enum Error {
-    /// It is not written as DER has it, or not there.
+    /// The length is missing, or is not valid DER.
     #[error("the DER value at byte {at} has no valid length")]
     NoLength { at: usize },
-    /// The value is longer than what it lies in.
+    /// The value is longer than its container.
     #[error("the DER value at byte {at} has length {length}, but only {rest} bytes are left")]
     TooLong { at: usize, length: u64, rest: usize },
-    /// Values lie within each other too deeply.
+    /// Values are nested too deeply.
     #[error("the DER value at byte {at} is nested more than {MAX_DEPTH} levels deep")]
     TooDeep { at: usize },
 }
 
-/// Checks all values in `der`, and those within them. `start` is where it begins.
+/// Checks all values in `der` recursively. `start` is the offset of `der`, for errors.
 pub(in crate::cert_chain) fn check(der: &[u8], start: usize, depth: usize) -> Result<(), Error> {
     let mut rest = der;
     while let Some(tag) = rest.first().copied() {

@@ -1,8 +1,8 @@
 //! Sorts the values of each SET into DER's order.
 //!
-//! CAs write the attributes of a name in any order. x509-cert sorts them by insertion, which takes milliseconds for
-//! hundreds that come in reverse, and next to nothing for those that are in order. So they are put in order before it
-//! gets to see them. To refuse them would invalidate existing proofs.
+//! CAs write the attributes of a name in any order. x509-cert uses insertion sort, which takes milliseconds for
+//! hundreds of attributes in reverse order, and almost no time for sorted ones. So they are sorted first. Rejecting
+//! unsorted names would invalidate existing proofs.
 
 use std::iter;
 
@@ -10,7 +10,8 @@ use super::der_lengths::{CONSTRUCTED, length};
 
 const SET: u8 = 0x31;
 
-/// The values in `der`, whose lengths were checked, with those of each SET in order. What lies deeper in a SET stays.
+/// Returns `der`, whose lengths must have been checked, with the elements of each SET sorted. Values nested inside
+/// those elements are unchanged.
 pub(in crate::cert_chain) fn sort(der: &[u8]) -> Vec<u8> {
     let mut sorted = Vec::with_capacity(der.len());
     for (head, content) in values(der) {

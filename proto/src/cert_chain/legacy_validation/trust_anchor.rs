@@ -35,10 +35,10 @@ impl Anchor {
         &self.trusted
     }
 
-    /// That certificates were signed in their order, where names leave others open. So many of them stand between the
-    /// signer's and this one, whose bytes are `der`.
+    /// Checks that the certificates were signed in the given order, if repeated names would allow other orders.
+    /// `between` certificates lie between the signer's and this anchor, whose bytes are `der`.
     ///
-    /// rustls-webpki tries every order, each with this CA's key, and no other than the given one counts.
+    /// rustls-webpki would try every order, each with this CA's key, although only the given order is valid.
     pub(super) fn check_order(
         &self,
         der: &[u8],
