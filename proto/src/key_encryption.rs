@@ -35,7 +35,7 @@
 //!
 //! # Guarantees
 //!
-//! - What opens is what was locked: any change to the 80 bytes, or another token, is refused
+//! - Decryption returns only the key that was encrypted: any change to the 80 bytes, or another token, is rejected
 //!   ([`EncryptedFileKey::unlock`] checks U = rP; test `no_changed_byte_opens`).
 //! - It is the published construction (test `a_lock_made_by_tlock_opens`).
 
@@ -57,35 +57,35 @@ pub use self::{EncryptedFileKey as Locked, EncryptedFileKey as LockedKey};
 /// The length of a file key, and of V and W.
 const KEY: usize = 16;
 
-/// Why bytes are no lock, or why it does not open.
+/// Why a lock cannot be parsed or decrypted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A lock has 80 bytes.
+    /// The input is not 80 bytes long.
     #[error("the encrypted mail key has the wrong length: a lock has {expected} bytes, not {found}")]
     Length {
         /// The length of a lock.
         expected: usize,
-        /// The length of what came.
+        /// The length of the input.
         found: usize,
     },
     /// U is not a valid point.
     #[error("the lock's U: {0}")]
     U(#[from] threshold_signing::Error),
-    /// Opened with this token, U does not equal rP: the lock is garbage, or was locked to another message.
+    /// After decryption with this token, U does not equal rP: the lock is corrupt, or is for another message.
     #[error(
         "the lock (encrypted mail key) does not decrypt: its curve point U is {found}, but the decrypted content gives \
          {expected}"
     )]
     WrongU {
-        /// rP as computed from what was inside, in hexadecimal; "no point" if there is no such r.
+        /// rP as computed from the decrypted content, in hexadecimal; "no valid curve point" if there is no such r.
         expected: String,
         /// The lock's U, in hexadecimal.
         found: String,
     },
 }
 
-/// A file key, locked: U || V || W.
+/// An encrypted file key (a *lock*): U || V || W.
 #[derive(Clone, PartialEq, Eq)]
 pub struct EncryptedFileKey {
     u: G1Affine,
@@ -124,7 +124,7 @@ impl EncryptedFileKey {
         Digest::of(&self.to_bytes())
     }
 
-    /// The file key, if `token` is the one that this was locked to.
+    /// Decrypts the file key with the token that it was encrypted to.
     ///
     /// # Errors
     ///
@@ -148,7 +148,7 @@ impl fmt::Debug for EncryptedFileKey {
     }
 }
 
-/// Locks `file_key` until the cluster with this key signs `message`.
+/// Encrypts `file_key` so that it can be decrypted only once the cluster with this key signs `message`.
 pub fn lock<R: RngCore + CryptoRng>(
     key: &PublicKey,
     message: &Message,

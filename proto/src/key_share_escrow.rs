@@ -2,14 +2,14 @@
 //!
 //! # Specification
 //!
-//! A fresh key is [dealt](threshold_signing::deal) to the view's operators, with the same threshold as is needed to
-//! agree on a change. Each one's [`OperatorKeyShare`] is sealed to that operator's identity key, taken as an X25519 key
-//! (RFC 7748 §4.1). The secret is sealed to the X25519 key `SHA-256(tag ‖ dealt key)`. Both is HPKE as in CMP2, with
-//! the `info` `tag ‖ the view's digest ‖ the member's index, 2 bytes ‖ the commitment`.
+//! A fresh key is [dealt](threshold_signing::deal) to the view's operators, with the same threshold as for approving a
+//! change. Each [`OperatorKeyShare`] (a *part*) is encrypted to that operator's identity key, converted to an X25519
+//! key (RFC 7748 §4.1). The secret is encrypted to the X25519 key `SHA-256(tag ‖ dealt key)`. Both use HPKE as in CMP2,
+//! with the `info` `tag ‖ the view's digest ‖ the member's index, 2 bytes ‖ the commitment`.
 //!
 //! # Guarantees
 //!
-//! - A part opens nothing but its own escrow, and a wrong one is named (vectors `escrow.json`).
+//! - A part is useful only for its own escrow, and a wrong part is identified (vectors `escrow.json`).
 //! - An operator knows whose secret it helps to open: the member is in `info`.
 
 use std::collections::BTreeMap;
@@ -47,7 +47,7 @@ pub enum Error {
     /// A key or the commitment is malformed.
     #[error("invalid key share escrow: {0}")]
     Key(#[from] threshold_signing::Error),
-    /// Nothing can be sealed to an operator's key.
+    /// Encryption to an operator's key failed.
     #[error("invalid key share escrow: {0}")]
     Sealing(#[from] mail_sealing::Error),
     /// The view names no operators.
@@ -73,12 +73,12 @@ pub enum Error {
     TooFew {
         /// How many operators must agree.
         needed: usize,
-        /// Of how many there is a part.
+        /// How many operators' parts were given.
         found: usize,
     },
 }
 
-/// The secret, sealed, and the operators' parts of its key.
+/// The encrypted secret, and the operators' encrypted parts of its key.
 #[derive(Clone, Debug)]
 pub struct Escrow {
     member: u16,
@@ -88,7 +88,7 @@ pub struct Escrow {
     secret: Vec<u8>,
 }
 
-/// What one operator adds to the opening of an escrow. It is a secret.
+/// One operator's decrypted part of an escrow's key. It is secret.
 pub struct OperatorKeyShare {
     operator: u16,
     share: KeyShare,
@@ -127,11 +127,11 @@ impl Escrow {
         self.member
     }
 
-    /// The part of the operator with this key.
+    /// Decrypts the part of the operator with this key.
     ///
     /// # Errors
     ///
-    /// If that is no operator of the view, or the escrow is not of this view.
+    /// If the key is not an operator's in the view, or the escrow is not for this view.
     pub fn part(&self, view: &View, key: &SigningKey) -> Result<OperatorKeyShare, Error> {
         let own = key.verifying_key();
         let place = (0..).zip(&view.constitution().operators).find(|(_, operator)| **operator == own);
@@ -144,11 +144,11 @@ impl Escrow {
         Ok(OperatorKeyShare { operator, share })
     }
 
-    /// The secret.
+    /// Decrypts the secret with the operators' parts.
     ///
     /// # Errors
     ///
-    /// If the parts are too few, or one is wrong: they are counted from 1.
+    /// If there are too few parts, or one is wrong. The error numbers the parts from 1.
     pub fn open(&self, view: &View, parts: &[OperatorKeyShare]) -> Result<Zeroizing<Vec<u8>>, Error> {
         let is_wrong =
             |part: &OperatorKeyShare| part.share.public_share() != self.commitment.share_key(part.operator);
@@ -171,7 +171,7 @@ impl Escrow {
             .concat()
     }
 
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.map(5).uint(0).text(TAG).uint(1).uint(self.member.into());
@@ -186,7 +186,7 @@ impl Escrow {
     ///
     /// # Errors
     ///
-    /// If it is something else.
+    /// If it is malformed.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
         let mut map = reader.map()?;
@@ -211,7 +211,7 @@ impl Escrow {
 }
 
 impl OperatorKeyShare {
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Zeroizing<Vec<u8>> {
         let mut writer = Writer::new();
         writer.map(3).uint(0).text(PART_TAG).uint(1).uint(self.operator.into());
@@ -222,7 +222,7 @@ impl OperatorKeyShare {
     ///
     /// # Errors
     ///
-    /// If it is something else.
+    /// If it is malformed.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
         let mut map = reader.map()?;

@@ -13,7 +13,7 @@ use crate::cose::{Payload, Signed};
 use crate::ids::{Digest, KeyId};
 use crate::threshold_signing::{self, PolynomialRow, SignatureShare, Token, combine};
 
-/// A dealing that the log has.
+/// A dealing that is in the log.
 #[derive(Clone)]
 pub(super) struct LoggedKeyContribution {
     pub(super) dealer: u16,
@@ -22,19 +22,19 @@ pub(super) struct LoggedKeyContribution {
     /// Who complained, in the log's order.
     complaints: Vec<u16>,
     opened: BTreeMap<u16, Signed<DisputedShareReveal>>,
-    /// It is no part of the key: its dealer was convicted, too many complained, or the set was closed without it.
+    /// Excluded from the key: its dealer was proven faulty, too many complained, or the set was closed without it.
     out: bool,
 }
 
-/// The dealings that make the key.
+/// The qualified set: the dealings that make up the key.
 #[derive(Clone)]
 pub(super) struct AcceptedKeyContributions {
     pub(super) digest: Digest,
-    /// Their places among all dealings.
+    /// Their indices among all dealings.
     pub(super) places: Vec<usize>,
 }
 
-/// What an accepted message says of its author.
+/// The result of applying a message: if it is accepted, any misbehaviour of its author that it reveals.
 pub(super) type MessageCheckResult = Result<Option<MisbehaviorKind>, MessageRejection>;
 
 /// One attempt.
@@ -44,12 +44,12 @@ pub(super) struct Attempt {
     pub(super) participants: Vec<u16>,
     pub(super) joins: BTreeMap<u16, Signed<JoinAttempt>>,
     pub(super) dealings: Vec<LoggedKeyContribution>,
-    /// The digest of all dealings, once they are all there.
+    /// The digest of all dealings, once they have all arrived.
     pub(super) dealings_digest: Option<Digest>,
     pub(super) reports: BTreeMap<u16, Signed<ShareCheckReport>>,
     pub(super) set: Option<AcceptedKeyContributions>,
     pub(super) signatures: BTreeMap<u16, Signed<AcceptedDealersVote>>,
-    /// What the signed set makes, or why it makes nothing.
+    /// The result of the signed set, or why it yields none.
     pub(super) made: Option<Result<KeyGenerationMode, String>>,
     pub(super) proofs: BTreeMap<u16, Signed<KeyShareProof>>,
     working: BTreeMap<u16, SignatureShare>,
@@ -93,7 +93,7 @@ impl Attempt {
         self.joins.len() == self.participants.len()
     }
 
-    /// The place of this member among the participants.
+    /// The index of this member among the participants.
     pub(super) fn place(&self, member: u16) -> Option<usize> {
         self.participants.iter().position(|participant| *participant == member)
     }
@@ -215,12 +215,13 @@ impl Attempt {
         Ok(None)
     }
 
-    /// Whether the dealer has to open the row of `reader`: it complained, among the first `f`.
+    /// Whether the dealer must publish the row of `reader`: the dealing is not excluded, and `reader` is among the
+    /// first `f` members that complained.
     pub(super) fn is_to_open(plan: &KeyGenerationPlan, dealt: &LoggedKeyContribution, reader: u16) -> bool {
         !dealt.out && dealt.complaints.iter().take(plan.proposal.quorum().f()).any(|asking| *asking == reader)
     }
 
-    /// The dealings of this dealer with the complaints that wait for an opening.
+    /// The complaints that await an opening, each as the dealing and the member that complained.
     pub(super) fn to_open<'a>(
         &'a self,
         plan: &'a KeyGenerationPlan,
@@ -269,7 +270,7 @@ impl Attempt {
         Ok(Some(MisbehaviorKind::WrongRow { dealing, opening }))
     }
 
-    /// Takes a convicted dealer's dealing out; once the set is closed, its rows are what counts.
+    /// Excludes the dealing of a dealer that is proven faulty, unless the set is already closed.
     fn put_out(&mut self, place: Option<usize>) {
         if let Some(dealt) = place.and_then(|place| self.dealings.get_mut(place)) {
             dealt.out |= self.set.is_none();
@@ -317,7 +318,7 @@ impl Attempt {
             || (!dealt.complaints.contains(&member) && self.reporters().any(|by| by == member))
     }
 
-    /// The dealer of a qualified dealing of which this member lacks its row.
+    /// The first qualified dealing for which this member lacks its row.
     pub(super) fn lacking(&self, member: u16) -> Option<&LoggedKeyContribution> {
         self.qualified().find(|dealt| !self.has_row(member, dealt))
     }
@@ -391,7 +392,7 @@ impl Attempt {
         Ok(None)
     }
 
-    /// The shares that were shown to work, by member.
+    /// The signature shares that verified, by member.
     pub(super) fn working(&self) -> impl Iterator<Item = (u16, SignatureShare)> {
         self.working.iter().map(|(member, share)| (*member, *share))
     }
@@ -427,7 +428,7 @@ impl Attempt {
         }
     }
 
-    /// Who has yet to say what, and how many of them must.
+    /// The messages that are still awaited, and how many more members must send one.
     pub(super) fn awaited(&self, plan: &KeyGenerationPlan) -> (Vec<AwaitedMessage>, usize) {
         let needed = plan.needed_members();
         let without = |kind: Kind, said: &dyn Fn(u16) -> bool| {
@@ -468,7 +469,7 @@ impl Attempt {
         (awaited, missing)
     }
 
-    /// Why the attempt can't finish, whatever is still said in it.
+    /// Why the attempt can't finish, whatever messages still arrive.
     pub(super) fn dead(&self, plan: &KeyGenerationPlan) -> Option<AttemptFailure> {
         let needed = plan.needed_members();
         let silent = |said: &dyn Fn(u16) -> bool| {

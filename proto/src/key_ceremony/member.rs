@@ -21,9 +21,9 @@ const INFO: &[u8] = b"fairpost/ceremony-row/v1";
 
 /// What the caller has to do for its member, in the order given.
 pub enum Action {
-    /// Put this in the place of what is kept, so that it outlives a crash, before anything that follows is sent.
+    /// Durably replace the stored secrets with these, before sending any message that follows.
     Keep(MemberSecrets),
-    /// Bring this message into the log. It comes again, byte by byte the same, until it is there.
+    /// Submit this message to the log. The action is repeated with identical bytes until the log has it.
     Send(Vec<u8>),
     /// Destroy the stored secrets: they belong to a finished attempt, and this member does not participate in the new
     /// one.
@@ -33,24 +33,24 @@ pub enum Action {
 /// Why a member can't continue in this attempt.
 #[derive(Debug, thiserror::Error)]
 pub enum MemberError {
-    /// The member has joined, and does not know its one-time key any more.
+    /// The member has joined, but has lost its one-time key.
     #[error("this member joined DKG attempt {attempt}, but its saved DKG state is missing")]
     Nothing {
         /// The attempt.
         attempt: u32,
     },
-    /// What is kept belongs to an attempt of the same number that began otherwise.
+    /// The stored secrets belong to an attempt with the same number but another begin message.
     #[error(
         "the saved key generation state is from a different run with the same attempt number: its start message has \
          digest {found}, but the one in the log has digest {expected}"
     )]
     Begin {
-        /// The log's.
+        /// The digest of the begin message in the log.
         expected: Digest,
-        /// What is kept is for this.
+        /// The digest in the stored secrets.
         found: Digest,
     },
-    /// The log has another message of this member than the one that it kept.
+    /// This member's message in the log differs from the one that it stored.
     #[error(
         "this member's DKG message ({kind}) in the log differs from the one that it saved: was its disk rolled back, \
          or its identity key copied?"
@@ -59,7 +59,7 @@ pub enum MemberError {
         /// Which message.
         kind: Kind,
     },
-    /// The arithmetic fails, which no input should bring about.
+    /// An arithmetic operation failed, which no input should cause.
     #[error("{0}")]
     Arithmetic(String),
 }
@@ -70,7 +70,7 @@ impl From<threshold_signing::Error> for MemberError {
     }
 }
 
-/// What a row is sealed with: it opens for this reader alone, and only as a row by this dealer in this attempt.
+/// The HPKE `info` for a row, which binds it to this reader, this dealer and this attempt.
 pub(super) fn info(context: &AttemptContext, dealer: KeyId, reader: KeyId) -> Vec<u8> {
     let parts: [&[u8]; 5] =
         [INFO, context.proposal.as_bytes(), context.begin.as_bytes(), dealer.as_bytes(), reader.as_bytes()];
@@ -92,16 +92,16 @@ struct Turn<'a> {
 }
 
 impl Ceremony {
-    /// What the member with this identity has to do now. `kept` is what it was last told to keep; `rng` is asked for
-    /// one seed for each attempt.
+    /// Returns the next actions for the member with this identity. `kept` holds the secrets that it was last told to
+    /// store. `rng` supplies one seed for each attempt.
     ///
-    /// To be called when all of the log that is at hand has been [applied](Ceremony::apply), and again after each
-    /// message: who calls it while an old log is read again only says what was said already. It changes nothing: what
-    /// the member has to do is there until the log shows that it is done.
+    /// Call this after all available log messages have been [applied](Ceremony::apply), and again after each new
+    /// message. A call during the replay of an old log only repeats messages that were already sent. The call changes
+    /// no state: an action is returned until the log shows that it is done.
     ///
     /// # Errors
     ///
-    /// [`MemberError`]: the member can't continue in this attempt, and says nothing more in it.
+    /// [`MemberError`]: the member can't continue in this attempt, and sends no more messages in it.
     pub fn next<R: RngCore + CryptoRng>(
         &self,
         identity: &SigningKey,

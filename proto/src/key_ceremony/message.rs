@@ -30,7 +30,7 @@ pub enum Kind {
     Qualified,
     /// [`KeyShareProof`].
     Proof,
-    /// [`KeyShareProof`], where it is about new shares of an old key.
+    /// [`KeyShareProof`] in a resharing.
     Ready,
 }
 
@@ -49,14 +49,14 @@ impl fmt::Display for Kind {
     }
 }
 
-/// What a member's message belongs to.
+/// Identifies the attempt that a member's message belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AttemptContext {
     /// The proposal, or in a resharing the change.
     pub proposal: Digest,
     /// The attempt's number, from 1.
     pub attempt: u32,
-    /// SHA-256 of the signed [`BeginAttempt`] of this attempt, as it came.
+    /// SHA-256 of the signed [`BeginAttempt`] of this attempt, as received.
     pub begin: Digest,
 }
 
@@ -126,54 +126,54 @@ fn point(error: threshold_signing::Error) -> cose::Error {
     cose::Error::Payload(error.to_string())
 }
 
-/// An operator lets an attempt begin.
+/// An operator's message that starts an attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BeginAttempt {
     /// The proposal, or in a resharing the change.
     pub proposal: Digest,
-    /// The attempt's number: above the last, by 1 to 100.
+    /// The attempt's number, 1 to 100 higher than the previous one.
     pub attempt: u32,
     /// Indices of the members that take part, ascending.
     pub participants: Vec<u16>,
 }
 
-/// A member takes part.
+/// A member's message that joins an attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinAttempt {
-    /// What it belongs to.
+    /// The attempt that this message belongs to.
     pub context: AttemptContext,
-    /// The member's X25519 key for this attempt, and for nothing else ever.
+    /// The member's ephemeral X25519 key, used only in this attempt.
     pub one_time: SealingPublicKey,
 }
 
-/// A member deals.
+/// A member's contribution to the key: a commitment to its polynomial, and the encrypted rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyShareDealing {
-    /// What it belongs to.
+    /// The attempt that this message belongs to.
     pub context: AttemptContext,
     /// The commitment to the dealer's polynomial.
     pub commitment: BivariateCommitment,
-    /// Its row for each participant, in their order, sealed to the one-time key.
+    /// One row for each participant, in their order, encrypted to that participant's one-time key.
     pub rows: Vec<Vec<u8>>,
 }
 
-/// A member says which of the dealings gave it a right row.
+/// A member's report of which dealings contained a valid row for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareCheckReport {
-    /// What it belongs to.
+    /// The attempt that this message belongs to.
     pub context: AttemptContext,
     /// [`digest_of_dealings`] of all of them, in the log's order.
     pub dealings: Digest,
-    /// The places, ascending, of those that did not. The member confirms its row of each other one.
+    /// The ascending indices of the dealings without a valid row. The member confirms its row of all others.
     pub complaints: Vec<u16>,
 }
 
 /// A dealer publishes the row of a member that complained.
 #[derive(Clone)]
 pub struct DisputedShareReveal {
-    /// What it belongs to.
+    /// The attempt that this message belongs to.
     pub context: AttemptContext,
-    /// SHA-256 of the signed dealing, as it came.
+    /// SHA-256 of the signed dealing, as received.
     pub dealing: Digest,
     /// The index of the member that complained.
     pub reader: u16,
@@ -181,10 +181,10 @@ pub struct DisputedShareReveal {
     pub row: PolynomialRow,
 }
 
-/// A member signs the qualified set, every row of which it has.
+/// A member's vote for the qualified set, cast once it has its row of every dealing in the set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AcceptedDealersVote {
-    /// What it belongs to.
+    /// The attempt that this message belongs to.
     pub context: AttemptContext,
     /// [`digest_of_set`] of the qualified dealings, in the log's order.
     pub set: Digest,
@@ -193,9 +193,9 @@ pub struct AcceptedDealersVote {
 /// A member's share of the token over the genesis, which shows that its share of the key works.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyShareProof {
-    /// What it belongs to.
+    /// The attempt that this message belongs to.
     pub context: AttemptContext,
-    /// The digest of the genesis: the cluster's id. In a resharing that of the new commitment.
+    /// The digest of the genesis, which is the cluster's id. In a resharing, the digest of the new commitment.
     pub genesis: Digest,
     /// The share of [`threshold_signing::Message::Genesis`], or [`threshold_signing::Message::Ready`].
     pub share: SignatureShare,
@@ -407,7 +407,7 @@ pub enum Message {
 }
 
 impl Message {
-    /// The largest message that is read at all.
+    /// The largest message that is accepted.
     pub const MAX_BYTES: usize = KeyShareDealing::MAX_BYTES;
 
     /// The maximum size of a message, for `n` members and the threshold `q`: that of a dealing's commitment and rows,
@@ -420,7 +420,7 @@ impl Message {
     ///
     /// # Errors
     ///
-    /// Those of [`Signed::parse`]; [`cose::Error::Typ`] for anything that is not said in a ceremony.
+    /// Those of [`Signed::parse`]; [`cose::Error::Typ`] for anything that is not a ceremony message.
     pub fn parse(bytes: &[u8]) -> Result<Self, cose::Error> {
         match cose::typ(bytes)? {
             BeginAttempt::TYP => Signed::parse(bytes).map(Self::Begin),
@@ -437,7 +437,7 @@ impl Message {
         }
     }
 
-    /// The message as it came.
+    /// The message as received.
     pub fn bytes(&self) -> &[u8] {
         match self {
             Self::Begin(signed) => signed.bytes(),
@@ -450,7 +450,7 @@ impl Message {
         }
     }
 
-    /// Who says to have signed it.
+    /// The claimed signer, unverified.
     pub const fn author(&self) -> KeyId {
         match self {
             Self::Begin(signed) => *signed.signer(),
@@ -477,7 +477,7 @@ impl Message {
     }
 }
 
-// The largest quorum there is.
+// The largest supported cluster and its quorum.
 const _: () = assert!(Message::most_bytes(64, 43) <= Message::MAX_BYTES);
 
 impl fmt::Debug for Message {

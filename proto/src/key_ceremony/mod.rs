@@ -3,65 +3,66 @@
 //!
 //! # Specification
 //!
-//! Distributed key generation after Pedersen (1991), with the symmetric polynomials in two variables that
-//! [`crate::threshold_signing`] describes, over a log that gives everybody the same messages in the same order. All of
-//! them are COSE_Sign1, each of its own kind, and bound to the [proposal](crate::cluster_proposal), to the attempt's
-//! number, and to the message with which that attempt began.
+//! Distributed key generation after Pedersen (1991), with the symmetric bivariate polynomials that
+//! [`crate::threshold_signing`] describes, over a log that delivers the same messages to everybody in the same order.
+//! Each message is a COSE_Sign1 with its own type, and is bound to the [proposal](crate::cluster_proposal), to the
+//! attempt's number, and to the message that began the attempt.
 //!
-//! 1. **Begin.** An operator of the proposal (any member, if it names no operators) starts an attempt and says who
-//!    takes part: at least `q + f` members. It replaces the attempt before, whose keys and dealings are void. Its
-//!    number is higher, and need not be the next: a member may have missed begins.
-//! 2. **Join.** Each participant publishes an X25519 key that serves in this attempt only. All of them have to.
+//! 1. **Begin.** An operator of the proposal (any member, if it names no operators) starts an attempt and names the
+//!    participants: at least `q + f` members. It replaces the previous attempt, whose keys and dealings become void.
+//!    Its number is higher, but need not be the next, because a member may have missed begin messages.
+//! 2. **Join.** Each participant publishes an X25519 key for this attempt only. All participants must join.
 //! 3. **Deal.** Participants draw a polynomial of degree `q - 1` and publish the commitment, with each participant's
-//!    row sealed to its one-time key. As many dealings are awaited as come if `f` participants do not deal; later ones
-//!    are refused.
-//! 4. **Report.** Each participant opens its rows, checks them against the commitments, and reports the dealings for
-//!    which it has no valid row: it complains about these and confirms the others. A dealer publishes the row of
-//!    whoever complains. It answers `f` complaints and no more: a dealing with more is out, and so is one whose dealer
-//!    opened a row that does not fit, or dealt twice.
-//! 5. **Close.** As soon as `q + f` participants have reported, and of at least `f + 1` dealings (2, where two members
-//!    are) each of the reporters has its row, these dealings are the **qualified set**.
+//!    row encrypted to its one-time key. The step waits for dealings from all but `f` participants, and later dealings
+//!    are rejected.
+//! 4. **Report.** Each participant decrypts its rows and checks them against the commitments. It complains about the
+//!    dealings for which it has no valid row, and confirms the others. A dealer publishes (*opens*) the row of whoever
+//!    complains, for at most `f` complaints. A dealing with more complaints is excluded, as is one whose dealer opened
+//!    an invalid row or dealt twice.
+//! 5. **Close.** As soon as `q + f` participants have reported, and every reporter has its row of at least `f + 1`
+//!    common dealings (at least 2, if there are two or more members), these dealings are the **qualified set**.
 //! 6. **Sign.** A participant that has its row of each qualified dealing signs their digest. With `q + f` signatures
 //!    the key is fixed: the sum of the qualified commitments. The proposal with that commitment is the genesis. No
 //!    other attempt begins from then on.
-//! 7. **Prove.** Each participant gives its share of the token over the genesis. With `q + f` valid shares the ceremony
-//!    is done.
+//! 7. **Prove.** Each participant publishes its share of the token over the genesis. With `q + f` valid shares the
+//!    ceremony is done.
 //!
 //! Why `q + f` and not, as in the literature, `2f + 1`: the key has degree `q - 1`, so `q` *honest* members must hold
-//! shares, and `f` of those who say so may be Byzantine. At `n = 3f + 1` and `3f + 2` that takes every member.
+//! shares, and `f` of those who claim to may be Byzantine. At `n = 3f + 1` and `3f + 2` that requires every member.
 //!
-//! Where a cluster's members change, their shares of the existing key are made in the same way: [`Resharing`].
+//! When a cluster's members change, their shares of the existing key are generated in the same way: [`Resharing`].
 //!
-//! Each participant may say one thing of each kind, and one opening for each row. The first counts; a second one that
-//! says something else convicts its author.
+//! Each participant may send one message of each kind, and one opening for each row. The first one counts, and a
+//! conflicting second one proves that its author is faulty.
 //!
 //! # Relies on
 //!
-//! - The log gives all honest members the same order, and is never truncated. Whoever keeps it may delay and drop. If
-//!   two orders existed all the same, honest members would sign at most one set in each attempt ([`MemberSecrets`]
-//!   records what they sent), and of two sets at most one has `q + f` signatures: there is no key at all rather than
+//! - The log has the same order for all honest members, and is never truncated. Whoever maintains it may delay and drop
+//!   messages. Even if two orders existed, honest members would sign at most one set in each attempt ([`MemberSecrets`]
+//!   records what they sent), and at most one of two sets can have `q + f` signatures: the result is no key rather than
 //!   two.
-//! - What a member is told to keep is on its disk before what follows is sent, and is destroyed at the end.
+//! - A member stores its secrets durably before it sends the messages that follow, and destroys them at the end.
 //! - The operators agreed to the proposal: that is checked before a [`Ceremony`] exists.
-//! - At most `f` members are compromised. Discrete logarithms in G1 are hard, and HPKE and Ed25519 are what they say.
+//! - At most `f` members are compromised. Discrete logarithms in G1 are hard, and HPKE and Ed25519 are secure.
 //!
 //! # Guarantees
 //!
 //! - The state is a function of the log: whoever applies the same messages has the same state, and a message that is
 //!   refused changes nothing ([`Ceremony::apply`]; tests `refused_messages_change_nothing`,
 //!   `whoever_replays_the_log_has_the_same_state`).
-//! - If it ends, each honest participant with all of its rows has a share that matches the genesis, any `q` of them
-//!   make the token, and fewer than `q` points of the key's polynomial are known to the compromised and to readers of
-//!   the log together: at most their own `f` (tests in `tests/`).
-//! - A proposal gets one genesis with a token at most, even if members see different logs: it takes the shares of `q`
-//!   honest members, and one that has given its share takes part in no other attempt, whatever its log says (tests
-//!   `once_the_key_is_fixed_no_other_attempt_begins`, `who_has_given_its_share_takes_part_in_no_other_attempt`).
-//! - An honest member is never convicted, wherever it crashes: it sends the same bytes again ([`Ceremony::next`]; test
+//! - If the ceremony completes, each honest participant with all of its rows has a share that matches the genesis, and
+//!   any `q` of them can create the token. Compromised members and readers of the log together know fewer than `q`
+//!   points of the key's polynomial: at most the `f` of those members (tests in `tests/`).
+//! - A proposal gets at most one genesis with a token, even if members see different logs: a token requires the shares
+//!   of `q` honest members, and a member that has published its share takes part in no other attempt, whatever its log
+//!   says (tests `once_the_key_is_fixed_no_other_attempt_begins`,
+//!   `who_has_given_its_share_takes_part_in_no_other_attempt`).
+//! - An honest member is never blamed, wherever it crashes, because it resends the same bytes ([`Ceremony::next`]; test
 //!   `members_may_crash_at_every_step`).
-//! - Whoever deals, opens, signs or proves wrongly is named with the messages that show it, and whoever stays away is
-//!   awaited by name ([`Ceremony::progress`]; tests in `tests/rogues.rs`).
-//! - The compromised can bias the key, as in each protocol of this kind (Gennaro, Jarecki, Krawczyk, Rabin, 2007), by
-//!   deciding late which dealings qualify. For BLS signatures that does not help a forger (Bacho and Loss, 2022).
+//! - A member that deals, opens, signs or proves incorrectly is reported with the messages that prove it, and a silent
+//!   member is listed as awaited ([`Ceremony::progress`]; tests in `tests/rogues.rs`).
+//! - Compromised members can bias the key, as in every protocol of this kind (Gennaro, Jarecki, Krawczyk, Rabin, 2007),
+//!   by deciding late which dealings qualify. For BLS signatures that does not help a forger (Bacho and Loss, 2022).
 
 mod attempt;
 mod member;
@@ -110,7 +111,7 @@ pub use self::{
 /// numbers.
 const LEAP: u32 = 100;
 
-/// A key ceremony, as far as its log goes.
+/// The state of a key ceremony after the log messages applied so far.
 #[derive(Clone)]
 pub struct Ceremony {
     plan: KeyGenerationPlan,
@@ -118,10 +119,10 @@ pub struct Ceremony {
     misdeeds: Vec<Misbehavior>,
 }
 
-/// What a ceremony makes.
+/// The result of a ceremony.
 #[derive(Clone, Copy, Debug)]
 pub struct CeremonyOutput<'a> {
-    /// The proposal with the key. It is fixed: no other one comes from this log.
+    /// The proposal with the key. It is final: this log cannot produce another one.
     pub genesis: &'a View,
     /// The token over the genesis, once `q + f` members have shown that their shares work. Before that the genesis is
     /// not to be used: it may never get one.
@@ -147,7 +148,7 @@ impl Ceremony {
         self.attempt.as_ref()
     }
 
-    /// The begin of the next attempt with these participants, to be signed by an operator.
+    /// Creates the begin message of the next attempt with these participants, for an operator to sign.
     pub fn begin(&self, mut participants: Vec<u16>) -> BeginAttempt {
         participants.sort_unstable();
         participants.dedup();
@@ -158,8 +159,8 @@ impl Ceremony {
         self.attempt.as_ref().map_or(0, |attempt| attempt.context.attempt)
     }
 
-    /// Takes the next message of the log. One that convicts its author is taken, too:
-    /// [`KeyGenerationProgress::misdeeds`] has it.
+    /// Applies the next message of the log. A message that proves its author faulty is also accepted, and is recorded
+    /// in [`KeyGenerationProgress::misdeeds`].
     ///
     /// # Errors
     ///
@@ -239,7 +240,7 @@ impl Ceremony {
         self.attempt.as_ref().map_or(&[], |attempt| &attempt.participants)
     }
 
-    /// How far it is, for people.
+    /// The ceremony's progress, for display to operators.
     pub fn progress(&self) -> KeyGenerationProgress {
         let misdeeds = self.misdeeds.clone();
         let Some(attempt) = &self.attempt else {
@@ -266,7 +267,7 @@ impl Ceremony {
         }
     }
 
-    /// What it has made, once the key is fixed.
+    /// The result, once the key is fixed.
     pub fn outcome(&self) -> Option<CeremonyOutput<'_>> {
         let attempt = self.attempt.as_ref()?;
         let Ok(KeyGenerationMode::Genesis(genesis)) = attempt.made.as_ref()? else { return None };

@@ -15,12 +15,12 @@ use crate::threshold_signing::{
 use crate::trust::Trust;
 use crate::upgrade;
 
-/// Who makes what.
+/// The participants and the goal of a ceremony.
 #[derive(Clone)]
 pub(super) struct KeyGenerationPlan {
     /// The members that get shares.
     pub(super) proposal: Proposal,
-    /// Where their key is there already.
+    /// In a resharing, the existing key's configuration.
     old: Option<Old>,
 }
 
@@ -33,14 +33,14 @@ struct Old {
     holders: Vec<Option<u16>>,
 }
 
-/// What a member deals.
+/// Whether a member dealt the secret that it must deal.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ContributionValidity {
-    /// What it has to.
+    /// It dealt its old share, or any secret if the key is new.
     Right,
-    /// [`nothing`].
+    /// It dealt [`nothing`], because it has lost its old share.
     Lost,
-    /// Something else.
+    /// It dealt another value.
     Wrong,
 }
 
@@ -51,12 +51,12 @@ fn nothing() -> Option<KeyShare> {
     KeyShare::from_bytes(&one).ok()
 }
 
-/// What the qualified dealings make.
+/// The result of the qualified dealings.
 #[derive(Clone)]
 pub(super) enum KeyGenerationMode {
     /// A genesis with a fresh key.
     Genesis(Box<View>),
-    /// New shares of an old key: the commitment to them, and what they sign.
+    /// New shares of an existing key: the commitment to them, and the message that they sign as proof.
     Shares(PolynomialCommitment, Message),
 }
 
@@ -81,7 +81,7 @@ impl KeyGenerationPlan {
         self.old.as_ref().map_or_else(|| self.proposal.digest(), |old| old.change)
     }
 
-    /// That a message is about this.
+    /// Checks that a message is bound to this proposal or change.
     pub(super) fn check(&self, found: Digest) -> Result<(), MessageRejection> {
         let expected = self.digest();
         match self.old {
@@ -91,7 +91,8 @@ impl KeyGenerationPlan {
         }
     }
 
-    /// Who may let an attempt begin: an operator, or where none is, a member. In a resharing, of the old view.
+    /// Returns the key `found` if it may start an attempt: an operator's, or a member's if there are no operators. In a
+    /// resharing, those of the old view apply.
     pub(super) fn beginner(&self, found: KeyId) -> Result<VerifyingKey, MessageRejection> {
         if let Some(old) = &self.old {
             let (signers, _) = upgrade::signers(&old.view);
@@ -112,7 +113,7 @@ impl KeyGenerationPlan {
         Some(member.identity)
     }
 
-    /// Why no other attempt begins once the dealings that count are signed, and once all is done.
+    /// The error for a begin message that arrives after the qualified set is signed, or after the ceremony is `done`.
     pub(super) const fn refuse_begin(&self, attempt: u32, done: bool) -> MessageRejection {
         match (&self.old, done) {
             (None, false) => MessageRejection::Fixed { attempt },
@@ -127,9 +128,9 @@ impl KeyGenerationPlan {
         self.proposal.quorum().q() + self.proposal.quorum().f()
     }
 
-    /// How many dealings it takes at least. For a key `f + 1`: then one is an honest member's. Where nobody is expected
-    /// to be compromised, two: so that even there nobody holds the whole key. For new shares as many as old ones make a
-    /// token.
+    /// The minimum number of dealings. A new key requires `f + 1`, so that one is from an honest member; with `f = 0`
+    /// it requires two (unless there is only one member), so that nobody holds the whole key. A resharing requires the
+    /// old threshold.
     pub(super) fn least_dealings(&self) -> usize {
         let quorum = self.proposal.quorum();
         match &self.old {
@@ -138,9 +139,8 @@ impl KeyGenerationPlan {
         }
     }
 
-    /// How many dealings are awaited of so many participants that may deal. For a key as many as come if `f` do not
-    /// deal. For new shares so many that enough are left if `f` old members deal wrongly or have lost their share, or
-    /// all there can be.
+    /// How many dealings to wait for, if `dealers` participants may deal. For a new key, all but `f`. For a resharing,
+    /// enough to tolerate `f` old members that deal incorrectly or have lost their share, but at most `dealers`.
     pub(super) fn wanted_dealings(&self, dealers: usize) -> usize {
         match &self.old {
             None => dealers - self.proposal.quorum().f(),
@@ -148,7 +148,8 @@ impl KeyGenerationPlan {
         }
     }
 
-    /// Of the dealings that can count, in the log's order, those that do. Of old shares just as many as make a token.
+    /// Selects the qualified dealings from the eligible ones, in log order. A resharing uses only as many as the old
+    /// threshold.
     pub(super) fn choose<T>(&self, mut clean: Vec<T>) -> Vec<T> {
         if self.old.is_some() {
             clean.truncate(self.least_dealings());
@@ -156,13 +157,13 @@ impl KeyGenerationPlan {
         clean
     }
 
-    /// Whether this member has something to deal: anybody has for a fresh key, and for new shares whoever should have
-    /// an old one.
+    /// Whether this member may deal: every member for a new key, and in a resharing those that should have an old
+    /// share.
     pub(super) fn may_deal(&self, member: u16) -> bool {
         self.old.as_ref().is_none_or(|old| old.index(member).is_some())
     }
 
-    /// What this member deals: a fresh secret (none), its old share if it has it, or else [`nothing`].
+    /// The secret that this member deals: `None` for a fresh one, or its old share if it has it, or else [`nothing`].
     pub(super) fn secret(&self, member: u16, share: Option<&KeyShare>) -> Option<KeyShare> {
         let key = self.share_key(member)?;
         let share = share.filter(|share| share.public_share() == key);
@@ -175,7 +176,7 @@ impl KeyGenerationPlan {
         old.view.share_keys().get(usize::from(old.index(member)?)).copied()
     }
 
-    /// Whether this member deals what it has to.
+    /// Checks the secret that this member dealt, using the constant term of its commitment.
     pub(super) fn constant(&self, member: u16, commitment: &BivariateCommitment) -> ContributionValidity {
         match (self.share_key(member), commitment.constant()) {
             (None, _) => ContributionValidity::Right,
@@ -187,7 +188,7 @@ impl KeyGenerationPlan {
         }
     }
 
-    /// What these dealings make.
+    /// Combines these dealings into a genesis, or into the commitment to new shares.
     pub(super) fn make<'a>(
         &self,
         dealings: impl Iterator<Item = &'a LoggedKeyContribution>,
@@ -207,7 +208,7 @@ impl KeyGenerationPlan {
         Ok(KeyGenerationMode::Shares(commitment, message))
     }
 
-    /// The share of the member whose rows of these dealers' dealings these are.
+    /// Computes a member's key share from its rows, each paired with its dealer.
     pub(super) fn share(
         &self,
         rows: Vec<(u16, PolynomialRow)>,
@@ -222,7 +223,7 @@ impl KeyGenerationPlan {
         }
     }
 
-    /// Whether members get new shares of a key that there is.
+    /// Whether members get new shares of an existing key.
     pub(super) const fn is_resharing(&self) -> bool {
         self.old.is_some()
     }
@@ -254,7 +255,8 @@ impl KeyGenerationMode {
         }
     }
 
-    /// By what a [`KeyShareProof`](super::KeyShareProof) names it: the cluster's id, or the digest of the commitment.
+    /// The digest by which a [`KeyShareProof`](super::KeyShareProof) names this result: the cluster's id, or the digest
+    /// of the commitment.
     pub(super) fn digest(&self) -> Digest {
         match self {
             Self::Genesis(genesis) => Digest::new(*genesis.cluster().as_bytes()),
@@ -278,7 +280,7 @@ impl KeyGenerationMode {
         }
     }
 
-    /// What convicts the author of a proof whose share is none.
+    /// The evidence against the author of a proof whose share is invalid.
     pub(super) fn wrong_share(&self, proof: Vec<u8>) -> MisbehaviorKind {
         match self {
             Self::Genesis(genesis) => {

@@ -5,7 +5,7 @@ use core::fmt;
 use super::Kind;
 use crate::ids::Digest;
 
-/// How far an attempt is.
+/// The current step of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Step {
     /// No attempt has begun.
@@ -14,13 +14,13 @@ pub enum Step {
     Joining,
     /// They deal.
     Dealing,
-    /// They confirm their rows or complain, and dealers open what was complained of.
+    /// They confirm their rows or complain, and dealers publish the disputed rows.
     Reporting,
     /// They sign the qualified set.
     Signing,
     /// They show that their shares work.
     Proving,
-    /// The token over the genesis is there.
+    /// The token over the genesis is complete.
     Done,
 }
 
@@ -38,7 +38,7 @@ impl fmt::Display for Step {
     }
 }
 
-/// Something that a member has yet to say.
+/// A message that a member has not sent yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AwaitedMessage {
     /// The index of the member.
@@ -50,20 +50,20 @@ pub struct AwaitedMessage {
 /// Why an attempt can't finish any more.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AttemptFailure {
-    /// Too many dealings are out.
+    /// Too many dealings are excluded.
     Dealings {
-        /// f + 1, and 2 where there are two members. In a resharing as many as old shares make a token.
+        /// f + 1, and at least 2 if there are two or more members. In a resharing, the old threshold.
         needed: usize,
         /// How many can still qualify.
         left: usize,
     },
-    /// Too many participants said what can't count.
+    /// Too few participants can still send a valid message.
     Members {
-        /// What it is that too few can say.
+        /// The kind of that message.
         kind: Kind,
         /// q + f.
         needed: usize,
-        /// How many can still say it, or have said it.
+        /// How many have sent it, or still can.
         left: usize,
     },
     /// The qualified dealings make no key.
@@ -97,16 +97,16 @@ pub struct Misbehavior {
     pub attempt: u32,
     /// The index of the member.
     pub member: u16,
-    /// What.
+    /// What it did.
     pub offence: MisbehaviorKind,
 }
 
-/// The kinds of misdeeds, with the signed messages that show them.
+/// The kinds of misbehaviour, with the signed messages that show them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MisbehaviorKind {
-    /// It said two things where it may say one.
+    /// It signed two conflicting messages of the same kind.
     Equivocation {
-        /// What it said.
+        /// The kind of the messages.
         kind: Kind,
         /// The message that counts.
         first: Vec<u8>,
@@ -127,7 +127,7 @@ pub enum MisbehaviorKind {
         /// The message.
         proof: Vec<u8>,
     },
-    /// It dealt something else than its old share.
+    /// It dealt a secret other than its old share.
     WrongConstant {
         /// The dealing.
         dealing: Vec<u8>,
@@ -139,14 +139,14 @@ pub enum MisbehaviorKind {
         /// The message.
         proof: Vec<u8>,
     },
-    /// It speaks of other dealings, another set or another genesis than this log gives. Either it lies, or its log is
-    /// another: so this names it, and convicts nobody.
+    /// Its message refers to other dealings, another set or another genesis than this log yields. It is either
+    /// Byzantine or sees a different log, so this is reported but proves nothing.
     OtherLog {
-        /// What it said.
+        /// The kind of its message.
         kind: Kind,
-        /// What this log gives.
+        /// The digest that this log yields.
         expected: Digest,
-        /// What it spoke of.
+        /// The digest in its message.
         found: Digest,
         /// The message.
         message: Vec<u8>,
@@ -180,32 +180,32 @@ impl fmt::Display for MisbehaviorKind {
     }
 }
 
-/// A complaint about a row. By itself it names neither side: encryption may have failed.
+/// A complaint about a row. By itself it blames neither side, because encryption may have failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BadShareComplaint {
     /// The index of the member that complained.
     pub by: u16,
     /// The index of the dealer.
     pub dealer: u16,
-    /// Whether the dealer has published a row that is right.
+    /// Whether the dealer has published a valid row.
     pub opened: bool,
 }
 
-/// How far a ceremony is.
+/// The progress of a ceremony.
 #[derive(Clone, Debug)]
 pub struct KeyGenerationProgress {
     /// The running attempt, 0 if none has begun.
     pub attempt: u32,
-    /// How far it is.
+    /// Its current step.
     pub step: Step,
-    /// How many more members have to say what the step is about. Openings are not counted: a step may wait for these
-    /// alone.
+    /// How many more members must send the current step's message. Openings are not counted, so a step may still be
+    /// waiting when this is 0.
     pub missing: usize,
     /// The messages that are still awaited. Not all are required if there are more than `q + f` participants.
     pub awaited: Vec<AwaitedMessage>,
-    /// Why the attempt can't finish any more, if that is so. Then an operator may let another one begin.
+    /// Why the attempt can no longer finish, if that is so. An operator may then start another one.
     pub dead: Option<AttemptFailure>,
-    /// All misdeeds so far, those of older attempts too.
+    /// All misbehaviour so far, including that in earlier attempts.
     pub misdeeds: Vec<Misbehavior>,
     /// All complaints of this attempt.
     pub complaints: Vec<BadShareComplaint>,

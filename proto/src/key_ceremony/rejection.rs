@@ -4,7 +4,7 @@ use super::{Kind, Step};
 use crate::cose;
 use crate::ids::{Digest, KeyId};
 
-/// Why a message changes nothing.
+/// Why a message is rejected. A rejected message changes no state.
 #[derive(Debug, thiserror::Error)]
 pub enum MessageRejection {
     /// Its signature does not verify.
@@ -38,13 +38,13 @@ pub enum MessageRejection {
         /// The message's.
         found: u32,
     },
-    /// It belongs to an attempt of this number that began otherwise.
+    /// It belongs to an attempt with the same number but another begin message.
     #[error(
         "the key generation message is from a different run with the same attempt number: it refers to start message \
          {found}, but the current run began with message {expected}"
     )]
     Begun {
-        /// The digest of the begin here.
+        /// The digest of the running attempt's begin message.
         expected: Digest,
         /// The one in the message.
         found: Digest,
@@ -101,12 +101,12 @@ pub enum MessageRejection {
         "resharing the key requires {needed} participants that hold an old key share, but there are only {found}"
     )]
     TooFewDealers {
-        /// As many as old shares make a token.
+        /// The old threshold.
         needed: usize,
         /// How many there are.
         found: usize,
     },
-    /// A new member deals, which has no old share.
+    /// A dealing is from a new member, which has no old share.
     #[error(
         "{member} cannot contribute to the key resharing: it is a new member, and has no share of the key"
     )]
@@ -148,17 +148,17 @@ pub enum MessageRejection {
         /// The author.
         found: KeyId,
     },
-    /// What it rests on is not there yet.
+    /// It arrived before the step that it depends on was complete.
     #[error("the DKG message ({kind}) of {member} comes too early: the attempt is still {step}")]
     Early {
-        /// What came.
+        /// The kind of message.
         kind: Kind,
         /// Its author.
         member: String,
         /// How far the attempt is.
         step: Step,
     },
-    /// There are as many dealings as there have to be.
+    /// All required dealings have already arrived.
     #[error(
         "the DKG contribution (dealing) of {member} comes too late: all {dealings} required contributions have arrived"
     )]
@@ -168,15 +168,15 @@ pub enum MessageRejection {
         /// How many there are.
         dealings: usize,
     },
-    /// The author has said this, or was convicted of saying two things.
+    /// The author has already sent this message, or has already been proven to equivocate.
     #[error("the DKG message ({kind}) of {member} is a duplicate")]
     Repeated {
-        /// What came.
+        /// The kind of message.
         kind: Kind,
         /// Its author.
         member: String,
     },
-    /// The dealing is for another number of shares.
+    /// The dealing has the wrong threshold.
     #[error(
         "the DKG contribution (dealing) of {member} is for a threshold of {found} shares, expected {expected}"
     )]
@@ -188,7 +188,7 @@ pub enum MessageRejection {
         /// The dealing's.
         found: usize,
     },
-    /// The dealing is for another number of readers.
+    /// The dealing has the wrong number of rows.
     #[error(
         "the DKG contribution (dealing) of {member} must have one encrypted share for each of the {expected} \
          participants, but has {found}"
@@ -211,7 +211,7 @@ pub enum MessageRejection {
         member: String,
         /// How many there are.
         dealings: usize,
-        /// The place.
+        /// The index in the complaint.
         found: u16,
     },
     /// An opening is for a dealing that its author did not deal.
@@ -224,7 +224,7 @@ pub enum MessageRejection {
         /// The dealing that was to be opened.
         found: Digest,
     },
-    /// Nobody may ask for this row.
+    /// An opening reveals a row for which no complaint is to be answered.
     #[error(
         "{member} may not reveal the DKG share of member {reader}: shares are revealed only to the first {answered} \
          members that report theirs as invalid"
@@ -237,7 +237,7 @@ pub enum MessageRejection {
         /// The row's reader.
         reader: u16,
     },
-    /// A member signs a set of which it has not all rows.
+    /// A member voted for a set although it lacks one of its rows.
     #[error(
         "{member} voted to accept the DKG contribution of {dealer} without having a valid share of that contribution"
     )]

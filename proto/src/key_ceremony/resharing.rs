@@ -1,37 +1,39 @@
-//! Resharing: how the members after a change get shares of the existing key, so that nobody ever holds it.
+//! Resharing: how the members of a new configuration get shares of the existing key, without anybody holding the key.
 //!
 //! # Specification
 //!
-//! A [key ceremony](super) about an approved [change](crate::config_change), with the same messages, rules and
-//! guarantees. What is different:
+//! A [key ceremony](super) for an approved [change](crate::config_change), with the same messages, rules and
+//! guarantees. The differences are:
 //!
-//! - Members are those after the change; `n`, `f` and `q` are theirs, but for the dealings. Operators of the old view
-//!   start an attempt, or where it has none, its members. At least `q` participants (the old `q`) were members before.
-//! - Those deal their old shares: each draws a polynomial whose constant is its share. Whoever deals anything else is
-//!   convicted by the dealing alone, since the old commitment has its public key.
-//! - A member that has lost its share deals the number 1. All see that this is no share: it convicts nobody, and does
-//!   not count.
-//! - `q + f` dealings are awaited (the old numbers), or all if there can't be so many: so enough are left if `f` are
-//!   wrong.
-//! - Of the dealings of which all reporters have their rows, the first `q` make the new shares:
-//!   [`crate::threshold_signing`] says how.
-//! - A new share signs [`threshold_signing::Message::Ready`] and nothing else. `q + f` such proofs (the new numbers)
-//!   and the commitment are what comes out of it: [`NewShares`].
+//! - The members are those after the change, and `n`, `f` and `q` are theirs, except when counting dealings. An
+//!   operator of the old view starts an attempt, or a member if it has no operators. At least `q` participants (the old
+//!   `q`) were members before.
+//! - These deal their old shares: each draws a polynomial whose constant term is its share. A dealing of any other
+//!   value by itself proves its dealer faulty, since the old commitment determines the share's public key.
+//! - A member that has lost its share deals the number 1. Everybody can recognize that, so the dealing is ignored
+//!   without blaming its dealer.
+//! - The ceremony waits for `q + f` dealings (the old numbers), or for all if there are fewer dealers, so that enough
+//!   remain if `f` are wrong.
+//! - Among the dealings for which all reporters have their rows, the first `q` make up the new shares, as described in
+//!   [`crate::threshold_signing`].
+//! - A new share signs [`threshold_signing::Message::Ready`] and nothing else. The result is the commitment with
+//!   `q + f` such proofs (the new numbers): [`NewShares`].
 //!
 //! # Relies on
 //!
-//! - Whoever finds what an old member keeps here, with the log, has its old share and its new one. So both are
-//!   destroyed together, once the new view is in force.
-//! - What a member keeps of a change for which it has given its proof stays on its disk until a view of that epoch is
-//!   in force, also if another change was begun meanwhile: each may still become the view.
+//! - An old member's stored resharing secrets, together with the log, reveal both its old and its new share. So both
+//!   are destroyed together, once the new view is in force.
+//! - Once a member has sent its proof for a change, it keeps that change's secrets on disk until a view of that epoch
+//!   is in force, even if another change was started meanwhile, because either may still become the view.
 //!
 //! # Guarantees
 //!
-//! - The new shares are of the old key, and any `q` of them make its tokens; old and new ones together make none (tests
-//!   `changes_give_new_shares_of_the_old_key`, `old_and_new_shares_never_combine`).
+//! - The new shares belong to the existing key, and any `q` of them can create its tokens; a mix of old and new shares
+//!   cannot (tests `changes_give_new_shares_of_the_old_key`, `old_and_new_shares_never_combine`).
 //! - No new share is available before the view for which it was made has its token ([`MemberSecrets::new_share`]; test
 //!   `a_new_share_stays_locked_until_its_view_begins`).
-//! - One lost share in a cluster that tolerates a fault stops nothing (test `who_lost_its_share_gets_a_new_one`).
+//! - In a cluster that tolerates a fault, one lost share does not prevent a resharing (test
+//!   `who_lost_its_share_gets_a_new_one`).
 
 use ed25519_dalek::SigningKey;
 use rand::{CryptoRng, RngCore};
@@ -53,7 +55,7 @@ const TRANSCRIPT: &str = "fairpost/resharing-transcript/v1";
 const NEW_SHARES: &str = "fairpost/new-shares/v1";
 const MOST: u64 = Quorum::MAX_SERVERS as u64;
 
-/// A resharing, as far as its log goes.
+/// The state of a resharing after the log messages applied so far.
 #[derive(Clone)]
 pub struct Resharing(pub(super) Ceremony);
 
@@ -68,13 +70,13 @@ impl Resharing {
         Ok(Self(Ceremony::of(KeyGenerationPlan::shares(change, trust)?)))
     }
 
-    /// The begin of the next attempt with these participants, by their indices after the change, to be signed by an
-    /// operator.
+    /// Creates the begin message of the next attempt, for an operator to sign. `participants` are member indices after
+    /// the change.
     pub fn begin(&self, participants: Vec<u16>) -> BeginAttempt {
         self.0.begin(participants)
     }
 
-    /// Takes the next message of the log, as [`Ceremony::apply`] does.
+    /// Applies the next message of the log, as [`Ceremony::apply`] does.
     ///
     /// # Errors
     ///
@@ -104,13 +106,13 @@ impl Resharing {
         self.0.participants()
     }
 
-    /// How far it is, for people.
+    /// The resharing's progress, for display to operators.
     pub fn progress(&self) -> KeyGenerationProgress {
         self.0.progress()
     }
 
-    /// The indices of those that have said in this attempt that their old share is lost: where too few are left that
-    /// deal theirs, that is why.
+    /// The indices of the members that have declared their old share lost in this attempt. This explains why too few
+    /// dealings may be left.
     pub fn without_share(&self) -> Vec<u16> {
         let dealings = self.0.attempt().map_or(&[][..], |attempt| &attempt.dealings);
         let lost = |dealt: &&LoggedKeyContribution| {
@@ -128,7 +130,7 @@ impl Resharing {
     }
 }
 
-/// Why bytes are no new shares for a change.
+/// Why the result of a resharing is rejected.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NewSharesError {
@@ -138,10 +140,10 @@ pub enum NewSharesError {
     /// The commitment or a proof is malformed.
     #[error("the new shares from resharing the cluster's signing key are invalid: {0}")]
     Threshold(#[from] threshold_signing::Error),
-    /// The change is not one of this cluster.
+    /// The change is not valid for this cluster.
     #[error("the new shares from resharing the cluster's signing key are invalid: {0}")]
     Change(#[from] config_change::Error),
-    /// They are of another key.
+    /// The shares belong to another key.
     #[error("the new shares belong to the public key {found}, but the cluster's key is {expected}")]
     Key {
         /// The cluster's key.
@@ -149,15 +151,15 @@ pub enum NewSharesError {
         /// The other one.
         found: PublicKey,
     },
-    /// They are for another number of members.
+    /// The shares have the wrong threshold.
     #[error("the new shares of the key have a signing threshold of {found}, expected {expected}")]
     Quorum {
         /// `q` after the change.
         expected: usize,
-        /// What the commitment says.
+        /// The commitment's threshold.
         found: usize,
     },
-    /// A proof is of nobody who gets a share.
+    /// A proof names an index that is not a member after the change.
     #[error(
         "the key resharing result contains a proof from member number {found}, but the cluster has only {members} \
          members after the change"
@@ -181,7 +183,7 @@ pub enum NewSharesError {
     },
 }
 
-/// What a resharing makes: the commitment to the new shares, and the proofs of members that theirs work.
+/// The result of a resharing: the commitment to the new shares, and the members' proofs that their shares work.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewShares {
     commitment: PolynomialCommitment,
@@ -195,7 +197,7 @@ impl NewShares {
         &self.commitment
     }
 
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.map(3).uint(0).text(NEW_SHARES).uint(1).array(self.commitment.threshold());
@@ -267,7 +269,7 @@ impl NewShares {
     }
 }
 
-/// A resharing's messages, well-formed; [`ResharingTranscript::check`] says whether they made new shares. As with
+/// The well-formed messages of a resharing. [`ResharingTranscript::check`] verifies that they produced new shares. Like
 /// [`Transcript`](super::Transcript), it is for members that missed the end, and for auditors.
 #[derive(Clone, Debug)]
 pub struct ResharingTranscript {
@@ -276,12 +278,13 @@ pub struct ResharingTranscript {
 }
 
 impl ResharingTranscript {
-    /// Before the first message.
+    /// Creates an empty transcript.
     pub const fn new(change: ApprovedChange) -> Self {
         Self { change, messages: Vec::new() }
     }
 
-    /// Adds a message that [`Resharing::apply`] took. A begin makes void what was said in the attempt before.
+    /// Adds a message that [`Resharing::apply`] accepted. A begin message discards the previous attempt's other
+    /// messages.
     pub fn push(&mut self, message: Message) {
         transcript::push(&mut self.messages, message);
     }
@@ -296,19 +299,19 @@ impl ResharingTranscript {
         &self.messages
     }
 
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         transcript::write(TRANSCRIPT, &self.change.to_bytes(), &self.messages)
     }
 
-    /// Parses it.
+    /// Parses the canonical encoding.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let (change, messages) =
             transcript::read(bytes, TRANSCRIPT, |bytes| Ok(ApprovedChange::parse(bytes)?))?;
         Ok(Self { change, messages })
     }
 
-    /// The resharing that these messages are, as far as they go.
+    /// Replays the messages, and returns the resharing, which may be unfinished.
     pub fn replay(&self, trust: &Trust) -> Result<Resharing, Error> {
         let Resharing(start) = Resharing::new(self.change.agreed(trust)?, trust)?;
         transcript::replay(start, &self.messages, 0).map(Resharing)
@@ -336,7 +339,7 @@ impl ResharingTranscript {
         transcript::replay(replayed.0, &self.messages, applied).map(Resharing)
     }
 
-    /// The finished resharing, and the new shares that it made.
+    /// Replays the messages, and returns the finished resharing with its new shares.
     pub fn check(&self, trust: &Trust) -> Result<(Resharing, NewShares), Error> {
         let resharing = self.replay(trust)?;
         let made = resharing.outcome().ok_or(Error::Unshared)?;

@@ -22,7 +22,7 @@ const RESHARING: &str = "fairpost/resharing-kept/v1";
 /// What is kept of what was sent, in this order.
 const SENT: [Kind; 5] = [Kind::Join, Kind::Dealing, Kind::Report, Kind::Qualified, Kind::Proof];
 
-/// Why bytes are nothing that a member keeps.
+/// Why stored ceremony secrets cannot be parsed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not the canonical CBOR that the format requires.
@@ -66,7 +66,7 @@ impl MemberSecrets {
         self.attempt
     }
 
-    /// Whether it is for this proposal, or this change: the join that it has says so.
+    /// Whether these secrets are for this proposal or change, according to the stored join message.
     pub fn is_about(&self, proposal: Digest) -> bool {
         self.join().is_some_and(|join| join.payload().context.proposal == proposal)
     }
@@ -75,15 +75,15 @@ impl MemberSecrets {
         self.sent.get(&Kind::Join).and_then(|join| Signed::parse(join).ok())
     }
 
-    /// This member's share of the key, once all of its rows are there. It is good for nothing until
-    /// [`Ceremony::outcome`](super::Ceremony::outcome) has the token, and then only if it matches the genesis. A new
-    /// share of an old key is not given out here: [`MemberSecrets::new_share`].
+    /// This member's share of the key, once it has all of its rows. It must not be used until
+    /// [`Ceremony::outcome`](super::Ceremony::outcome) has the token, and then only if it matches the genesis. In a
+    /// resharing this returns `None`: use [`MemberSecrets::new_share`].
     pub fn share(&self) -> Option<KeyShare> {
         self.made().filter(|_| !self.resharing)
     }
 
-    /// This member's new share of an old key, if the newest view of `trust` is the one that it was made for. Before
-    /// there is a token over that view, the share signs nothing but what the resharing itself asks for.
+    /// This member's share from a resharing, if the newest view of `trust` is the one that it was made for. Until that
+    /// view has its token, the share signs only what the resharing itself requires.
     pub fn new_share(&self, trust: &Trust) -> Option<KeyShare> {
         let (author, share) = (*self.join()?.signer(), self.made().filter(|_| self.resharing)?);
         let (index, _) = trust.view().member_by_key(author)?;
@@ -91,8 +91,8 @@ impl MemberSecrets {
         (share.public_share() == *key).then_some(share)
     }
 
-    /// After a loss: this member's part of the token over the view that comes of the change with these new shares.
-    /// Nobody else can give that token, and there is one such view.
+    /// After a loss, this member's share of the token over the view that results from the change and these new shares.
+    /// Only the new members can create that token, and there is only one such view.
     pub fn sign_after_loss(
         &self,
         change: &Change,
@@ -108,7 +108,7 @@ impl MemberSecrets {
         (share.public_share() == shares.commitment().share_key(member.0)).then(|| share.sign(&view.message()))
     }
 
-    /// The share, whatever it is of.
+    /// The share, whether from a key generation or a resharing.
     pub(super) fn made(&self) -> Option<KeyShare> {
         self.share.as_ref().and_then(|share| KeyShare::from_bytes(share).ok())
     }
@@ -130,7 +130,7 @@ impl MemberSecrets {
         self
     }
 
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Zeroizing<Vec<u8>> {
         let mut writer = Writer::new();
         let tag = if self.resharing { RESHARING } else { TAG };
@@ -143,7 +143,7 @@ impl MemberSecrets {
         Zeroizing::new(writer.finish())
     }
 
-    /// Reads it.
+    /// Parses the canonical encoding.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let resharing = Self::tagged(bytes, RESHARING).is_ok();
         let (mut map, mut reader) = Self::tagged(bytes, if resharing { RESHARING } else { TAG })?;

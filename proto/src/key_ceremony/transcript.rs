@@ -1,15 +1,15 @@
-//! Transcripts: what a finished ceremony leaves behind, for members that missed its end and for auditors.
+//! Transcripts: the record of a finished ceremony, for members that missed its end and for auditors.
 //!
 //! # Specification
 //!
-//! The approved proposal, and the messages of the member's log that count: all begins, and what was said in the last
-//! attempt. So all begins come first. Whoever applies them gets the genesis and its token, and sees for itself that
-//! `q + f` members signed the set of dealings and that their shares work.
+//! A transcript holds the approved proposal and the relevant messages of the member's log: all begin messages, followed
+//! by the messages of the last attempt. Replaying them yields the genesis and its token, and verifies that `q + f`
+//! members signed the set of dealings and that their shares work.
 //!
 //! # Guarantees
 //!
-//! A [`Transcript`] that [`Transcript::check`] accepts made a genesis with its token in the attempt that it ends with
-//! (vectors `transcript.json`; tests in `tests/transcript.rs`). It holds no secret: rows are sealed to keys that were
+//! In a [`Transcript`] that [`Transcript::check`] accepts, the last attempt produced a genesis with its token (vectors
+//! `transcript.json`; tests in `tests/transcript.rs`). It contains no secret: rows are encrypted to keys that were
 //! destroyed.
 
 use super::{Ceremony, Message, MessageRejection};
@@ -26,7 +26,7 @@ const fn is_begin(message: &Message) -> bool {
     matches!(message, Message::Begin(_))
 }
 
-/// Adds a message that counts. A begin makes void what was said in the attempt before.
+/// Adds an accepted message. A begin message discards the previous attempt's other messages.
 pub(super) fn push(messages: &mut Vec<Message>, message: Message) {
     if is_begin(&message) {
         messages.retain(is_begin);
@@ -34,7 +34,7 @@ pub(super) fn push(messages: &mut Vec<Message>, message: Message) {
     messages.push(message);
 }
 
-/// Writes the file with this tag: what was agreed on, and the messages.
+/// Encodes a transcript with this tag: the approved proposal or change, and the messages.
 pub(super) fn write(tag: &str, agreed: &[u8], messages: &[Message]) -> Vec<u8> {
     let mut writer = Writer::new();
     writer.map(3).uint(0).text(tag).uint(1).bytes(agreed).uint(2).array(messages.len());
@@ -44,7 +44,7 @@ pub(super) fn write(tag: &str, agreed: &[u8], messages: &[Message]) -> Vec<u8> {
     writer.finish()
 }
 
-/// Reads such a file; `agreed` reads what was agreed on.
+/// Parses a transcript. `agreed` parses the approved proposal or change.
 pub(super) fn read<A>(
     bytes: &[u8],
     tag: &'static str,
@@ -78,7 +78,7 @@ fn read_messages(reader: &mut Reader<'_>) -> Result<Vec<Message>, Error> {
     Ok(messages)
 }
 
-/// The ceremony after these messages, of which it has `applied` so many already.
+/// Applies `messages` to the ceremony, skipping the first `applied`.
 pub(super) fn replay(
     mut ceremony: Ceremony,
     messages: &[Message],
@@ -90,13 +90,13 @@ pub(super) fn replay(
     Ok(ceremony)
 }
 
-/// Why a transcript shows nothing.
+/// Why a transcript is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not the canonical CBOR that the format requires.
     #[error("invalid DKG transcript: {0}")]
     Cbor(#[from] cbor::Error),
-    /// It is larger than any that is read.
+    /// It exceeds the size limit.
     #[error("the DKG transcript has {found} bytes, the limit is {expected}", expected = Transcript::MAX_BYTES)]
     TooLarge {
         /// Its size.
@@ -111,7 +111,7 @@ pub enum Error {
     /// A message is not well-formed.
     #[error("message {place} of the DKG transcript is invalid: {source}")]
     Message {
-        /// Its place, from 0.
+        /// The message's index, from 0.
         place: usize,
         /// What is wrong with it.
         source: cose::Error,
@@ -119,15 +119,15 @@ pub enum Error {
     /// A begin message follows the messages of an attempt, and so voids them.
     #[error("the DKG transcript must contain only one attempt, but message {place} starts another")]
     Void {
-        /// Its place, from 0.
+        /// The message's index, from 0.
         place: usize,
     },
     /// A message is not acceptable at its position.
     #[error("message {place} of the DKG transcript is invalid: {source}")]
     Refused {
-        /// Its place, from 0.
+        /// The message's index, from 0.
         place: usize,
-        /// Why not.
+        /// Why it was rejected.
         source: MessageRejection,
     },
     /// It ends before the ceremony did.
@@ -138,12 +138,12 @@ pub enum Error {
     /// It ends before the resharing did.
     #[error("the key resharing transcript ends before enough members have shown that their new shares work")]
     Unshared,
-    /// What it made is no trust file.
+    /// The resulting genesis and token do not form a valid trust file.
     #[error(transparent)]
     Trust(#[from] trust::Error),
 }
 
-/// A ceremony's messages, well-formed; [`Transcript::check`] says whether they made a key.
+/// The well-formed messages of a ceremony. [`Transcript::check`] verifies that they produced a key.
 #[derive(Clone, Debug)]
 pub struct Transcript {
     proposal: ApprovedProposal,
@@ -151,15 +151,16 @@ pub struct Transcript {
 }
 
 impl Transcript {
-    /// The largest that is read at all: 64 dealings, 64 × 64 openings, and begins.
+    /// The size limit, which allows for 64 dealings, 64 × 64 openings, and begin messages.
     pub const MAX_BYTES: usize = 32 * 1024 * 1024;
 
-    /// Before the first message.
+    /// Creates an empty transcript.
     pub const fn new(proposal: ApprovedProposal) -> Self {
         Self { proposal, messages: Vec::new() }
     }
 
-    /// Adds a message that [`Ceremony::apply`] took. A begin makes void what was said in the attempt before.
+    /// Adds a message that [`Ceremony::apply`] accepted. A begin message discards the previous attempt's other
+    /// messages.
     pub fn push(&mut self, message: Message) {
         push(&mut self.messages, message);
     }
@@ -174,23 +175,23 @@ impl Transcript {
         &self.messages
     }
 
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         write(TAG, &self.proposal.to_bytes(), &self.messages)
     }
 
-    /// Parses it.
+    /// Parses the canonical encoding.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let (proposal, messages) = read(bytes, TAG, |bytes| Ok(ApprovedProposal::parse(bytes)?))?;
         Ok(Self { proposal, messages })
     }
 
-    /// The ceremony that these messages are, as far as they go.
+    /// Replays the messages, and returns the ceremony, which may be unfinished.
     pub fn replay(&self) -> Result<Ceremony, Error> {
         replay(Ceremony::new(self.proposal.agreed()?.clone()), &self.messages, 0)
     }
 
-    /// The finished ceremony, and the trust file that it made.
+    /// Replays the messages, and returns the finished ceremony with its trust file.
     pub fn check(&self) -> Result<(Ceremony, Trust), Error> {
         let ceremony = self.replay()?;
         let outcome = ceremony.outcome().and_then(|outcome| Some((outcome.genesis, outcome.token?)));

@@ -31,8 +31,8 @@ use super::{Message, PublicKey, SUITE, Token};
 const WEIGHT_BITS: usize = 64;
 
 impl PublicKey {
-    /// Whether each token is the cluster's signature on its message. Which one is not, this does not tell:
-    /// [`PublicKey::verify`] does.
+    /// Whether every token is the cluster's signature on its message. To find an invalid one, use
+    /// [`PublicKey::verify`].
     pub fn verify_batch<R: RngCore + CryptoRng>(&self, signed: &[(Message, Token)], rng: &mut R) -> bool {
         match signed {
             [] => return true,

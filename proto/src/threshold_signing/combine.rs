@@ -9,7 +9,7 @@ use threshold_crypto::{Fr, G2Affine, G2Projective};
 use super::curve_point::in_group;
 use super::{Error, SignatureShare, Token};
 
-/// The token that the first `q` of these shares make; each comes with its member's index, counted from 0.
+/// Combines the first `q` of these shares into the token. Each share comes with its member's index, counted from 0.
 ///
 /// No share is checked here: if one is wrong, so is the token. Verify the token first, and the shares only when
 /// that fails.
@@ -43,7 +43,7 @@ pub fn combine(q: usize, shares: &[(u16, SignatureShare)]) -> Result<Token, Erro
     }
 }
 
-/// That no index comes twice.
+/// Checks that no index occurs twice.
 pub(super) fn check_distinct(mut indices: impl Iterator<Item = u16>) -> Result<(), Error> {
     let mut seen = BTreeSet::new();
     match indices.find(|index| !seen.insert(*index)) {

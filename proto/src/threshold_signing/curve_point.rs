@@ -1,4 +1,4 @@
-//! Keys, shares and tokens as points: parsed once, valid from then on.
+//! Keys, shares and tokens as curve points, validated when they are parsed.
 
 use core::fmt;
 
@@ -100,7 +100,7 @@ macro_rules! point {
 }
 
 point! {
-    /// The cluster's public key: the one thing that a judge must have from a source of its own.
+    /// The cluster's public key: the only thing that a verifier must get from an independent source.
     PublicKey, G1Affine, 48, parse_g1, "public key"
 }
 point! {

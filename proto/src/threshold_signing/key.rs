@@ -82,7 +82,7 @@ impl PolynomialCommitment {
         encode(&self.0)
     }
 
-    /// How many shares make a token.
+    /// The number of shares required for a token.
     pub fn threshold(&self) -> usize {
         self.0.len()
     }

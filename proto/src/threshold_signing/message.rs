@@ -43,7 +43,7 @@ pub enum Message {
         /// The digest of the view.
         digest: Digest,
     },
-    /// A new share is there and works: all that it signs before the view begins that it was made for.
+    /// Proves that a new share works. The share signs nothing else before the view that it was made for begins.
     Ready {
         /// The cluster.
         cluster: ClusterId,

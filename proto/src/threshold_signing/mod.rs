@@ -1,7 +1,7 @@
 //! The cluster's threshold key: shares of it sign a few kinds of message, and `q` shares make a token.
 //!
-//! Shares are uncompressed because taking a root and checking the group for each share costs more than combining them.
-//! The group is checked once, for the token, and for single shares only where the token is wrong.
+//! Shares are uncompressed, because decompressing each share and checking its subgroup costs more than combining them.
+//! The subgroup is checked once, for the token, and for individual shares only if the token is invalid.
 //!
 //! # Specification
 //!
@@ -24,10 +24,10 @@
 //!
 //! # Guarantees
 //!
-//! - A key or token that exists is canonical, on the curve, in the prime-order subgroup and not the identity
+//! - Every key or token is canonical, on the curve, in the prime-order subgroup and not the identity
 //!   (`curve_point::parse_g1`, `curve_point::parse_g2`, [`combine`]; tests `every_invalid_point_is_refused_by_name`,
-//!   `what_leaves_the_group_makes_no_token`). Of a [`SignatureShare`] all but the subgroup is sure.
-//! - Two messages never have the same bytes, nor one the beginning of another ([`Message::to_bytes`]; test
+//!   `what_leaves_the_group_makes_no_token`). The same is true of a [`SignatureShare`], except for the subgroup.
+//! - The encoding of messages is unique and prefix-free ([`Message::to_bytes`]; tests
 //!   `distinct_messages_have_prefix_free_bytes`, `messages_that_resemble_each_other_are_prefix_free`).
 //! - [`combine`] never mixes two shares of one index, and uses exactly `q` (test
 //!   `a_repeated_index_is_refused_even_beyond_the_quorum`).
@@ -63,18 +63,18 @@ pub use self::{
 /// The ciphersuite's domain separation tag.
 pub(crate) const SUITE: &[u8] = b"BLS_SIG_BLS12381G2_XMD:SHA-256_SSWU_RO_NUL_";
 
-/// Why bytes are no key, share or token, or why shares make no token.
+/// Why a key, share or token is invalid, or why shares cannot be combined.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// So many bytes can't be one of these.
+    /// The input has the wrong length.
     #[error("a {what} has {expected} bytes, not {found}")]
     Length {
         /// What was to be read.
         what: &'static str,
-        /// Its length.
+        /// The expected length.
         expected: usize,
-        /// The length of what came.
+        /// The length of the input.
         found: usize,
     },
     /// The bytes are not the canonical compressed encoding of any field element or of infinity.
@@ -113,7 +113,7 @@ pub enum Error {
     /// A threshold of zero, or above the number of members, or more members than indices.
     #[error("{q} of {n} is not a valid signing threshold: q of n requires 1 <= q <= n <= {}", u16::MAX)]
     Threshold {
-        /// Shares that make a token.
+        /// The threshold.
         q: usize,
         /// Members.
         n: usize,
@@ -123,7 +123,7 @@ pub enum Error {
     NotEnough {
         /// The threshold.
         needed: usize,
-        /// Shares at hand.
+        /// The number of shares given.
         got: usize,
     },
     /// Two shares claim the same member.
@@ -132,17 +132,17 @@ pub enum Error {
         /// The index, counted from 0.
         index: u16,
     },
-    /// New shares come from just as many dealings as old shares make a token.
+    /// The number of dealings in a resharing differs from the old threshold.
     #[error(
         "resharing the key requires contributions from {needed} holders of old key shares, but there are only {got}"
     )]
     Dealings {
         /// The old threshold.
         needed: usize,
-        /// Dealings at hand.
+        /// The number of dealings given.
         got: usize,
     },
-    /// What was dealt is not the share that its dealer has.
+    /// A dealer dealt a value other than its own share.
     #[error(
         "the member with index {index} contributed a value other than its own key share to the key resharing"
     )]

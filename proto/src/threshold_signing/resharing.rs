@@ -27,16 +27,16 @@ use super::combine::{check_distinct, lagrange_at_zero};
 use super::secret_sharing::encode;
 use super::{BivariateCommitment, Error, KeyShare, PolynomialCommitment, PolynomialRow};
 
-/// The commitment to the new shares that these dealings make, each with its dealer's old index. `old` is the commitment
-/// to the old ones.
+/// The commitment to the new shares that result from these dealings, each paired with its dealer's old index. `old` is
+/// the commitment to the old shares.
 ///
 /// # Errors
 ///
-/// - [`Error::Dealings`] unless there are as many as old shares make a token; [`Error::DuplicateIndex`] if two are of
-///   one member.
-/// - [`Error::WrongConstant`] if one is not of its dealer's share.
+/// - [`Error::Dealings`] unless their number equals the old threshold; [`Error::DuplicateIndex`] if two are from one
+///   member.
+/// - [`Error::WrongConstant`] if one does not deal its dealer's share.
 /// - [`Error::Threshold`] if they are for different thresholds.
-/// - [`Error::Identity`] if they cancel out, which no dealer can bring about while one other is honest.
+/// - [`Error::Identity`] if they cancel out, which no dealer can cause as long as one other dealer is honest.
 pub fn reshared_commitment(
     old: &PolynomialCommitment,
     dealings: &[(u16, &BivariateCommitment)],
@@ -61,7 +61,7 @@ pub fn reshared_commitment(
     PolynomialCommitment::parse(&encode(&(0..q).map(point).collect::<Vec<_>>()), q)
 }
 
-/// The new share of the member whose rows these are, one of each dealing that counts, with its dealer's old index.
+/// Computes a member's new share from its rows: one from each qualified dealing, paired with its dealer's old index.
 ///
 /// # Errors
 ///
@@ -74,7 +74,8 @@ pub fn reshared_share(rows: &[(u16, PolynomialRow)]) -> Result<KeyShare, Error> 
     KeyShare::from_bytes(&Zeroizing::new(share.to_bytes_be()))
 }
 
-/// The key itself of which these are enough shares, by their indices. Never the cluster's key: nobody holds that.
+/// Reconstructs a secret key from enough of its shares, by index. Never used for the cluster's key, which nobody may
+/// hold.
 pub(crate) fn interpolate(shares: &BTreeMap<u16, &KeyShare>) -> Result<KeyShare, Error> {
     let weights = weights(shares.keys().copied().collect())?;
     let parts = shares.values().zip(weights).map(|(share, weight)| {

@@ -15,9 +15,9 @@
 //!
 //! # Guarantees
 //!
-//! - A [`PolynomialRow`] that [`BivariateCommitment::holds`] is the dealing's row for this member and no other (test
-//!   `a_row_holds_for_its_own_member_only`).
-//! - The shares from right rows match the summed commitment (test `rows_add_up_to_shares_of_one_key`).
+//! - A [`PolynomialRow`] that [`BivariateCommitment::holds`] accepts is the dealing's row for this member and no other
+//!   (test `a_row_holds_for_its_own_member_only`).
+//! - Shares computed from valid rows match the summed commitment (test `rows_add_up_to_shares_of_one_key`).
 //! - Polynomials and rows are wiped from memory when dropped, and have no `Debug`.
 
 use rand::{CryptoRng, RngCore};
@@ -55,8 +55,8 @@ impl Polynomial {
         }
     }
 
-    /// A random polynomial of degree `q - 1` whose constant is this share: with it the share is
-    /// [dealt on](super::reshared_commitment).
+    /// A random polynomial of degree `q - 1` whose constant term is this share, for
+    /// [resharing](super::reshared_commitment) it.
     ///
     /// # Errors
     ///
@@ -159,12 +159,12 @@ impl BivariateCommitment {
         encode(&self.points)
     }
 
-    /// How many shares of the key will make a token.
+    /// The number of shares of the resulting key that a token requires.
     pub const fn threshold(&self) -> usize {
         self.q
     }
 
-    /// The commitment to the constant: of a share that is dealt on, its public key.
+    /// The commitment to the constant term. In a resharing, this is the public key of the dealer's old share.
     pub fn constant(&self) -> SharePublicKey {
         SharePublicKey(self.at(0, 0))
     }
@@ -187,7 +187,7 @@ impl BivariateCommitment {
     }
 }
 
-/// The commitment to the key that these dealings make together.
+/// The commitment to the key that is the sum of these dealings.
 ///
 /// # Errors
 ///
@@ -208,7 +208,7 @@ pub fn sum_of_commitments(dealings: &[&BivariateCommitment]) -> Result<Polynomia
     PolynomialCommitment::parse(&encode(&(0..q).map(point).collect::<Vec<_>>()), q)
 }
 
-/// The share of the member whose rows these are, one of each dealing.
+/// Computes a member's key share from its rows, one from each dealing.
 ///
 /// # Errors
 ///
