@@ -1,8 +1,8 @@
 //! Text armour for files that people mail and paste: PEM (RFC 7468) with labels of our own.
 //!
-//! What people save is rarely what was written: Windows adds a byte order mark or converts to UTF-16, mail programs
-//! quote and indent, and word processors make one long dash of several. None of that can change what is in a block, so
-//! all of it is tolerated. The bytes inside are checked by whoever parses them.
+//! Saved files are often altered: Windows adds a byte order mark or converts to UTF-16, mail programs quote and indent,
+//! and word processors merge several hyphens into one long dash. None of that can change a block's content, so all of
+//! it is tolerated. The caller validates the decoded bytes.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -19,28 +19,28 @@ pub const NODE_CARD: &str = "FAIRPOST NODE CARD";
 /// The label of a card.
 pub const CARD: &str = "FAIRPOST CARD";
 
-/// The largest text that is read at all.
+/// The size limit of the input text, in bytes.
 pub const MAX_BYTES: usize = 12 * 1024 * 1024;
 const LINE: usize = 64;
 
-/// Why a text is no armour.
+/// Why a text cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// It is larger than any that is read.
+    /// It exceeds the size limit.
     #[error("the file has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
         found: usize,
     },
-    /// There is no such block in it.
+    /// The text has no block with the expected label.
     #[error("expected a block that begins with -----BEGIN {expected}-----, found {found}")]
     Missing {
         /// The expected label.
         expected: &'static str,
-        /// What begins there instead.
+        /// The first BEGIN line found instead, if any.
         found: String,
     },
-    /// The block does not end.
+    /// The block has no END line.
     #[error("the PEM block has no -----END {label}----- line: the file is truncated")]
     Unended {
         /// Its label.
@@ -58,7 +58,7 @@ pub enum Error {
     },
 }
 
-/// `bytes` in a block of this label.
+/// Encodes `bytes` as a PEM block with this label.
 pub fn encode(label: &str, bytes: &[u8]) -> String {
     let body = STANDARD.encode(bytes);
     let mut text = format!("-----BEGIN {label}-----\n");
@@ -74,7 +74,7 @@ pub fn encode(label: &str, bytes: &[u8]) -> String {
     text
 }
 
-/// The bytes of the first block of this label in `text` that can be read.
+/// Decodes the first valid block with this label in `text`.
 pub fn decode(label: &'static str, text: &str) -> Result<Vec<u8>, Error> {
     let mut problem = None;
     for block in blocks(label, text)? {
@@ -114,7 +114,8 @@ pub fn blocks(label: &'static str, text: &str) -> Result<Vec<Result<Vec<u8>, Err
     Ok(blocks)
 }
 
-/// Each block in `text` that can be read, whatever its label: in capitals, with one blank between words.
+/// Decodes every valid block in `text`, whatever its label. Labels are returned in upper case, with one space between
+/// words.
 pub fn labelled(text: &str) -> Vec<(String, Vec<u8>)> {
     let mut blocks = Vec::new();
     let mut begun: Option<Marker> = None;
@@ -142,8 +143,8 @@ fn read_body(label: &'static str, body: &str) -> Result<Vec<u8>, Error> {
     STANDARD.decode(compact).map_err(|error| Error::Base64 { label, problem: error.to_string() })
 }
 
-/// What is in the body of a block besides white space, visible or not, and the signs by which mail programs quote:
-/// base64, if nothing is wrong with it.
+/// The characters of a block's body without white space (visible or not) and mail quoting marks. For an intact block,
+/// this is base64.
 pub fn digits(body: &str) -> impl Iterator<Item = char> {
     body.split(['\n', '\r']).flat_map(|line| unquoted(line).chars()).filter(|char| !is_space(*char))
 }
@@ -222,8 +223,8 @@ pub fn secret_text(bytes: &[u8]) -> Zeroizing<String> {
     text
 }
 
-/// A secret text with its blocks' first and last lines as [`encode`] writes them, whatever became of their dashes,
-/// blanks and capitals: for readers that know no others. No copy of it is left in memory.
+/// Rewrites the BEGIN and END lines of a secret text in the form that [`encode`] writes, repairing dashes, spaces and
+/// case, for parsers that accept no other form. No copy of the text is left in memory.
 pub fn with_plain_markers(text: &str) -> Zeroizing<String> {
     // Room for all of it: growing would leave copies behind. No marker gets three times as long.
     let mut plain = Zeroizing::new(String::with_capacity(3 * text.len()));

@@ -2,9 +2,9 @@
 //!
 //! # Specification
 //!
-//! RFC 8949 §4.2.1, and of that only what `fairpost.cddl` uses: integers, byte and text strings, arrays, maps with
-//! integer keys, tags, null. Heads are shortest, lengths definite, map keys in the order that the format gives them
-//! (which is ascending), no key twice, nothing after the last item.
+//! The subset of RFC 8949 §4.2.1 that `fairpost.cddl` uses: integers, byte and text strings, arrays, maps with integer
+//! keys, tags, null. Heads have their shortest form, lengths are definite, map keys are unique and in the order that
+//! the format defines (ascending), and nothing follows the last item.
 //!
 //! # Guarantees
 //!
@@ -24,7 +24,7 @@ pub enum Error {
         /// How many bytes are missing.
         needed: u64,
     },
-    /// There are bytes behind the last item.
+    /// Bytes follow the last item.
     #[error("{count} trailing bytes follow the CBOR item that ends at {at}")]
     Trailing {
         /// Where the item ends.
@@ -37,9 +37,9 @@ pub enum Error {
     Type {
         /// Offset of the item.
         at: usize,
-        /// What belongs there.
+        /// The expected type.
         expected: &'static str,
-        /// What is there.
+        /// The type found.
         found: &'static str,
     },
     /// A number or length is not in its shortest form, is of indefinite length, or uses a reserved head.
@@ -58,9 +58,9 @@ pub enum Error {
     Key {
         /// Offset of the key.
         at: usize,
-        /// The key that belongs there.
+        /// The expected key.
         expected: i64,
-        /// The key that is there.
+        /// The key found.
         found: i64,
     },
     /// A map has the same key twice.
@@ -74,7 +74,7 @@ pub enum Error {
     /// An array, map or string has a length that the format does not allow.
     #[error("{what} has length {found}, expected {expected}")]
     Length {
-        /// What it is the length of.
+        /// The item whose length is wrong.
         what: &'static str,
         /// What the format allows.
         expected: &'static str,
@@ -91,7 +91,7 @@ pub enum Error {
         /// The value found.
         found: String,
     },
-    /// The tag in key 0 says that this is something else.
+    /// The tag in key 0 names a different object type.
     #[error("wrong CBOR object type: this is {found:?}, expected {expected:?}")]
     Tag {
         /// The expected tag.
@@ -124,12 +124,12 @@ const fn name(major: u8) -> &'static str {
     }
 }
 
-/// Writes deterministic CBOR. Its user writes map keys in ascending order.
+/// Writes deterministic CBOR. The caller must write map keys in ascending order.
 #[derive(Default)]
 pub struct Writer(Vec<u8>);
 
 impl Writer {
-    /// Nothing written yet.
+    /// Creates an empty writer.
     pub fn new() -> Self {
         Self::default()
     }
@@ -210,7 +210,7 @@ impl Writer {
         }
     }
 
-    /// What was written.
+    /// Returns the bytes written, and leaves the writer empty.
     pub fn finish(&mut self) -> Vec<u8> {
         core::mem::take(&mut self.0)
     }
@@ -369,7 +369,7 @@ impl<'b> Reader<'b> {
         }
     }
 
-    /// Null, if that is what comes next.
+    /// Consumes the next item if it is null, and returns whether it was.
     pub fn null(&mut self) -> bool {
         let null = self.peek() == Some(NULL);
         if null {
@@ -407,7 +407,7 @@ impl<'b> Reader<'b> {
     }
 }
 
-/// The keys of a map that is being read: each is asked for in the format's order.
+/// Tracks the keys of a map that is being read. The caller requests each key in the order that the format defines.
 pub struct Map {
     left: u64,
     last: Option<i64>,
@@ -434,7 +434,7 @@ impl Map {
         self.left == 0
     }
 
-    /// Key 0 with the tag `tag`: what every payload and file begins with.
+    /// Reads key 0 and checks that its value is `tag`. Every payload and file begins with this key.
     pub fn tagged(&mut self, reader: &mut Reader<'_>, tag: &'static str) -> Result<(), Error> {
         self.key(reader, 0)?;
         match reader.text("the tag", 64)? {

@@ -1,14 +1,13 @@
-//! Proposals: who is to be in a new cluster and by which rules, before there is a key.
+//! Proposals: the members and rules of a new cluster, before its key exists.
 //!
 //! # Specification
 //!
-//! A **proposal** is a genesis without the commitment to a key. The operators who agree to it sign its digest, and the
-//! members make the key for it: [`crate::key_ceremony`]. With the key, the proposal becomes the
-//! [genesis](View::genesis).
+//! A **proposal** is a genesis without the commitment to a key. The operators approve it by signing its digest, and the
+//! members generate its key ([`crate::key_ceremony`]). With the key, the proposal becomes the [genesis](View::genesis).
 //!
 //! # Guarantees
 //!
-//! A [`Proposal`] that exists makes a valid genesis with any commitment to `q` points ([`Proposal::genesis`]; vectors
+//! Every [`Proposal`] yields a valid genesis with any commitment of `q` points ([`Proposal::genesis`]; vectors
 //! `proposal.json`).
 
 use ed25519_dalek::VerifyingKey;
@@ -37,7 +36,7 @@ impl From<cbor::Error> for Error {
     }
 }
 
-/// A constitution without a key: [`ClusterConfig`] says what each value means.
+/// A cluster configuration without a key. See [`ClusterConfig`] for the meaning of each field.
 #[derive(Clone, Debug)]
 pub struct ProposedClusterConfig {
     /// The members; [`Proposal`] keeps them sorted by name.
@@ -57,7 +56,7 @@ pub struct ProposedClusterConfig {
 }
 
 impl ProposedClusterConfig {
-    /// The constitution with this key.
+    /// Completes the configuration with the commitment to a key.
     pub fn with(self, commitment: PolynomialCommitment) -> ClusterConfig {
         let Self { members, faults, operators, agreeing, anchors, auditors, parameters } = self;
         ClusterConfig { members, faults, commitment, operators, agreeing, anchors, auditors, parameters }
@@ -112,12 +111,12 @@ impl Proposal {
         &self.bytes
     }
 
-    /// SHA-256("fairpost/proposal/v1" ‖ proposal): what everything in its key ceremony is bound to.
+    /// SHA-256("fairpost/proposal/v1" ‖ proposal), to which every message of its key ceremony is bound.
     pub const fn digest(&self) -> Digest {
         self.digest
     }
 
-    /// What the cluster is to be called.
+    /// The proposed name of the cluster.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -127,7 +126,7 @@ impl Proposal {
         self.quorum
     }
 
-    /// All that it says.
+    /// The proposed configuration.
     pub const fn draft(&self) -> &ProposedClusterConfig {
         &self.body
     }

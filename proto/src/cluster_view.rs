@@ -9,9 +9,9 @@
 //!
 //! # Guarantees
 //!
-//! A [`View`] that exists is consistent: members are distinct and sorted by name, operators are distinct, `n ≥ 3f + 1`,
-//! the commitment has just `q` points, at most as many operators must agree as there are ([`View::parse_genesis`],
-//! [`View::parse_view`]; vectors `genesis.json`, `trust.json`).
+//! Every [`View`] is consistent: members are distinct and sorted by name, operators are distinct, `n ≥ 3f + 1`, the
+//! commitment has exactly `q` points, and the approval threshold does not exceed the number of operators
+//! ([`View::parse_genesis`], [`View::parse_view`]; vectors `genesis.json`, `trust.json`).
 
 use core::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
@@ -37,13 +37,13 @@ const MAX_ANCHORS: u64 = 64;
 const MAX_KEYS: u64 = 64;
 const POINT_BYTES: usize = 48;
 
-/// The largest view that is read at all.
+/// The largest view that is accepted.
 pub const MAX_BYTES: usize = 512 * 1024;
 
 /// What is wrong with a view.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is larger than any that a cluster makes.
+    /// It exceeds the size limit.
     #[error("the cluster configuration has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
@@ -52,7 +52,7 @@ pub enum Error {
     /// It is not the canonical CBOR that the format requires.
     #[error("view: {0}")]
     Cbor(#[from] cbor::Error),
-    /// Its numbers of servers do not go together.
+    /// Its numbers of members and of tolerated faults do not form a valid quorum.
     #[error("view: {0}")]
     Quorum(#[from] quorum::Error),
     /// Its commitment is malformed.
@@ -61,18 +61,18 @@ pub enum Error {
     /// A trust anchor is invalid.
     #[error("trust anchor {place}: {source}")]
     Anchor {
-        /// Its place.
+        /// Its index in the list of anchors.
         place: usize,
         /// What is wrong with it.
         source: cert_chain::Error,
     },
-    /// A key is no valid Ed25519 key.
+    /// A key is not a valid Ed25519 key.
     #[error("{what} is not a valid Ed25519 key")]
     Key {
         /// Whose key.
         what: String,
     },
-    /// Members are not in order, or one name or key is there twice.
+    /// Members are not sorted, or a name or key occurs twice.
     #[error("member {name:?}: {problem}")]
     Member {
         /// Its name.
@@ -87,10 +87,10 @@ pub enum Error {
         subject: String,
         /// The required level.
         needed: FeatureLevel,
-        /// The view's.
+        /// The view's level.
         found: u16,
     },
-    /// More operators must agree than there are.
+    /// The approval threshold exceeds the number of operators, or is zero although there are operators.
     #[error(
         "{k} of {operators} operators is not a valid approval threshold: it must be between 1 and the number of \
          operators"
@@ -101,19 +101,19 @@ pub enum Error {
         /// How many there are.
         operators: usize,
     },
-    /// An operator is listed twice: one that approves would seem to be two.
+    /// An operator is listed twice, so that one approval would count as two.
     #[error("operator {key} is listed twice")]
     OperatorTwice {
         /// The operator.
         key: KeyId,
     },
-    /// Signed bytes would be dropped while their exchange may still be young.
+    /// The retention period is so short that signed statements could be deleted while their exchange may still be open.
     #[error(
         "the evidence retention period, {found}, is too short: it must be at least {least}, the longest mail lifetime \
          plus the grace period after a deadline"
     )]
     Retention {
-        /// The longest lifetime and the grace.
+        /// The minimum: the longest lifetime plus the grace period.
         least: Span,
         /// The retention.
         found: Span,
@@ -149,7 +149,8 @@ impl Member {
 /// The rules that operators can choose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Parameters {
-    /// How far honest clocks may differ, and how late an entry may be seen and still be voted for.
+    /// The permitted difference between honest clocks, and the longest delay after which a member still votes for an
+    /// entry.
     pub skew: Span,
     /// How long after the deadline an exchange may expire.
     pub grace: Span,
@@ -157,9 +158,10 @@ pub struct Parameters {
     pub shortest_lifetime: Span,
     /// The longest.
     pub longest_lifetime: Span,
-    /// Which version of the rules decides.
+    /// The feature level: the version of the rules that applies.
     pub feature_level: u16,
-    /// How long after the verdict the signed bytes are kept, at least. Leaves, verdicts, votes and tokens stay.
+    /// The minimum time after the verdict for which signed statements are kept. Leaves, verdicts, votes and tokens are
+    /// not deleted.
     pub retention: Span,
 }
 
@@ -177,7 +179,7 @@ impl Default for Parameters {
     }
 }
 
-/// What a view and the genesis have in common.
+/// The cluster configuration: the fields that a later view and the genesis have in common.
 #[derive(Clone, Debug)]
 pub struct ClusterConfig {
     /// The members; [`View`] keeps them sorted by name.
@@ -199,7 +201,7 @@ pub struct ClusterConfig {
 }
 
 impl ClusterConfig {
-    /// All of it but the commitment.
+    /// The configuration without the commitment.
     pub fn draft(&self) -> ProposedClusterConfig {
         ProposedClusterConfig {
             members: self.members.clone(),
@@ -213,7 +215,7 @@ impl ClusterConfig {
     }
 }
 
-/// Where a later view comes from.
+/// The link from a view to its predecessor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PreviousConfigLink {
     /// SHA-256 of the view before (or of the genesis).
@@ -234,7 +236,7 @@ pub struct View {
     quorum: Quorum,
     key_ids: Vec<KeyId>,
     public_key: PublicKey,
-    /// Computed when they are asked for: that takes longer than all else here, and only who checks shares needs them.
+    /// Computed lazily: that is the slowest part of loading a view, and only verifying signature shares requires them.
     share_keys: Arc<OnceLock<Vec<SharePublicKey>>>,
     memo: Arc<VerifyCache>,
     body: ClusterConfig,
@@ -273,7 +275,7 @@ impl View {
         reader.text("the cluster's name", 63).ok().map(str::to_owned)
     }
 
-    /// The view that follows, with this body.
+    /// Creates the next view, with the configuration `body`.
     pub fn successor(&self, mut body: ClusterConfig, log_size: u64, log_root: Digest) -> Result<Self, Error> {
         body.members.sort_by(|a, b| a.name.cmp(&b.name));
         let mut writer = Writer::new();
@@ -353,7 +355,7 @@ impl View {
         self.epoch
     }
 
-    /// Where it comes from; none for the genesis.
+    /// The link to the previous view; `None` for the genesis.
     pub const fn previous(&self) -> Option<PreviousConfigLink> {
         self.previous
     }
@@ -368,7 +370,7 @@ impl View {
         self.public_key
     }
 
-    /// What was found to hold under this view's anchors; clones share it.
+    /// The cache of successful verifications under this view's anchors. Clones share it.
     pub(crate) fn memo(&self) -> &VerifyCache {
         &self.memo
     }
@@ -413,13 +415,13 @@ impl View {
         &self.body.parameters
     }
 
-    /// By which rules its cluster judges, until it is raised to a higher level. A server does not run a view whose
-    /// level it does not know.
+    /// The feature level that the cluster applies until it is raised. A server does not run a view whose level it does
+    /// not support.
     pub fn level(&self) -> FeatureLevel {
         FeatureLevel::new(self.body.parameters.feature_level).unwrap_or(FeatureLevel::FIRST)
     }
 
-    /// All that it has in common with other views.
+    /// The configuration: members, keys, operators, CAs and rules.
     pub const fn constitution(&self) -> &ClusterConfig {
         &self.body
     }
@@ -433,8 +435,7 @@ impl View {
     }
 }
 
-/// What must hold of a constitution, whatever its commitment is. Gives the quorum, and the digests of the members'
-/// keys.
+/// Validates a configuration, except for its commitment. Returns the quorum and the digests of the members' keys.
 pub(crate) fn check_draft(
     members: &[Member],
     faults: usize,
@@ -519,7 +520,7 @@ fn write_constitution(writer: &mut Writer, body: &ClusterConfig) {
     write_draft(writer, &body.draft(), Some(&body.commitment));
 }
 
-/// Writes a constitution; in a proposal the commitment is not there yet.
+/// Writes a configuration. A proposal has no commitment yet.
 pub(crate) fn write_draft(
     writer: &mut Writer,
     body: &ProposedClusterConfig,

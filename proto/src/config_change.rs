@@ -3,29 +3,30 @@
 //!
 //! # Specification
 //!
-//! A **change** names the [view](cluster_view) that it replaces, and describes the next one, as a
-//! [proposal](cluster_proposal): all but the commitment to the key. As many operators as the old view asks for sign the
-//! change's digest; where there are none, a quorum of its members does. The new members then get shares of the old key:
-//! [`crate::key_ceremony::Resharing`]. With their commitment the proposal becomes the next view.
+//! A **change** names the [view](cluster_view) that it replaces, and describes the next one as a
+//! [proposal](cluster_proposal), that is, without the commitment to the key. The quorum of operators that the old view
+//! requires signs the change's digest; if there are no operators, a quorum of its members does. The new members then
+//! receive shares of the existing key ([`crate::key_ceremony::Resharing`]). With their commitment, the proposal becomes
+//! the next view.
 //!
-//! At least `q` old members stay, by their identity keys:
+//! At least `q` old members, identified by their identity keys, must stay:
 //!
 //! - new shares are made from `q` old ones, which only old members that stay can deal;
-//! - whatever a quorum had on disk, an honest one of those who stay has: of `q` that hold it and `q` that stay at least
-//!   `2q − n ≥ f + 1` are the same.
+//! - whatever a quorum had on disk is held by an honest member that stays, because the `q` that hold it and the `q`
+//!   that stay overlap in at least `2q − n ≥ f + 1` members.
 //!
-//! So of four servers one can go at a time. Replacing more takes several changes.
+//! So a cluster of four servers can replace one at a time. Replacing more requires several changes.
 //!
-//! Where too few servers are left that may sign, the change names the time of the **loss**: until when a server of the
-//! old view can have run. The new members then give the next view its token themselves, with their new shares. What was
-//! created up to two skews after the loss is decided by nobody any more ([`Change::frozen_until`]): the lost servers
-//! may have decided it, and nobody remembers.
+//! If too few servers are left to sign, the change names the time of the **loss**: the latest time at which a server of
+//! the old view can have been running. The new members then sign the next view themselves, with their new shares. Mails
+//! created up to twice the clock skew after the loss are never decided ([`Change::frozen_until`]), because the lost
+//! servers may have decided them without leaving a record.
 //!
 //! # Guarantees
 //!
-//! - What [`ApprovedChange::agreed`] gives was signed by enough distinct operators of the view that it ends (vectors
-//!   `change.json`; test `as_many_operators_agree_as_the_view_asks`).
-//! - A change is of one view of one cluster, and ends with it: it can't be replayed later (test
+//! - A change that [`ApprovedChange::agreed`] returns was signed by enough distinct operators of the view that it
+//!   replaces (vectors `change.json`; test `as_many_operators_agree_as_the_view_asks`).
+//! - A change is bound to one view of one cluster, so it can't be replayed later (test
 //!   `a_change_is_good_for_one_view_only`).
 //! - Nothing that lost servers can have decided is decided again ([`Change::frozen_until`]; test
 //!   `what_was_lost_stays_undecided`).
@@ -52,14 +53,14 @@ const APPROVED: &str = "fairpost/approved-change/v1";
 /// At least as many as a view has operators, or members.
 const MOST: u64 = 64;
 
-/// The largest change that is read at all, with its approvals.
+/// The largest change that is accepted, with its approvals.
 pub const MAX_BYTES: usize = cluster_view::MAX_BYTES + 32 * 1024;
 
 /// Why a change is rejected.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// It is larger than any that is read.
+    /// It exceeds the size limit.
     #[error("the configuration change file has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
@@ -71,15 +72,15 @@ pub enum Error {
     /// The proposed next view is invalid.
     #[error("invalid configuration change: {0}")]
     Proposal(#[from] cluster_proposal::Error),
-    /// It is of another cluster.
+    /// It is for another cluster.
     #[error("the configuration change is for cluster {found}, but this cluster is {expected}")]
     Cluster {
         /// This cluster.
         expected: ClusterId,
-        /// The one that it is of.
+        /// The cluster that the change names.
         found: ClusterId,
     },
-    /// It gives the cluster another name, which stays as it is.
+    /// It renames the cluster, which is not allowed.
     #[error("the configuration change renames the cluster to {found:?}, but its name must stay {expected:?}")]
     Name {
         /// The cluster's name.
@@ -119,12 +120,12 @@ pub enum Error {
         /// How many stay.
         found: usize,
     },
-    /// It is no longer valid.
+    /// It has expired.
     #[error("the configuration change expired at {until}, and the time is {at}: propose a new one")]
     Late {
-        /// Until when it was.
+        /// When it expired.
         until: Timestamp,
-        /// When it was to count.
+        /// When it was to be applied.
         at: Timestamp,
     },
     /// It would downgrade the cluster to a lower level.
@@ -169,14 +170,14 @@ pub enum Error {
         /// What was approved.
         found: Digest,
     },
-    /// The approvals are not in order, or one is there twice.
+    /// The approvals are not sorted by key, or one occurs twice.
     #[error(
         "the approvals must be sorted by signing key, without duplicates, but key {found} follows key {last}"
     )]
     Order {
-        /// The one before.
+        /// The preceding key.
         last: KeyId,
-        /// The one out of place.
+        /// The key that is out of order.
         found: KeyId,
     },
     /// An approval is signed by an unauthorized key.
@@ -184,17 +185,17 @@ pub enum Error {
         "key {found} is not one of the {expected} keys that may approve a configuration change of this cluster"
     )]
     Stranger {
-        /// How many there are.
+        /// The number of authorized keys.
         expected: usize,
         /// Who signed.
         found: KeyId,
     },
-    /// Too few agreed.
+    /// It has too few approvals.
     #[error("the configuration change has only {found} approvals, but {expected} are required")]
     TooFew {
         /// The number that the view requires.
         expected: usize,
-        /// As many as there are.
+        /// The number of approvals.
         found: usize,
     },
 }
@@ -315,18 +316,19 @@ impl Change {
         self.until
     }
 
-    /// What the next view is to be, all but the commitment.
+    /// The proposed next view, without the commitment.
     pub const fn next(&self) -> &Proposal {
         &self.next
     }
 
-    /// Until when servers of the old view can have run, where too few of them are left.
+    /// In a disaster recovery, the latest time at which servers of the old view can have been running.
     pub const fn loss(&self) -> Option<Timestamp> {
         self.loss
     }
 
-    /// After a loss: what was created up to then, nobody decides any more. The lost servers may have: no entry was more
-    /// than the skew ahead of their clocks, and no mail more than that ahead of its entry. The next epoch begins there.
+    /// After a loss, the start of the next epoch. Mails created up to that time are never decided, because the lost
+    /// servers may have decided them: an entry's time can be one skew ahead of their clocks, and a mail's creation time
+    /// one skew ahead of its entry.
     ///
     /// # Errors
     ///
@@ -363,7 +365,7 @@ impl Change {
     ///
     /// # Errors
     ///
-    /// If it has expired, was superseded by another change, or is for a level that can't follow.
+    /// If it has expired, was superseded by another change, or is for a lower or unsupported level.
     pub fn check_now(&self, trust: &Trust, level: FeatureLevel, at: Timestamp) -> Result<(), Error> {
         let (expected, found) = (trust.view().epoch().saturating_add(1), self.epoch);
         if expected != found {
@@ -379,13 +381,13 @@ impl Change {
         FeatureLevel::new(found).map(drop).ok_or(Error::Unknown { found })
     }
 
-    /// For each new member its index in the view before, if it was there with this identity key.
+    /// For each new member, its index in the old view, if it was a member there with the same identity key.
     pub(crate) fn staying<'a>(&'a self, view: &'a View) -> impl Iterator<Item = Option<u16>> + 'a {
         let members = self.next.members().iter();
         members.map(|member| view.member_by_key(member.key_id()).map(|(index, _)| index))
     }
 
-    /// The next view, with the commitment that the resharing made, behind a log of this size and root.
+    /// Builds the next view from the resharing's commitment and the final size and root of the old view's log.
     ///
     /// # Errors
     ///
@@ -405,7 +407,7 @@ impl Change {
         Ok(before.successor(self.next.draft().clone().with(commitment), log_size, log_root)?)
     }
 
-    /// The next view after a loss, which is behind no log: nobody knows how far the last one went.
+    /// Builds the next view after a loss. It links to an empty log, because the end of the old log is unknown.
     ///
     /// # Errors
     ///
@@ -414,7 +416,7 @@ impl Change {
         self.view(trust, commitment, 0, merkle::empty_root())
     }
 
-    /// Whether the newest view of this trust is what comes of the change.
+    /// Whether the newest view in `trust` is the result of this change.
     pub fn leads_to(&self, trust: &Trust) -> bool {
         let view = trust.view();
         let commitment = view.constitution().commitment.clone();
@@ -435,7 +437,7 @@ fn start(bytes: &[u8]) -> Result<Reader<'_>, Error> {
     if found > MAX_BYTES { Err(Error::TooLarge { found }) } else { Ok(Reader::new(bytes)) }
 }
 
-/// An operator agrees.
+/// The payload that an operator signs to approve a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangeApproval {
     /// The change.
@@ -496,7 +498,7 @@ impl ApprovedChange {
         Ok(approved)
     }
 
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.map(3).uint(0).text(APPROVED).uint(1).bytes(&self.change.bytes);
@@ -527,7 +529,7 @@ impl ApprovedChange {
     ///
     /// # Errors
     ///
-    /// If they are of another change.
+    /// If they are for another change.
     pub fn merge(&mut self, other: Self) -> Result<(), Error> {
         let (expected, found) = (self.change.digest, other.change.digest);
         if expected != found {

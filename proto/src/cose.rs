@@ -3,15 +3,15 @@
 //! # Specification
 //!
 //! RFC 9052 §4.2, tagged, payload attached, no external data, Ed25519 (RFC 9864, algorithm −19). The protected header
-//! says what the object is (`typ`, RFC 9596) and who signs it: a certificate chain (`x5chain`, RFC 9360) for persons,
-//! an identity key's digest (`kid`) for servers. Key 0 of the payload says again what it is. The unprotected map is
-//! empty; only a vote inside a certificate carries its ballot proof there.
+//! names the object's type (`typ`, RFC 9596) and its signer: a certificate chain (`x5chain`, RFC 9360) for persons, an
+//! identity key's digest (`kid`) for servers. Key 0 of the payload repeats the type. The unprotected map is empty,
+//! except that a vote inside a quorum certificate carries its ballot proof there.
 //!
 //! # Guarantees
 //!
-//! - One kind never passes for another: [`Signed::parse`] checks `typ` and tag (vectors `evidence.json`; test
-//!   `no_kind_passes_for_another`).
-//! - There is one canonical encoding, and the bytes that were signed are kept as they came: [`Signed::bytes`] (vectors
+//! - An object of one type never parses as another: [`Signed::parse`] checks `typ` and tag (vectors `evidence.json`;
+//!   test `no_kind_passes_for_another`).
+//! - There is one canonical encoding, and the bytes that were signed are kept as received: [`Signed::bytes`] (vectors
 //!   `evidence.json`, `request.json`, `entry.json`; tests `what_people_and_servers_sign`,
 //!   `no_flipped_bit_of_an_entry_is_its_leaders`).
 //! - Parsing does not verify: [`Signed::verify`] checks the signature, strictly (RFC 8032 §5.1.7, small-order keys and
@@ -43,10 +43,10 @@ pub const MAX_BYTES: usize = 24 * 1024;
 /// What is wrong with a signed object.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is larger than any that Fairpost makes.
+    /// It exceeds the size limit.
     #[error("the signed object has {found} bytes, the limit is {most}")]
     TooLarge {
-        /// The largest of its kind.
+        /// The size limit for its type.
         most: usize,
         /// Its size.
         found: usize,
@@ -54,7 +54,7 @@ pub enum Error {
     /// It is not the canonical CBOR that the format requires.
     #[error("malformed: {0}")]
     Cbor(#[from] cbor::Error),
-    /// Its `typ` says that it is something else.
+    /// Its `typ` names a different object type.
     #[error("the signed object is of type {found:?}, expected {expected:?}")]
     Typ {
         /// The expected `typ`.
@@ -149,7 +149,7 @@ impl Signer for KeyId {
     }
 }
 
-/// Something that is signed: one kind of payload.
+/// The payload of one type of signed object.
 pub trait Payload: Sized {
     /// The `typ` of its envelope: a media type.
     const TYP: &'static str;
@@ -159,7 +159,7 @@ pub trait Payload: Sized {
     type Signer: Signer;
     /// How many keys its map has, the tag included.
     const KEYS: usize;
-    /// The largest envelope of this kind that is read at all.
+    /// The size limit of an envelope of this type.
     const MAX_BYTES: usize = MAX_BYTES;
     /// Reads the keys after the tag.
     fn read(map: &mut Map, reader: &mut Reader<'_>) -> Result<Self, Error>;
@@ -191,7 +191,7 @@ impl<P: Payload> Signed<P> {
         }
     }
 
-    /// Parses an object that carries an inclusion proof in its unprotected header; gives both.
+    /// Parses an object that carries an inclusion proof in its unprotected header, and returns both.
     pub(crate) fn parse_proved(bytes: &[u8]) -> Result<(Self, Vec<u8>), Error> {
         match parse(bytes)? {
             (signed, Some(proof)) => Ok((signed, proof.to_vec())),
@@ -227,17 +227,17 @@ impl<P: Payload> Signed<P> {
         &self.signer
     }
 
-    /// The object as it came (without an inclusion proof).
+    /// The object as received (without an inclusion proof).
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// Whether the same signer says the same in both, whatever the signatures are.
+    /// Whether both have the same signer and payload, ignoring the signatures.
     pub(crate) fn says_the_same(&self, other: &Self) -> bool {
         self.to_be_signed == other.to_be_signed
     }
 
-    /// SHA-256 of the object as it came.
+    /// SHA-256 of the object as received.
     pub fn digest(&self) -> Digest {
         *self.digest.get_or_init(|| Digest::of(&self.bytes))
     }
@@ -265,7 +265,7 @@ impl<P: Payload<Signer = Chain>> Signed<P> {
         self.verify(self.signer.leaf_key().as_dalek())
     }
 
-    /// As [`Signed::verify_by_chain`], where what `memo` knows to hold is not computed again.
+    /// As [`Signed::verify_by_chain`], but skips the check if `memo` has the result cached.
     pub(crate) fn verify_once(&self, memo: &VerifyCache) -> Result<(), Error> {
         let object = self.digest();
         if !memo.is_signed(&object) {
@@ -316,7 +316,8 @@ fn envelope(protected: &[u8], payload: &[u8], signature: &Signature, proof: Opti
     writer.bytes(payload).bytes(&signature.to_bytes()).finish()
 }
 
-/// The payload of a signed object, without reading or verifying its signer. For deciding cheaply what to do with it.
+/// Parses only the payload of a signed object, without reading or verifying its signer, to decide cheaply how to handle
+/// it.
 pub fn unverified_payload<P: Payload>(bytes: &[u8]) -> Result<P, Error> {
     parse_payload(split::<P>(bytes)?.body)
 }
@@ -367,7 +368,7 @@ fn parse<P: Payload>(bytes: &[u8]) -> Result<(Signed<P>, Option<&[u8]>), Error> 
     Ok((Signed { bytes: kept, signer, payload, to_be_signed, signature, digest }, proof))
 }
 
-/// The `typ` of what says to be an object that a server signed. Nothing else about it is checked.
+/// The `typ` of an object that claims to be signed by a server. Nothing else is checked.
 pub(crate) fn typ(bytes: &[u8]) -> Result<&str, cbor::Error> {
     let mut reader = Reader::new(bytes);
     reader.tag(SIGN1, "18 (COSE_Sign1)")?;

@@ -2,13 +2,13 @@
 //!
 //! # Specification
 //!
-//! Plain Raft trusts any member that claims to be elected; Fairpost does not. A member that votes for a candidate in an
-//! election signs a grant for it and the term, and a leader shows the grants of a majority. Raft here may elect a
-//! second leader in one term, in place of the first: then members have granted both, which is no misconduct.
+//! Plain Raft trusts any member that claims to be elected; Fairpost does not. A member that votes for a candidate signs
+//! a grant for that candidate and term, and a leader presents the grants of a majority. This Raft variant may elect a
+//! second leader in the same term, which replaces the first, so granting both is not misconduct.
 //!
 //! # Guarantees
 //!
-//! [`check`] gives `Ok` only for this member's own signature over this cluster, epoch, term and candidate (vectors
+//! [`check`] returns `Ok` only for this member's own signature over this cluster, epoch, term and candidate (vectors
 //! `grant.json`).
 
 use ed25519_dalek::VerifyingKey;
@@ -28,20 +28,20 @@ pub enum Error {
     /// It is not a well-formed grant, or its signature does not verify.
     #[error("invalid leader election vote: {0}")]
     Cose(#[from] cose::Error),
-    /// It lets somebody else lead, or at another time.
+    /// It is for another cluster, epoch, term or candidate.
     #[error(
         "the leader election vote is for another candidate, Raft term or cluster configuration: found {found:?}, \
          expected {expected:?}"
     )]
     Other {
-        /// What it should be.
+        /// The expected value.
         expected: VoteGrant,
-        /// What it is.
+        /// The value found.
         found: VoteGrant,
     },
 }
 
-/// What the identity key signs.
+/// A vote in a leader election, which a member signs with its identity key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoteGrant {
     /// The cluster.

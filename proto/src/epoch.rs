@@ -1,22 +1,22 @@
-//! Epochs: the time from which the members after a reconfiguration decide.
+//! Epochs: when the members of a new configuration take over after a reconfiguration.
 //!
 //! # Specification
 //!
-//! Each epoch of a cluster has members of its own, with shares of the one key that make no token together with those of
-//! another epoch. An exchange belongs to the epoch in which its terms were `created`. The members of a later one vote
-//! on it only once a quorum before them says that it never has and never will. So no exchange is decided twice,
-//! whatever becomes of the servers between two epochs.
+//! Each epoch has its own members and its own shares of the cluster's key. Shares from different epochs cannot be
+//! combined into a token. An exchange belongs to the epoch in which its terms were `created`. The members of a later
+//! epoch vote on it only after a quorum of their predecessors has stated that it never voted on it and never will. So
+//! no exchange is decided twice, whatever happens to the servers between two epochs.
 //!
-//! A member of the epoch that ends signs an [`EpochStart`], once: by it the member decides no exchange any more that
-//! was created after this time. The time is later than all that the member can have voted for by then. The time that a
-//! quorum signs is when the next epoch begins ([`agreed`]).
+//! Each member of the outgoing epoch signs one [`EpochStart`], a promise not to decide any exchange created after the
+//! given time. That time is later than the creation of anything that the member can have voted for so far. The next
+//! epoch begins at the time that a quorum signs ([`agreed`]).
 //!
-//! Where too few of its members are left, the approved [change](config_change) says so instead: [`begins`] takes
-//! either.
+//! If too few of the old members are left, the approved [change](config_change) determines the time instead. [`begins`]
+//! accepts either.
 //!
 //! # Guarantees
 //!
-//! [`agreed`] gives `Ok` only for the signatures of `q` members of the epoch before on one time and one view (vectors
+//! [`agreed`] returns `Ok` only if `q` members of the previous epoch signed the same time and view (vectors
 //! `epoch.json`).
 
 use std::collections::BTreeMap;
@@ -40,15 +40,15 @@ pub enum Error {
     /// It is not well-formed, or its signature does not verify.
     #[error("a member's confirmation of the new configuration's start time is invalid: {0}")]
     Cose(#[from] cose::Error),
-    /// It is of another epoch, view or time.
+    /// It is for another epoch, view or time.
     #[error(
         "a member's confirmation of the new configuration's start time names the wrong configuration or time: found \
          {found:?}, expected {expected:?}"
     )]
     Other {
-        /// What it should be.
+        /// The expected value.
         expected: EpochStart,
-        /// What it is.
+        /// The value found.
         found: EpochStart,
     },
     /// The signer was not a member of the previous epoch.
@@ -66,19 +66,19 @@ pub enum Error {
          required"
     )]
     TooFew {
-        /// As many as make a verdict.
+        /// The quorum size.
         expected: usize,
-        /// As many as there are.
+        /// The number of signers.
         found: usize,
     },
     /// It is the cluster's first epoch, which has no beginning.
     #[error("there is no reconfiguration to verify: the cluster still has its first configuration")]
     First,
-    /// What the operators have approved does not say it.
+    /// The approved change is invalid.
     #[error(transparent)]
     Change(#[from] Box<config_change::Error>),
-    /// The operators have approved another change, or one after which the members before it say when the next epoch
-    /// begins.
+    /// The approved change does not lead to this view, or is not a disaster recovery, so that the old members must sign
+    /// the start time.
     #[error(
         "cannot verify when this cluster configuration took effect: the attached operator approval is not for a \
          disaster recovery that created this configuration"
@@ -95,7 +95,7 @@ pub struct EpochStart {
     pub epoch: u32,
     /// The digest of its view.
     pub view: Digest,
-    /// What is created after this time belongs to it.
+    /// Exchanges created after this time belong to the new epoch.
     pub from: Timestamp,
 }
 
@@ -166,7 +166,8 @@ pub fn is_after_loss(said: &[u8]) -> bool {
     !Reader::new(said).at_array()
 }
 
-/// When the last exchange can expire that was created by then under this view's rules, which no change alters.
+/// The latest time at which an exchange created by `created` can expire. It follows from this view's rules, and later
+/// changes do not affect it.
 pub fn last_deadline(view: &View, created: Timestamp) -> Timestamp {
     let rules = view.parameters();
     created.plus(rules.longest_lifetime).plus(rules.grace)
@@ -190,7 +191,7 @@ pub fn begins(trust: &Trust, said: &[u8]) -> Result<Timestamp, Error> {
     frozen.filter(|_| change.leads_to(trust)).ok_or(Error::NoLoss)
 }
 
-/// The one encoding of members' words, by ascending key.
+/// The canonical encoding of the members' signed start times, sorted by key.
 pub fn write_starts(starts: &[Signed<EpochStart>]) -> Vec<u8> {
     let ordered: BTreeMap<_, _> = starts.iter().map(|start| (*start.signer(), start.bytes())).collect();
     let mut writer = Writer::new();
@@ -201,11 +202,11 @@ pub fn write_starts(starts: &[Signed<EpochStart>]) -> Vec<u8> {
     writer.finish()
 }
 
-/// Parses it. No signature is checked yet.
+/// Parses the encoding of the members' signed start times. No signature is checked yet.
 ///
 /// # Errors
 ///
-/// If it is something else.
+/// If it is malformed.
 pub fn read_starts(bytes: &[u8]) -> Result<Vec<Signed<EpochStart>>, Error> {
     let mut reader = Reader::new(bytes);
     let count = reader.array_from_one("the members' words", Quorum::MAX_SERVERS as u64)?;

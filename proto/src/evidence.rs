@@ -1,7 +1,7 @@
 //! What sender and recipient sign, and when it is valid.
 //!
-//! A sender's certificate that has expired after the deadline still counts: otherwise an exchange could not expire any
-//! more when somebody asks for that months later.
+//! A sender's certificate that expired after the deadline is still accepted. Otherwise an expiry could not be recorded
+//! when somebody requests it months later.
 //!
 //! # Specification
 //!
@@ -9,9 +9,9 @@
 //! - **NRR** (of receipt), **refusal**, by the recipient, and **withdrawal**, by the sender: each names the exchange
 //!   and the NRO's digest.
 //!
-//! [`check`] is the whole rule about persons' signatures. The server that admits a request, every server that decides
-//! it, and a judge years later call it with the same bytes, the same view and the same recorded time, and so come to
-//! the same answer.
+//! [`check`] implements all rules for the parties' signatures. The server that admits a request, every server that
+//! decides it, and a verifier years later call it with the same bytes, view and recorded time, and so get the same
+//! result.
 //!
 //! # Relies on
 //!
@@ -50,7 +50,7 @@ pub enum Error {
         /// What is wrong with it.
         source: cose::Error,
     },
-    /// The signer's certificate does not convince.
+    /// The signer's certificate chain fails validation.
     #[error("{what}: the certificate of {address} is not valid: {source}")]
     Certificate {
         /// Which evidence.
@@ -101,7 +101,7 @@ pub enum Error {
         /// The cluster in the terms.
         found: ClusterId,
     },
-    /// The exchange would last shorter or longer than the view allows.
+    /// The exchange's lifetime is outside the range that the view allows.
     #[error("the mail's deadline is {found} after its creation, but the cluster allows {least} to {most}")]
     Lifetime {
         /// The shortest lifetime.
@@ -128,10 +128,10 @@ pub enum Error {
     CertificateTooShort {
         /// When the certificate expires.
         not_after: Timestamp,
-        /// When the terms do.
+        /// The mail's deadline.
         expires: Timestamp,
     },
-    /// The command has evidence and needs none, or the reverse.
+    /// The command has evidence although it must have none, or lacks required evidence.
     #[error("a request to record the {what} of a mail is invalid {found} signed evidence")]
     Presence {
         /// The command's kind.
@@ -141,7 +141,7 @@ pub enum Error {
     },
 }
 
-/// What a piece of evidence is, and so what a command asks for.
+/// The type of a piece of evidence, which determines the verdict that a command requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EvidenceKind {
     /// The sender's NRO.
@@ -152,7 +152,7 @@ pub enum EvidenceKind {
     Withdrawal,
     /// The recipient's refusal.
     Refusal,
-    /// Nothing but the deadline.
+    /// No signed evidence: the deadline has passed.
     Expiry,
 }
 
@@ -180,10 +180,10 @@ impl core::fmt::Display for EvidenceKind {
     }
 }
 
-/// The sender's statement: I sent this.
+/// The sender's non-repudiation of origin: a statement that it sent this mail.
 #[derive(Clone, Debug)]
 pub struct Nro {
-    /// Under which terms.
+    /// The terms of the exchange.
     pub terms: ExchangeTerms,
     /// SHA-256 of the sealed mail's body, the age file.
     pub sealed: Digest,
@@ -210,17 +210,17 @@ impl Payload for Nro {
     }
 }
 
-/// What the three answers to an NRO have in common: the exchange, and which NRO.
+/// The reference to an exchange and its NRO, which a receipt, a withdrawal and a refusal all contain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MailReference {
     /// The exchange.
     pub exchange: ExchangeId,
-    /// SHA-256 of the NRO, as it came.
+    /// SHA-256 of the NRO, as received.
     pub nro: Digest,
 }
 
 impl MailReference {
-    /// The answer to this NRO.
+    /// Creates the reference to this NRO.
     pub fn to(nro: &Signed<Nro>) -> Self {
         Self { exchange: nro.payload().terms.exchange(), nro: nro.digest() }
     }
@@ -262,22 +262,22 @@ macro_rules! answer {
 }
 
 answer! {
-    /// The recipient's receipt (NRR): I accept it. Void without a Released token of the cluster.
+    /// The recipient's receipt (NRR), which accepts the mail. It is void without the cluster's Released token.
     Nrr, "nrr"
 }
 answer! {
-    /// The sender's withdrawal: if it is still undecided, call it off.
+    /// The sender's withdrawal, which cancels the exchange if it is still undecided.
     Withdrawal, "withdrawal"
 }
 answer! {
-    /// The recipient's refusal: I do not want it.
+    /// The recipient's refusal of the mail.
     Refusal, "refusal"
 }
 
 /// A command whose signatures and certificates are verified: the result of [`check`].
 #[derive(Clone, Debug)]
 pub struct VerifiedEvidence {
-    /// What it asks for.
+    /// The requested verdict.
     pub verdict: Verdict,
     /// The exchange that it is about.
     pub exchange: ExchangeId,
@@ -294,9 +294,10 @@ impl VerifiedEvidence {
     }
 }
 
-/// Checks all that persons signed for one verdict: `nro` and `evidence` as they came, at the recorded time `at`.
+/// Verifies everything that the parties signed for one verdict: `nro` and `evidence` as received, at the recorded time
+/// `at`.
 ///
-/// By the newest rules, as judges do. Servers judge by those of their cluster's level: [`check_at`].
+/// Applies the newest rules, as offline verifiers do. Servers apply those of their cluster's level: [`check_at`].
 pub fn check(
     view: &View,
     verdict: Verdict,

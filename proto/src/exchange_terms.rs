@@ -2,11 +2,10 @@
 //!
 //! # Guarantees
 //!
-//! An [`ExchangeTerms`] that exists is well-formed: addresses are valid, the deadline lies after the creation, the key
-//! ids are there where the protocol wants them ([`ExchangeTerms::new`], [`ExchangeTerms::parse`]; vectors
-//! `terms.json`). A change of any value makes another exchange ([`ExchangeTerms::exchange`]; test
-//! `any_change_of_the_terms_makes_another_exchange`). Whether the lifetime suits a cluster is a question to its view:
-//! [`crate::evidence`].
+//! Every [`ExchangeTerms`] is well-formed: addresses are valid, the deadline is after the creation, and the key ids
+//! that the protocol requires are present ([`ExchangeTerms::new`], [`ExchangeTerms::parse`]; vectors `terms.json`).
+//! Changing any value yields another exchange ([`ExchangeTerms::exchange`]; test
+//! `any_change_of_the_terms_makes_another_exchange`). [`crate::evidence`] checks the lifetime against a cluster's view.
 
 use core::fmt;
 
@@ -36,7 +35,7 @@ pub enum Error {
         /// Their deadline.
         expires: Timestamp,
     },
-    /// CMP2 names the key that the recipient will sign with; these terms don't.
+    /// The terms use CMP2, but lack the recipient's signing key, which CMP2 requires.
     #[error(
         "the terms (the mail's signed metadata) lack the recipient's key id, which end-to-end encryption (CMP2) \
          requires"
@@ -63,7 +62,7 @@ impl Address {
     /// Its longest form in bytes (RFC 5321 §4.5.3.1.3).
     pub const MAX_BYTES: usize = 254;
 
-    /// The address that `text` is.
+    /// Parses an address.
     pub fn parse(text: &str) -> Result<Self, AddressError> {
         if is_address(text) {
             Ok(Self(text.to_owned()))
@@ -105,7 +104,7 @@ fn is_address(text: &str) -> bool {
         && domain.split('.').all(label)
 }
 
-/// Sender or recipient: an address and the key that it signs with.
+/// The sender of a mail: an address and its signing key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sender {
     /// Where the mail comes from.
@@ -114,7 +113,7 @@ pub struct Sender {
     pub key: KeyId,
 }
 
-/// Whom the mail is for.
+/// The recipient of a mail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recipient {
     /// Where the mail goes.
@@ -135,7 +134,7 @@ pub struct ExchangeTerms {
     bytes: Vec<u8>,
 }
 
-/// The values of [`ExchangeTerms`], not yet known to fit together.
+/// The fields of [`ExchangeTerms`], not yet validated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UncheckedTerms {
     /// CMP1 or CMP2.
@@ -152,12 +151,12 @@ pub struct UncheckedTerms {
     pub content: Digest,
     /// When they were made; whole seconds.
     pub created: Timestamp,
-    /// The deadline for the receipt; whole seconds. In time means before it.
+    /// The deadline for the receipt, in whole seconds. A receipt is in time only strictly before it.
     pub expires: Timestamp,
 }
 
 impl ExchangeTerms {
-    /// The terms with these values, if they fit together. Times are cut to whole seconds.
+    /// Validates the fields and creates the terms. Times are truncated to whole seconds.
     pub fn new(fields: UncheckedTerms) -> Result<Self, Error> {
         let bytes = encode(&fields);
         Self::parse(&bytes)
@@ -182,7 +181,7 @@ impl ExchangeTerms {
         &self.bytes
     }
 
-    /// The exchange that they make: SHA-256("fairpost/terms/v1" ‖ Terms).
+    /// The exchange's id: SHA-256("fairpost/terms/v1" ‖ Terms).
     pub fn exchange(&self) -> ExchangeId {
         ExchangeId::new(*Digest::of_parts(&[TAG.as_bytes(), &self.bytes]).as_bytes())
     }
@@ -256,7 +255,7 @@ pub(crate) fn read_address(reader: &mut Reader<'_>) -> Result<Address, Error> {
     Ok(Address::parse(reader.text("an address", Address::MAX_BYTES)?)?)
 }
 
-/// A time in seconds.
+/// Reads a timestamp in seconds.
 pub(crate) fn read_seconds(reader: &mut Reader<'_>, what: &'static str) -> Result<Timestamp, cbor::Error> {
     let seconds = reader.uint()?;
     Timestamp::from_seconds(seconds).ok_or(cbor::Error::Value {
@@ -266,7 +265,7 @@ pub(crate) fn read_seconds(reader: &mut Reader<'_>, what: &'static str) -> Resul
     })
 }
 
-/// A time in milliseconds.
+/// Reads a timestamp in milliseconds.
 pub(crate) fn read_millis(reader: &mut Reader<'_>, what: &'static str) -> Result<Timestamp, cbor::Error> {
     let millis = reader.uint()?;
     Timestamp::from_millis(millis).ok_or(cbor::Error::Value {

@@ -5,8 +5,8 @@
 //!
 //! # Guarantees
 //!
-//! Whatever is valid at a level is valid at all later ones ([`crate::cert_chain`]). So judges use the newest rules, and
-//! earlier proofs stay valid.
+//! Whatever is valid at a level is valid at all later ones ([`crate::cert_chain`]). So offline verifiers use the newest
+//! rules, and earlier proofs stay valid.
 
 use core::fmt;
 
@@ -25,7 +25,8 @@ impl FeatureLevel {
     pub const SECOND: Self = Self(2);
     /// Members keep their address across a reconfiguration, and delete the databases of archived epochs.
     pub const THIRD: Self = Self(3);
-    /// An epoch hands over by closings, at a cost that does not depend on what it has decided.
+    /// A reconfiguration transfers each pending mail's last state (its *closing*) individually, at a cost that does not
+    /// depend on how much the old epoch has decided.
     pub const FOURTH: Self = Self(4);
     /// The newest rules that this version knows.
     pub const NEWEST: Self = Self::FOURTH;

@@ -49,11 +49,11 @@ bytes32! {
     ClusterId
 }
 bytes32! {
-    /// Which exchange: SHA-256("fairpost/terms/v1" ‖ Terms). It travels with the mail and is no secret.
+    /// The id of an exchange: SHA-256("fairpost/terms/v1" ‖ Terms). It travels with the mail and is not secret.
     ExchangeId
 }
 bytes32! {
-    /// Which key: SHA-256 of its DER SubjectPublicKeyInfo (RFC 5280 §4.1.2.7).
+    /// The id of a key: SHA-256 of its DER SubjectPublicKeyInfo (RFC 5280 §4.1.2.7).
     KeyId
 }
 bytes32! {
@@ -77,17 +77,17 @@ impl Digest {
     }
 }
 
-/// The one verdict on an exchange. On the wire it is one byte, 1 to 4.
+/// The final outcome of an exchange. On the wire it is one byte, 1 to 4.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Verdict {
     /// The recipient's receipt was recorded in time: the mail may be opened, and delivery can be proved.
     Released = 1,
-    /// The sender called the exchange off while it was undecided: the mail can never be opened.
+    /// The sender withdrew the mail while it was undecided: it can never be opened.
     Withdrawn = 2,
     /// The recipient declined the mail.
     Refused = 3,
-    /// Deadline and grace passed, and no acceptance had been recorded in time.
+    /// The deadline and the grace period passed, and no receipt had been recorded in time.
     Expired = 4,
 }
 
@@ -117,13 +117,14 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// How the mail is locked (Deng, Gong, Lazar, Wang 1996, as later literature restates it).
+/// The protocol variant, which determines who can decrypt the mail (Deng, Gong, Lazar, Wang 1996, as later literature
+/// restates it).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Protocol {
-    /// Locked for the release token alone: anybody with the mail and the token can read it.
+    /// Encrypted to the release token alone: anybody with the mail and the token can read it.
     Cmp1 = 1,
-    /// Locked for the recipient's key and the release token: the cluster can't read it.
+    /// Encrypted to both the recipient's key and the release token: the cluster can't read it.
     Cmp2 = 2,
 }
 
@@ -187,7 +188,7 @@ impl Timestamp {
         self.0 / 1000
     }
 
-    /// This time and `span`, at most [`Timestamp::MAX`].
+    /// Adds `span`, saturating at [`Timestamp::MAX`].
     #[must_use]
     pub const fn plus(self, span: Span) -> Self {
         let sum = self.0.saturating_add(span.0);
@@ -215,7 +216,7 @@ impl fmt::Display for Timestamp {
     }
 }
 
-/// Year, month and day of the proleptic Gregorian calendar, so many days after 1970-01-01.
+/// Year, month and day in the proleptic Gregorian calendar, `days` days after 1970-01-01.
 fn civil_from_days(days: u64) -> (u64, u64, u64) {
     // Years begin in March here, so that the leap day is a year's last.
     let shifted = days + 719_468;
@@ -233,12 +234,12 @@ fn civil_from_days(days: u64) -> (u64, u64, u64) {
 pub struct Span(u64);
 
 impl Span {
-    /// So many milliseconds.
+    /// Creates a span from milliseconds.
     pub const fn from_millis(millis: u64) -> Self {
         Self(millis)
     }
 
-    /// So many seconds, at most `u64::MAX` milliseconds.
+    /// Creates a span from seconds, saturating at `u64::MAX` milliseconds.
     pub const fn from_seconds(seconds: u64) -> Self {
         Self(seconds.saturating_mul(1000))
     }

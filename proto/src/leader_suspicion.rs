@@ -2,13 +2,13 @@
 //!
 //! # Specification
 //!
-//! A member whose command the leader of a Raft term has not ordered in time signs a suspicion of that leader, in that
-//! term. Suspicions of `f + 1` members, of which one at least is honest, make the others stop following that leader. A
-//! suspicion is for one term: it says nothing about the same member in another.
+//! A member whose command the leader has not ordered in time signs a suspicion of that leader for the current Raft
+//! term. Suspicions from `f + 1` members, at least one of which is honest, make the others stop following that leader.
+//! A suspicion applies to one term only.
 //!
 //! # Guarantees
 //!
-//! [`check`] gives `Ok` only for a member's own signature over this cluster and epoch, about another member (vectors
+//! [`check`] returns `Ok` only for a member's own signature over this cluster and epoch, about another member (vectors
 //! `suspicion.json`).
 
 use ed25519_dalek::VerifyingKey;
@@ -65,7 +65,7 @@ pub enum Error {
     },
 }
 
-/// What the identity key signs.
+/// A member's statement that a leader makes no progress, signed with its identity key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Suspicion {
     /// The cluster.
@@ -101,7 +101,7 @@ impl Payload for Suspicion {
     }
 }
 
-/// Who suspects whom; members by their place in the view.
+/// A verified suspicion. Members are given by their index in the view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerifiedSuspicion {
     /// Who signed.

@@ -2,14 +2,13 @@
 //!
 //! # Specification
 //!
-//! Members that hear a leader give no vote to anybody else. A leader that steps down signs a transfer for one
-//! successor, and whoever follows it lets that one, and nobody else, call an election meanwhile. It is valid for the
-//! leader's own term, and so for one election: with that the term ends. The successor still needs the votes of a
-//! majority.
+//! Members that hear from a leader vote for nobody else. A leader that steps down signs a transfer for one successor,
+//! and its followers then let only that successor start an election. The transfer is valid for the leader's own term,
+//! and so for one election, which ends the term. The successor still needs the votes of a majority.
 //!
 //! # Guarantees
 //!
-//! [`check`] gives `Ok` only for this leader's own signature over this cluster, epoch, term and successor (vectors
+//! [`check`] returns `Ok` only for this leader's own signature over this cluster, epoch, term and successor (vectors
 //! `transfer.json`).
 
 use ed25519_dalek::VerifyingKey;
@@ -26,20 +25,20 @@ pub enum Error {
     /// It is not a well-formed transfer, or its signature does not verify.
     #[error("invalid leadership transfer: {0}")]
     Cose(#[from] cose::Error),
-    /// It names another successor, or is of another term.
+    /// It is for another cluster, epoch, term or successor.
     #[error(
         "the leadership transfer is for another successor, Raft term or cluster configuration: found {found:?}, \
          expected {expected:?}"
     )]
     Other {
-        /// What it should be.
+        /// The expected value.
         expected: Transfer,
-        /// What it is.
+        /// The value found.
         found: Transfer,
     },
 }
 
-/// What the leader's identity key signs.
+/// A leadership transfer, which the leader signs with its identity key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Transfer {
     /// The cluster.

@@ -1,4 +1,4 @@
-//! The Fairpost protocol: what every party signs, what opens a mail, and what a judge checks.
+//! The Fairpost protocol: the signed formats, the encryption of mails, and the verification of proofs.
 //!
 //! Pure code: no I/O of its own (streams come as [`std::io::Read`] and [`std::io::Write`]), no clock, no network. Bytes
 //! from outside are parsed once, into types that can't hold an invalid value.

@@ -2,9 +2,9 @@
 //!
 //! # Specification
 //!
-//! The leader gives each entry a sequence one above the last, the digest of the head before it, a time that never goes
-//! back, and the digest of its batch, and signs that. Two heads of one leader for one term and sequence prove
-//! equivocation.
+//! The leader signs a header (the *head*) for each entry, with the next sequence number, the digest of the previous
+//! head, a time that never decreases, and the digest of the batch. Two heads from one leader for the same term and
+//! sequence prove equivocation.
 //!
 //! # Guarantees
 //!
@@ -24,15 +24,15 @@ pub use self::{
     NewRoundJustification as RoundOpening,
 };
 
-/// The largest entry that is read at all.
+/// The largest entry that is accepted.
 pub const MAX_BYTES: usize = 8 * 1024 * 1024;
 /// The most commands in one entry.
 pub const MAX_COMMANDS: usize = 1024;
 
-/// Why bytes are no entry.
+/// Why a log entry cannot be parsed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is larger than any that a leader makes.
+    /// It exceeds the size limit.
     #[error("the entry of the Raft log has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
@@ -57,7 +57,7 @@ pub enum Error {
     },
 }
 
-/// What the leader signs.
+/// The header (*head*) of a log entry, which the leader signs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryHeader {
     /// The cluster.
@@ -116,17 +116,17 @@ impl Payload for EntryHeader {
 /// A command in the log, with its signed objects as received. Nothing in it is verified yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Command {
-    /// What a party asks for.
+    /// A sender's or recipient's request for a verdict.
     Party(ClientCommand),
     /// A later round for an exchange whose votes were split.
     Round(NewRoundJustification),
-    /// The cluster goes to a higher level: an [`ApprovedUpgrade`](crate::upgrade::ApprovedUpgrade).
+    /// Raises the cluster's feature level: an [`ApprovedUpgrade`](crate::upgrade::ApprovedUpgrade).
     Upgrade(Vec<u8>),
     /// A certificate is revoked: an [`ApprovedRevocation`](crate::revocation::ApprovedRevocation).
     Revoke(Vec<u8>),
 }
 
-/// What a party asks of the cluster: [`crate::evidence::check`] checks it.
+/// A party's request for a verdict, which [`crate::evidence::check`] verifies.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClientCommand {
     /// The verdict asked for.
@@ -137,7 +137,7 @@ pub struct ClientCommand {
     pub evidence: Option<Vec<u8>>,
 }
 
-/// What opens a later round: what a quorum states, and the evidence that there is for one verdict or another.
+/// The justification for opening a later round: a quorum's statements, and the available evidence for any verdict.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct NewRoundJustification {
     /// The sender's NRO.
@@ -153,7 +153,7 @@ pub struct NewRoundJustification {
 }
 
 impl NewRoundJustification {
-    /// How many bytes that others have signed are in it.
+    /// The total size of the signed objects in it, in bytes.
     pub fn size(&self) -> usize {
         let evidence = [&self.receipt, &self.withdrawal, &self.refusal].into_iter().flatten();
         self.nro.len() + self.statements.iter().chain(evidence).map(Vec::len).sum::<usize>()
@@ -184,7 +184,7 @@ const UPGRADE: u64 = 6;
 const REVOKE: u64 = 7;
 
 impl Command {
-    /// How many bytes that others have signed are in it.
+    /// The total size of the signed objects in it, in bytes.
     pub fn size(&self) -> usize {
         match self {
             Self::Party(demand) => demand.nro.len() + demand.evidence.as_ref().map_or(0, Vec::len),
@@ -259,7 +259,7 @@ impl Command {
         Ok(command)
     }
 
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         self.write(&mut writer);
@@ -279,7 +279,7 @@ fn owned(bytes: Option<&[u8]>) -> Option<Vec<u8>> {
     bytes.map(<[u8]>::to_vec)
 }
 
-/// A batch of commands in the order in which they will be decided.
+/// Encodes a batch of commands, in the order in which they will be decided.
 pub fn write_batch(commands: &[Command]) -> Vec<u8> {
     let mut writer = Writer::new();
     writer.array(commands.len());
@@ -298,12 +298,12 @@ pub struct Entry {
     pub commands: Vec<Command>,
 }
 
-/// The one encoding of an entry with this head and this batch (from [`write_batch`]).
+/// The canonical encoding of an entry with this head and this batch (from [`write_batch`]).
 pub fn write(head: &Signed<EntryHeader>, batch: &[u8]) -> Vec<u8> {
     Writer::new().map(2).uint(0).bytes(head.bytes()).uint(1).bytes(batch).finish()
 }
 
-/// The head of an entry, without looking at its signature or its batch; none if there is no such head.
+/// Parses only the head of an entry, without checking its signature or its batch; `None` if it is malformed.
 pub fn head(bytes: &[u8]) -> Option<Signed<EntryHeader>> {
     let mut reader = Reader::new(bytes);
     let mut map = reader.map().ok()?;
@@ -311,8 +311,8 @@ pub fn head(bytes: &[u8]) -> Option<Signed<EntryHeader>> {
     Signed::parse(reader.bytes().ok()?).ok()
 }
 
-/// Whether there is an opening of a round among an entry's commands, up to where they are well-formed. Nothing is
-/// copied or checked for that.
+/// Whether an entry has a command that opens a round. The scan stops at the first malformed command, and copies and
+/// verifies nothing.
 pub fn opens_rounds(bytes: &[u8]) -> bool {
     fn look(bytes: &[u8]) -> Result<bool, cbor::Error> {
         let mut reader = Reader::new(bytes);

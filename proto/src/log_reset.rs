@@ -2,19 +2,19 @@
 //!
 //! # Specification
 //!
-//! An **era** is one life of the log in which Raft orders requests. A Byzantine leader can leave honest members with
-//! logs in which they can't continue together. Then each of them signs a [`ResetVote`] for the next era, with
-//! [positions](LedgerEntryId) in its ledger. One member, another in each era, signs a [`LogResetAnnouncement`] with the
-//! calls of a quorum, and names one that has come furthest. All truncate their ledgers to where they diverge from that
-//! one, and continue from there together.
+//! An **era** is the lifetime of one Raft log. A Byzantine leader can leave honest members with logs from which they
+//! can't continue together. Each of them then signs a [`ResetVote`] (a *call*) for the next era, with
+//! [positions](LedgerEntryId) in its ledger (*landmarks*). One member, which rotates with each era, signs a
+//! [`LogResetAnnouncement`] with the calls of a quorum, and selects one that is furthest ahead. All members truncate
+//! their ledgers to where they diverge from that one, and continue from there together.
 //!
-//! Where they begin decides no exchange: what a verdict rests on are quorum certificates, which members keep whatever
+//! The starting point does not affect any verdict: verdicts rest on quorum certificates, which members keep whatever
 //! happens to the log.
 //!
 //! # Guarantees
 //!
-//! [`check`] gives `Ok` only for what the member whose turn it is has signed, with valid calls of `q` members for this
-//! era; and for none of these members the start lies behind what another has checkpointed and shown (vectors
+//! [`check`] returns `Ok` only for an announcement signed by the member whose turn it is, with valid calls from `q`
+//! members for this era, and with a starting point that is not earlier than any checkpoint in those calls (vectors
 //! `era.json`).
 
 use crate::cbor::{self, Map, Reader, Writer};
@@ -31,9 +31,9 @@ pub use self::{
     ResetVote as Call,
 };
 
-/// The last era that there can be.
+/// The highest possible era number.
 pub const LAST: u32 = (1 << 14) - 1;
-/// The most landmarks in a call: enough for any ledger if each is twice as far back as the one before.
+/// The maximum number of landmarks in a call: enough for any ledger if each is twice as far back as the one before.
 pub const LANDMARKS: usize = 65;
 
 /// Why a [`ResetVote`] or a [`LogResetAnnouncement`] is rejected.
@@ -49,9 +49,9 @@ pub enum Error {
          expected {expected:?}"
     )]
     Other {
-        /// What it should be.
+        /// The expected value.
         expected: EraId,
-        /// What it is.
+        /// The value found.
         found: EraId,
     },
     /// The signer is not a member.
@@ -70,46 +70,46 @@ pub enum Error {
         /// Who signed.
         found: u16,
     },
-    /// Too few call for it.
+    /// Too few members voted for the reset.
     #[error("only {found} members voted for the Raft log reset, but {expected} are required")]
     TooFew {
-        /// As many as make a verdict.
+        /// The quorum size.
         expected: usize,
-        /// As many as there are.
+        /// The number of calls.
         found: usize,
     },
-    /// The calls are not in order, or one member's is there twice.
+    /// The calls are not sorted by member, or a member occurs twice.
     #[error(
         "the votes for a Raft log reset must be sorted by member, without duplicates, but member {found} follows \
          member {last}"
     )]
     Order {
-        /// The one before.
+        /// The preceding member's index.
         last: u16,
-        /// The one out of place.
+        /// The index that is out of order.
         found: u16,
     },
-    /// The start lies behind what another call shows, or the call that it names is not there.
+    /// The chosen call is missing, or another call has a later checkpoint.
     #[error(
         "the Raft log reset would lose entries: it continues from entry {found}, but a member has already reached \
          entry {expected}"
     )]
     Behind {
-        /// The furthest.
+        /// The highest sequence in any call.
         expected: u64,
-        /// The one that was chosen.
+        /// The sequence in the chosen call.
         found: u64,
     },
 }
 
-/// Which era.
+/// Identifies an era.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EraId {
     /// The cluster.
     pub cluster: ClusterId,
     /// The view's epoch.
     pub epoch: u32,
-    /// The era's number in this epoch; the first, which nobody begins, is 0.
+    /// The era's number in this epoch. The initial era, which needs no reset, is 0.
     pub number: u32,
 }
 
@@ -138,12 +138,12 @@ impl EraId {
     }
 }
 
-/// An entry of a member's ledger, and all that led there.
+/// Identifies an entry of a member's ledger, together with the history that led to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LedgerEntryId {
     /// The entry's sequence.
     pub sequence: u64,
-    /// One digest for all entries up to it.
+    /// A digest of all entries up to it.
     pub history: Digest,
 }
 
@@ -154,8 +154,7 @@ pub struct ResetVote {
     pub era: EraId,
     /// The member's clock.
     pub clock: Timestamp,
-    /// The last entry of whose log a quorum has signed the root, and some before it, the last one first. None: there is
-    /// no such entry yet.
+    /// The member's latest checkpoint and some earlier entries, newest first. Empty if it has no checkpoint yet.
     pub landmarks: Vec<LedgerEntryId>,
 }
 
@@ -170,9 +169,9 @@ impl ResetVote {
 pub struct LogResetAnnouncement {
     /// The era that begins.
     pub era: EraId,
-    /// The place of the call whose landmarks count.
+    /// The index in `calls` of the call whose landmarks are the starting point.
     pub chosen: u64,
-    /// Calls for this era, by their members' places in the view.
+    /// The calls for this era, sorted by their members' indices in the view.
     pub calls: Vec<Vec<u8>>,
 }
 
@@ -250,13 +249,14 @@ impl Payload for LogResetAnnouncement {
 pub struct ResetStartingPoint {
     /// The era.
     pub era: u32,
-    /// The entry at which it begins, and some before it, the last one first. None: it begins before the first entry.
+    /// The entry at which the era begins and some earlier ones, newest first. Empty if it begins before the first
+    /// entry.
     pub landmarks: Vec<LedgerEntryId>,
     /// The earliest clock in the calls.
     pub called: Timestamp,
 }
 
-/// Whose turn it is to begin an era, by its place in the view.
+/// The index in the view of the member whose turn it is to begin this era.
 pub fn starter(view: &View, era: u32) -> u16 {
     let members = u32::try_from(view.members().len()).unwrap_or(u32::MAX).max(1);
     u16::try_from(era % members).unwrap_or_default()

@@ -9,20 +9,20 @@
 //! Nodes are named by level and index: the node at level l and index i is the root over the leaves from i·2^l up to,
 //! not including, (i + 1)·2^l. Only such complete nodes are ever stored; they never change as the tree grows.
 //!
-//! A consistency proof from the empty tree is refused: it would hold for every tree, and so say nothing.
+//! A consistency proof from the empty tree is rejected: it would be valid for every tree, and so prove nothing.
 //!
 //! # Relies on
 //!
-//! SHA-256 resists collisions. Whoever verifies has the roots and sizes from a source of its own; they are not part of
-//! what a proof proves.
+//! SHA-256 is collision-resistant. The verifier gets roots and sizes from an independent source: a proof does not
+//! authenticate them.
 //!
 //! # Guarantees
 //!
-//! - A proof holds only for the leaf, place, size and root that it was made for ([`InclusionProof::verify`],
+//! - A proof is valid only for the leaf, index, size and root that it was made for ([`InclusionProof::verify`],
 //!   [`ConsistencyProof::verify`]; tests `no_changed_bit_passes`, `no_other_place_or_size_passes`, vectors `merkle/`).
 //! - The length of a path is checked against the sizes before anything is hashed: at most [`MAX_PATH`] hashes, and one
 //!   more between trees (tests `a_path_of_another_length_is_refused`, `sizes_beyond_the_limit_are_refused`).
-//! - The edge of a growing tree, the nodes it stores, and the list of its leaves all give the same roots and proofs
+//! - A tree's frontier, its stored nodes, and the list of its leaves all yield the same roots and proofs
 //!   ([`MerkleFrontier`], [`inclusion_from`], [`inclusion`]; test `all_builders_agree`).
 
 mod frontier;
@@ -45,7 +45,7 @@ pub const MAX_SIZE: u64 = 1 << 63;
 /// How many hashes the path of an inclusion proof may have; more never fit a tree of [`MAX_SIZE`].
 pub const MAX_PATH: usize = 63;
 
-/// Why a proof does not hold or can't be made, or why a frontier is not one.
+/// Why a proof is invalid or can't be built, or why a frontier is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The tree is larger than any that is allowed.
@@ -53,7 +53,7 @@ pub enum Error {
     TooLarge {
         /// How many leaves there may be.
         most: u64,
-        /// How many there are said to be.
+        /// The claimed number of leaves.
         found: u64,
     },
     /// There is no such leaf.
@@ -78,7 +78,7 @@ pub enum Error {
         /// Size of the newer tree.
         new: u64,
     },
-    /// The path does not have the length that the sizes ask for.
+    /// The path's length does not match the tree sizes.
     #[error("the Merkle proof has {found} hashes, expected {expected}")]
     PathLength {
         /// The length that follows from the sizes.
@@ -151,7 +151,7 @@ pub fn root(leaves: &[Digest]) -> Digest {
     }
 }
 
-/// Where the complete nodes of a log are found.
+/// A source of the complete nodes of a log's tree.
 pub trait MerkleNodeSource {
     /// The hash of the node at `level` and `index`, if the log has the 2^`level` leaves under it.
     fn node(&self, level: u8, index: u64) -> Option<Digest>;

@@ -3,18 +3,18 @@
 //! # Specification
 //!
 //! An honest member votes for one leaf of an exchange in a round, signs one root for a size of the evidence log, and
-//! stamps one entry for a term and sequence. An honest quorum signs one verdict on an exchange. Whoever signed two of a
-//! kind is convicted by its own signatures, to anybody who holds the cluster's trust file: no witness is needed, and
-//! none is trusted.
+//! signs one entry for a term and sequence. An honest quorum signs one verdict on an exchange. Two conflicting
+//! signatures prove the signer's misconduct to anybody who has the cluster's trust file, without relying on any
+//! witness.
 //!
 //! # Relies on
 //!
-//! The [`Trust`] that is passed in is of the cluster that the judge means.
+//! The [`Trust`] that is passed in belongs to the cluster that the verifier intends to trust.
 //!
 //! # Guarantees
 //!
-//! A [`VerifiedMisconduct`] exists only for two valid signatures of one member (or two valid tokens) over statements that
-//! contradict each other ([`verify`]; vectors `misconduct.json` break each condition in turn; test
+//! A [`VerifiedMisconduct`] exists only for two valid signatures of one member (or two valid tokens) over statements
+//! that contradict each other ([`verify`]; vectors `misconduct.json` break each condition in turn; test
 //! `no_honest_member_can_be_convicted`).
 
 use core::fmt;
@@ -37,13 +37,13 @@ pub use self::{VerdictSignature as Signature, VerdictVote as LeafVote};
 /// Key 0 of the file.
 pub const TAG: &str = "fairpost/misconduct/v1";
 
-/// The largest file that is read at all.
+/// The largest file that is accepted.
 pub const MAX_BYTES: usize = trust::MAX_BYTES + 1024 * 1024;
 
-/// Why bytes are no proof of misconduct, or convict nobody.
+/// Why a proof of misconduct is malformed, or proves nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is larger than any that is read.
+    /// It exceeds the size limit.
     #[error("the proof of misconduct has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
@@ -78,7 +78,7 @@ pub enum Error {
         /// The one that it is about.
         found: ClusterId,
     },
-    /// A statement was made in a view that the file does not verify.
+    /// A statement is from a view that the file does not contain.
     #[error(
         "proof of misconduct: a signed message is from cluster configuration number {found}, but the proof contains \
          configurations only up to number {newest}"
@@ -89,7 +89,7 @@ pub enum Error {
         /// The statement's.
         found: u32,
     },
-    /// A statement is by nobody in the view.
+    /// A statement's signer is not a member of the view.
     #[error("proof of misconduct: a message is signed by {found}, which is not a member in epoch {epoch}")]
     NoMember {
         /// The view's epoch.
@@ -97,7 +97,7 @@ pub enum Error {
         /// Its signer.
         found: KeyId,
     },
-    /// The statements are by two members: that convicts neither.
+    /// The statements are by two different members, which proves nothing against either.
     #[error(
         "the proof shows no misconduct: the two messages must be from the same member, but have different signers, \
          {first} and {second}"
@@ -119,7 +119,7 @@ pub enum Error {
         /// What the second is about.
         second: String,
     },
-    /// The statements say the same.
+    /// The statements do not differ.
     #[error("the proof shows no misconduct: the two messages do not conflict, because both are for {0}")]
     Alike(String),
 }
@@ -146,20 +146,20 @@ pub struct VerdictSignature {
     pub token: Token,
 }
 
-/// Two statements that no honest server makes both.
+/// Two conflicting statements, of which an honest server signs at most one.
 #[derive(Clone, Debug)]
 pub enum Equivocation {
     /// A member voted for two leaves of one exchange in one round (perhaps in one ballot).
     Leaves(Box<[VerdictVote; 2]>),
     /// A member signed two roots for one size of the evidence log.
     Roots(Box<[Signed<Vote>; 2]>),
-    /// A leader stamped two entries for one term and sequence.
+    /// A leader signed two entries for one term and sequence.
     Entries(Box<[Signed<EntryHeader>; 2]>),
     /// The cluster's key signed two verdicts on one exchange.
     Tokens(Box<[VerdictSignature; 2]>),
 }
 
-/// Who is convicted.
+/// Who is proven to have misbehaved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Culprit {
     /// One member.
@@ -246,7 +246,7 @@ impl VerdictSignature {
 }
 
 impl Misconduct {
-    /// This act against the cluster of `trust`; the order of its statements does not matter.
+    /// Creates a proof of `act` in the cluster of `trust`. The order of its statements does not matter.
     pub fn new(trust: Trust, act: Equivocation) -> Self {
         let mut act = act;
         let [first, second] = act.statements();
@@ -268,7 +268,7 @@ impl Misconduct {
         map.key(&mut reader, 0).is_ok() && reader.text("the tag", 64).is_ok_and(|tag| tag == TAG)
     }
 
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let [first, second] = self.act.statements();
         let mut writer = Writer::new();
@@ -345,11 +345,11 @@ impl Equivocation {
     }
 }
 
-/// Whom the two statements convict, and of what.
+/// Verifies the proof, and returns who misbehaved and how.
 ///
 /// # Errors
 ///
-/// The first condition that does not verify. Then nobody is convicted, least of all whom the file accuses.
+/// The first condition that fails. The file is then no evidence against anybody, including the accused.
 pub fn verify(misconduct: &Misconduct, trusted: &Trust) -> Result<VerifiedMisconduct, Error> {
     let trust = &misconduct.trust;
     let (expected, found) = (trusted.cluster(), trust.cluster());

@@ -2,9 +2,9 @@
 //!
 //! # Guarantees
 //!
-//! A card that passed [`check`] was signed by the identity key that it names: nobody brings another's key into a
-//! proposal under a name of its own (vectors `node_card.json`). Whether the server is the one that one means can't be
-//! told from the card: operators compare the key's id.
+//! A card that passed [`check`] was signed by the identity key that it names, so nobody can put somebody else's key
+//! into a proposal under their own name (vectors `node_card.json`). The card does not show that it is from the intended
+//! server: operators compare the key's id.
 
 use crate::cbor::{Map, Reader, Writer};
 use crate::cluster_view::{self, Member};

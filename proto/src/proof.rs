@@ -1,4 +1,4 @@
-//! The proof file: everything that a judge needs, except the cluster's trust file.
+//! The proof file: everything that a verifier needs, except the cluster's trust file.
 //!
 //! A proof of fraud is a proof with another claim, since both rest on the same evidence. Only the last step differs:
 //! the mail must not open to what the terms promise.
@@ -15,13 +15,13 @@ use crate::threshold_signing::{self, Token};
 use crate::trust::{self, Trust};
 use crate::vote::{self, QuorumCertificate};
 
-/// The largest proof that is read at all.
+/// The largest proof that is accepted.
 pub const MAX_BYTES: usize = trust::MAX_BYTES + 1024 * 1024;
 
-/// Why bytes are no proof.
+/// Why a proof cannot be parsed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is larger than any that is read.
+    /// It exceeds the size limit.
     #[error("the proof has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
@@ -49,7 +49,7 @@ pub enum Error {
 pub enum Claim {
     /// The exchange has this verdict.
     Verdict,
-    /// The sender locked something other than what it signed.
+    /// The sender encrypted something other than what it signed.
     Fraud,
 }
 
@@ -69,20 +69,20 @@ pub struct Proof {
     pub claim: Claim,
     /// The cluster's genesis and views.
     pub trust: Trust,
-    /// The sender's NRO, as it came.
+    /// The sender's NRO, as received.
     pub nro: Vec<u8>,
-    /// NRR, withdrawal or refusal, as it came; none for Expired.
+    /// NRR, withdrawal or refusal, as received; none for Expired.
     pub evidence: Option<Vec<u8>>,
     /// The votes of a quorum.
     pub certificate: QuorumCertificate,
     /// The cluster's token.
     pub token: Token,
-    /// CMP2: the lock out of a party's own copy.
+    /// In CMP2, the lock that a party decrypted from its own copy and discloses.
     pub disclosure: Option<EncryptedFileKey>,
 }
 
 impl Proof {
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.map(7).uint(0).text(self.claim.tag());

@@ -2,19 +2,19 @@
 //!
 //! # Specification
 //!
-//! Each server that is shown an NRO signs the NRO's digest and the time by its own clock: a [`PostingConfirmation`].
-//! That decides nothing, and no server keeps it. A [`PostingProof`] has the postings of `q` members of one view. Of the
-//! `f + 1` earliest at least one is honest, so the mail existed at the latest of these times
+//! Each server that is shown an NRO signs the NRO's digest and its own clock's time: a [`PostingConfirmation`] (a
+//! *posting*). That decides nothing, and no server stores it. A [`PostingProof`] has the postings of `q` members of one
+//! view. At least one of the `f + 1` earliest is honest, so the mail existed at the latest of these times
 //! ([`VerifiedPosting::time`]).
 //!
 //! # Relies on
 //!
-//! The [`Trust`] that is passed in is of the cluster that the judge means.
+//! The [`Trust`] that is passed in belongs to the cluster that the verifier intends to trust.
 //!
 //! # Guarantees
 //!
-//! [`VerifiedPosting`] exists only for a valid NRO, and that a quorum was shown (vectors `posting.json` break each
-//! condition in turn).
+//! [`VerifiedPosting`] exists only for a valid NRO that a quorum was shown (vectors `posting.json` break each condition
+//! in turn).
 
 use std::io::{Read, Seek};
 
@@ -39,14 +39,14 @@ pub use self::PostingConfirmation as Posting;
 
 /// Key 0 of the file.
 const TAG: &str = "fairpost/posted/v1";
-/// The largest file that is read at all.
+/// The largest file that is accepted.
 pub const MAX_BYTES: usize = trust::MAX_BYTES + 1024 * 1024;
 
-/// Why nothing is proved.
+/// Why a proof of posting is rejected.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// It is larger than any that is read.
+    /// It exceeds the size limit.
     #[error("the proof of posting has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
@@ -66,7 +66,7 @@ pub enum Error {
     Cluster {
         /// The trusted cluster.
         expected: ClusterId,
-        /// The one that it is of.
+        /// The cluster in the proof.
         found: ClusterId,
     },
     /// A posting was signed in another view than the others, or in none that the file has.
@@ -80,10 +80,10 @@ pub enum Error {
         /// The posting's.
         found: u32,
     },
-    /// A posting is by nobody in the view.
+    /// A posting's signer is not a member of the view.
     #[error("proof of posting: the signer {0} is not a member of the cluster")]
     NoMember(KeyId),
-    /// A posting is of another mail.
+    /// A posting is for another mail.
     #[error(
         "the proof of posting contains a server's confirmation of another mail: the confirmed digest is {found}, but \
          this mail's is {expected}"
@@ -100,12 +100,12 @@ pub enum Error {
          key {before}"
     )]
     Order {
-        /// The signer before.
+        /// The preceding signer.
         before: KeyId,
-        /// The one out of place.
+        /// The signer that is out of order.
         found: KeyId,
     },
-    /// There are too few.
+    /// There are too few postings.
     #[error("proof of posting: only {found} servers signed, but the quorum is {needed}")]
     TooFew {
         /// The quorum.
@@ -116,7 +116,7 @@ pub enum Error {
     /// The NRO is invalid.
     #[error("invalid proof of posting: {0}")]
     Nro(#[from] evidence::Error),
-    /// The mail at hand is another one, or none.
+    /// The supplied mail is a different one, or is not a readable sealed mail.
     #[error("invalid proof of posting: {0}")]
     Mail(verify::Error),
 }
@@ -130,7 +130,7 @@ pub struct PostingConfirmation {
     pub epoch: u32,
     /// SHA-256 of the NRO.
     pub nro: Digest,
-    /// By the server's clock.
+    /// The time on the server's clock.
     pub time: Timestamp,
 }
 
@@ -198,7 +198,7 @@ pub struct VerifiedPosting {
     pub epoch: u32,
     /// What the sender signed.
     pub terms: ExchangeTerms,
-    /// The exchange that it makes.
+    /// The exchange id derived from the terms.
     pub exchange: ExchangeId,
     /// The mail was posted by then, or before.
     pub time: Timestamp,
@@ -220,7 +220,7 @@ impl PostingProof {
         map.key(&mut reader, 0).is_ok() && reader.text("the tag", 64).is_ok_and(|tag| tag == TAG)
     }
 
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.map(4).uint(0).text(TAG).uint(1).bytes(&self.trust.to_bytes()).uint(2).bytes(&self.nro);
@@ -231,11 +231,11 @@ impl PostingProof {
         writer.finish()
     }
 
-    /// Parses the canonical encoding, for a judge who trusts in the cluster `trusted`.
+    /// Parses the canonical encoding, for a verifier that trusts the cluster `trusted`.
     ///
     /// # Errors
     ///
-    /// If it is something else.
+    /// If it is malformed.
     pub fn parse_for(bytes: &[u8], trusted: ClusterId) -> Result<Self, Error> {
         if bytes.len() > MAX_BYTES {
             return Err(Error::TooLarge { found: bytes.len() });

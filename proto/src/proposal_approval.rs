@@ -2,15 +2,15 @@
 //!
 //! # Specification
 //!
-//! An operator that the proposal names signs its digest. The proposal and the approvals that were collected travel
-//! together, as one file. Members begin a key ceremony for a proposal that `k` of its operators agreed to
-//! ([`ApprovedProposal::agreed`]), and for no other.
+//! An operator that the proposal names signs its digest. The proposal and the collected approvals are passed around as
+//! one file. Members begin a key ceremony only for a proposal that `k` of its operators approved
+//! ([`ApprovedProposal::agreed`]).
 //!
 //! # Guarantees
 //!
-//! - What [`ApprovedProposal::agreed`] gives was signed by enough distinct operators that the proposal names (vectors
-//!   `approved_proposal.json`).
-//! - An approval says nothing of any other proposal: it names the digest (test
+//! - A proposal that [`ApprovedProposal::agreed`] returns was signed by enough distinct operators that it names
+//!   (vectors `approved_proposal.json`).
+//! - An approval names the proposal's digest, and so is invalid for any other proposal (test
 //!   `an_approval_of_another_proposal_counts_for_nothing`).
 
 use crate::cbor::{self, Map, Reader, Writer};
@@ -54,14 +54,14 @@ pub enum Error {
         /// Who signed.
         found: KeyId,
     },
-    /// The approvals are not in order, or one is there twice.
+    /// The approvals are not sorted by key, or one occurs twice.
     #[error(
         "the approvals must be sorted by signing key, without duplicates, but key {found} follows key {last}"
     )]
     Order {
-        /// The one before.
+        /// The preceding key.
         last: KeyId,
-        /// The one out of place.
+        /// The key that is out of order.
         found: KeyId,
     },
     /// Too few operators agreed.
@@ -69,12 +69,12 @@ pub enum Error {
     TooFew {
         /// The number that the proposal requires.
         expected: u64,
-        /// As many as there are.
+        /// The number of approvals.
         found: u64,
     },
 }
 
-/// An operator agrees.
+/// The payload that an operator signs to approve a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Approval {
     /// The proposal.
@@ -97,7 +97,7 @@ impl Payload for Approval {
     }
 }
 
-/// A proposal, and valid approvals by operators of its own; perhaps not enough yet.
+/// A proposal with valid approvals from its operators, perhaps not enough yet.
 #[derive(Clone, Debug)]
 pub struct ApprovedProposal {
     proposal: Proposal,
@@ -135,7 +135,7 @@ impl ApprovedProposal {
         Ok(approved)
     }
 
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer
@@ -152,7 +152,7 @@ impl ApprovedProposal {
         writer.finish()
     }
 
-    /// Adds the approval of the operator with this key. One that was there already stays as it was.
+    /// Adds the approval of the operator with this key. An existing approval is left unchanged.
     pub fn approve(&mut self, operator: &ed25519_dalek::SigningKey) -> Result<(), Error> {
         let signer = key_id(&operator.verifying_key());
         let approval = Signed::sign(Approval { proposal: self.proposal.digest() }, signer, operator);
@@ -161,7 +161,7 @@ impl ApprovedProposal {
         Ok(())
     }
 
-    /// Adds what another copy of the same proposal has.
+    /// Adds the approvals from another copy of the same proposal.
     pub fn merge(&mut self, other: Self) -> Result<(), Error> {
         // A copy that nobody has approved has no approval that would tell.
         let (expected, found) = (self.proposal.digest(), other.proposal.digest());

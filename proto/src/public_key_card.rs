@@ -22,7 +22,7 @@ pub enum Error {
     /// It is not a well-formed card, or its signature does not verify.
     #[error("invalid public key file (card): {0}")]
     Cose(#[from] cose::Error),
-    /// Its certificate does not convince.
+    /// Its certificate chain fails validation.
     #[error("the certificate in the public key file (card) of {address} is not valid: {source}")]
     Certificate {
         /// The address on the card.
@@ -32,7 +32,7 @@ pub enum Error {
     },
 }
 
-/// What a person's identity key says of itself.
+/// The payload of a card, which its owner signs with the identity key.
 #[derive(Clone, Debug)]
 pub struct PublicKeyCard {
     /// Where its owner receives mail.

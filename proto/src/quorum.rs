@@ -62,7 +62,7 @@ impl Quorum {
         self.f
     }
 
-    /// Votes that make a quorum certificate, and shares that make a token.
+    /// The quorum size: the votes needed for a quorum certificate, and the shares needed for a token.
     pub const fn q(self) -> usize {
         (self.n + self.f) / 2 + 1
     }

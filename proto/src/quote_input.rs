@@ -3,7 +3,7 @@
 
 use core::fmt::{self, Display, Write};
 
-/// So many characters.
+/// The maximum length of an excerpt, in characters.
 const LENGTH: usize = 80;
 
 /// The beginning of some bytes.
@@ -17,15 +17,15 @@ pub(crate) fn text(text: &str) -> String {
     text.chars().take(LENGTH).collect()
 }
 
-/// The beginning of what a value is written as. The rest is not written at all, which can take a while, nor is what
-/// comes behind a part that can't be. Nothing in it steers a terminal.
+/// The beginning of a value's `Display` output, without control characters. Formatting stops early, because the rest
+/// could be slow, and also stops at a part that fails to format.
 pub(crate) fn start(value: &impl Display) -> String {
     let mut start = Start(String::new());
     let _ = write!(start, "{value}");
     plain(&start.0)
 }
 
-/// Takes no more once it has enough.
+/// A writer that fails once it has enough text.
 struct Start(String);
 
 impl Write for Start {
@@ -36,12 +36,12 @@ impl Write for Start {
     }
 }
 
-/// The beginning of a text, for an error that shows it as it is.
+/// The beginning of a text with control characters replaced, for an error that prints it unescaped.
 pub(crate) fn plain(text: &str) -> String {
     text.chars().take(LENGTH).map(|char| if char.is_control() { '\u{FFFD}' } else { char }).collect()
 }
 
-/// The first of several texts, and how many more there are.
+/// The first few of several texts, and how many more there are.
 pub(crate) fn list(texts: &[String]) -> Vec<String> {
     let mut shown: Vec<String> = texts.iter().take(4).map(|each| text(each)).collect();
     if texts.len() > shown.len() {

@@ -2,14 +2,14 @@
 //!
 //! # Specification
 //!
-//! A request names cluster, method, exchange, the digest of what comes with it, a time and a nonce. A server accepts it
-//! when its own clock is within [`WINDOW`] of that time, and when its signer is a party: the key that the terms name
-//! (whatever has become of its certificate since), or, where the terms name none, a key with a valid certificate for
-//! the recipient's address. To redeem and to refuse is for the recipient, to withdraw for the sender; status and proof
-//! are for both.
+//! A request names the cluster, the method, the exchange, the digest of its body, a time and a nonce. A server accepts
+//! it if its own clock is within [`WINDOW`] of that time, and if the signer is a party: the key that the terms name
+//! (whatever has happened to its certificate since), or, if the terms name none, a key with a valid certificate for the
+//! recipient's address. Only the recipient may redeem or refuse, and only the sender may withdraw; both may ask for
+//! status and proof.
 //!
-//! So a request says little of how many people there are: a sender can name any number of keys, and hold them all. A
-//! server that limits requests by caller checks whether the key [`is_certified`].
+//! So distinct keys do not imply distinct people: a sender can name any number of keys, and hold them all. A server
+//! that limits requests by caller checks whether the key [`is_certified`].
 //!
 //! # Guarantees
 //!
@@ -89,7 +89,7 @@ pub enum Error {
         /// The key that signed.
         found: KeyId,
     },
-    /// The terms name no key for the recipient, and the certificate offered does not convince.
+    /// The terms name no key for the recipient, and the signer's certificate chain fails validation.
     #[error("the recipient's certificate: {0}")]
     Certificate(cert_chain::Error),
 }
@@ -99,11 +99,11 @@ pub enum Error {
 pub enum Method {
     /// Submit the receipt; get the release token.
     Redeem,
-    /// Call the exchange off.
+    /// Withdraw the mail.
     Withdraw,
     /// Decline the mail.
     Refuse,
-    /// Learn the verdict; after deadline and grace, bring about Expired.
+    /// Get the verdict. After the deadline and the grace period, this triggers Expired.
     Status,
     /// Get all evidence.
     Proof,
@@ -140,18 +140,18 @@ impl core::fmt::Display for Method {
     }
 }
 
-/// What is signed.
+/// The signed payload of a request.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// The cluster asked.
+    /// The cluster that it is addressed to.
     pub cluster: ClusterId,
-    /// What is asked.
+    /// The requested method.
     pub method: Method,
     /// The exchange.
     pub exchange: ExchangeId,
-    /// [`body_digest`] of what comes with it.
+    /// The [`body_digest`] of the accompanying NRO and evidence.
     pub body: Digest,
-    /// The asker's clock.
+    /// The caller's clock.
     pub time: Timestamp,
     /// Random.
     pub nonce: [u8; 16],

@@ -2,16 +2,17 @@
 //!
 //! # Specification
 //!
-//! The CA that issued a certificate says so, or as many operators as the view asks for; where there are none, a quorum
-//! of the members. A CA with an Ed25519 key can sign it as operators do; any other one has the certificate in its
-//! revocation list (CRL). The revocation goes into the log as one command. From the next command on nothing is recorded
-//! that rests on a signature under that certificate but an expiry: whatever came earlier stays valid. So a judge need
-//! not ask for revocations: what a quorum voted for was recorded before.
+//! A certificate is revoked by the CA that issued it, or by the quorum of operators that the view requires; if there
+//! are no operators, by a quorum of the members. A CA with an Ed25519 key can sign the revocation as operators do; any
+//! other CA lists the certificate in its revocation list (CRL). The revocation enters the log as one command. From the
+//! next command on, nothing that relies on a signature under that certificate is recorded, except an expiry. Earlier
+//! records stay valid. So a verifier need not check revocations: whatever a quorum voted for was recorded before the
+//! revocation.
 //!
 //! # Guarantees
 //!
-//! [`ApprovedRevocation::agreed`] gives only what those have signed for this very certificate and cluster (vectors
-//! `revocation.json`).
+//! [`ApprovedRevocation::agreed`] returns only a revocation that those signers authorized for exactly this certificate
+//! and cluster (vectors `revocation.json`).
 
 use std::collections::BTreeMap;
 
@@ -40,28 +41,28 @@ pub enum Error {
     /// An approval is not well-formed, or its signature does not verify.
     #[error("invalid approval of a certificate revocation: {0}")]
     Cose(#[from] cose::Error),
-    /// Something else was approved.
+    /// An approval is for another revocation.
     #[error("the approval is for the certificate revocation {found:?}, expected {expected:?}")]
     Other {
-        /// What it should be.
+        /// The expected value.
         expected: Revocation,
-        /// What it is.
+        /// The value found.
         found: Revocation,
     },
     /// The CA's list does not revoke it.
     #[error(transparent)]
     Crl(#[from] CrlError),
-    /// There is a list, and no CA of this view issued the certificate.
+    /// A CRL is attached, but no CA of this view issued the certificate.
     #[error("no CA that this cluster trusts has issued the certificate, so no revocation list applies")]
     NoIssuer,
-    /// The approvals are not in order, or one is there twice.
+    /// The approvals are not sorted by key, or one occurs twice.
     #[error(
         "the approvals must be sorted by signing key, without duplicates, but key {found} follows key {last}"
     )]
     Order {
-        /// The one before.
+        /// The preceding key.
         last: KeyId,
-        /// The one out of place.
+        /// The key that is out of order.
         found: KeyId,
     },
     /// An approval is signed by an unauthorized key.
@@ -70,12 +71,12 @@ pub enum Error {
          one of the {expected} authorized signers"
     )]
     Stranger {
-        /// How many others there are.
+        /// The number of authorized keys, not counting the CA.
         expected: usize,
         /// Who signed.
         found: KeyId,
     },
-    /// Too few agreed.
+    /// It has too few approvals.
     #[error(
         "the revocation has only {found} approvals: it requires {expected}, or that of the CA that issued the \
          certificate"
@@ -83,12 +84,12 @@ pub enum Error {
     TooFew {
         /// The number that the view requires.
         expected: usize,
-        /// As many as there are.
+        /// The number of approvals.
         found: usize,
     },
 }
 
-/// What is signed.
+/// The payload that is signed to approve a revocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Revocation {
     /// The cluster.
@@ -121,7 +122,7 @@ pub struct ApprovedRevocation {
     certificate: Vec<u8>,
     revocation: Revocation,
     approvals: BTreeMap<KeyId, Signed<Revocation>>,
-    /// The list of the CA that issued the certificate, DER: then nobody else is asked.
+    /// The issuing CA's CRL (DER). If it is present, no approvals are needed.
     crl: Option<Vec<u8>>,
 }
 
@@ -158,7 +159,7 @@ impl ApprovedRevocation {
     ///
     /// # Errors
     ///
-    /// If they are of something else.
+    /// If they are for another revocation.
     pub fn merge(&mut self, other: Self) -> Result<(), Error> {
         let (expected, found) = (self.revocation, other.revocation);
         if expected != found {
@@ -178,7 +179,7 @@ impl ApprovedRevocation {
         &self.revocation
     }
 
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         if let Some(crl) = &self.crl {
@@ -196,7 +197,7 @@ impl ApprovedRevocation {
     ///
     /// # Errors
     ///
-    /// If it is something else.
+    /// If it is malformed.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
         let parts = reader.array("a revocation", 3)?;

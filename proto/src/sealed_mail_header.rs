@@ -10,7 +10,7 @@ use crate::evidence::Nro;
 
 const TAG: &str = "fairpost/sealed/v1";
 
-/// Why bytes are no header.
+/// Why a header cannot be parsed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not the canonical CBOR that the format requires.
@@ -21,7 +21,7 @@ pub enum Error {
     Nro(#[from] cose::Error),
 }
 
-/// The one encoding of a header with this NRO.
+/// The canonical encoding of a header with this NRO.
 pub fn write_header(nro: &Signed<Nro>) -> Vec<u8> {
     Writer::new().map(2).uint(0).text(TAG).uint(1).bytes(nro.bytes()).finish()
 }

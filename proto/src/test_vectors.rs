@@ -46,7 +46,7 @@ impl Vector {
         hex::decode(self.text(field)).unwrap_or_else(|error| panic!("{}: {field}: {error}", self.name))
     }
 
-    /// A field of so many bytes.
+    /// A field of exactly `N` bytes.
     pub(crate) fn array<const N: usize>(&self, field: &str) -> [u8; N] {
         self.bytes(field).try_into().unwrap_or_else(|_| panic!("{}: {field} has not {N} bytes", self.name))
     }

@@ -1,10 +1,10 @@
-//! TLS bindings: which TLS key speaks for which identity.
+//! TLS bindings: signatures that tie a TLS key to an identity key.
 //!
 //! # Specification
 //!
-//! Identity keys are Ed25519 and sign COSE only. TLS uses a P-256 key of its own in a self-signed certificate, which
+//! Identity keys are Ed25519 and sign COSE only. TLS uses a separate P-256 key in a self-signed certificate, which
 //! carries, as a non-critical extension [`OID`], the **binding**: the identity key's signature over the TLS key's
-//! digest. Whoever completes a handshake with that certificate holds the TLS key, and the binding says for whom.
+//! digest. A completed handshake proves possession of the TLS key, and the binding links that key to an identity.
 
 use ed25519_dalek::VerifyingKey;
 
@@ -17,12 +17,12 @@ use crate::ids::{KeyId, Timestamp};
 #[doc(hidden)]
 pub use self::TlsKeyBinding as Binding;
 
-/// The certificate extension that carries the binding: a random GUID under the arc that Microsoft gives to such
-/// (1.2.840.113556.1.8000.2554), in seven small parts, because common X.509 libraries refuse arcs of 64 bits.
+/// The certificate extension that carries the binding: a random GUID under Microsoft's arc for GUID-based OIDs
+/// (1.2.840.113556.1.8000.2554), in seven small parts, because common X.509 libraries reject arcs of 64 bits.
 pub const OID: &[u64] =
     &[1, 2, 840, 113_556, 1, 8000, 2554, 20_676, 5703, 19_452, 33_135, 52_164, 5_941_775, 12_277_652];
 
-/// Why a TLS key does not speak for an identity.
+/// Why a TLS key binding is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not a well-formed binding, or its signature does not verify.
@@ -40,7 +40,7 @@ pub enum Error {
     },
 }
 
-/// What the identity key signs.
+/// The binding of a TLS key, which the identity key signs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TlsKeyBinding {
     /// SHA-256 of the TLS key's SubjectPublicKeyInfo.

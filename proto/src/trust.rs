@@ -1,11 +1,11 @@
-//! A cluster's root of trust for clients and judges: its genesis and the views that followed.
+//! A cluster's root of trust for clients and verifiers: its genesis and the views that followed.
 //!
 //! # Guarantees
 //!
-//! In a [`Trust`] that exists, the genesis and every view are signed by a token of `PK`, each view follows the one
-//! before it, and `PK` is the same in all ([`Trust::new`], [`Trust::extend`]; vectors `trust.json`,
-//! `tests/promises/trust.rs`). Whether it is the cluster that one *means* can't be told from its content: the file must
-//! come from a source that its holder trusts, or match a cluster id that does.
+//! In every [`Trust`], the genesis and each view are signed by a token of `PK`, each view follows the one before it,
+//! and `PK` is the same in all ([`Trust::new`], [`Trust::extend`]; vectors `trust.json`, `tests/promises/trust.rs`).
+//! The content cannot show that this is the *intended* cluster: the file must come from a trusted source, or match a
+//! cluster id that does.
 
 use crate::cbor::{self, Reader, Writer};
 use crate::cluster_view::{self, View};
@@ -15,13 +15,13 @@ use crate::threshold_signing::{self, PublicKey, Token};
 const TAG: &str = "fairpost/trust/v1";
 const MAX_VIEWS: u64 = 4096;
 
-/// The largest trust file that is read at all.
+/// The largest trust file that is accepted.
 pub const MAX_BYTES: usize = 8 * 1024 * 1024;
 
 /// Why a trust file is not trusted.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is larger than any that is read.
+    /// It exceeds the size limit.
     #[error("the trust file has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
@@ -46,13 +46,13 @@ pub enum Error {
         /// What is wrong with it.
         source: threshold_signing::Error,
     },
-    /// A view does not have the epoch of its place.
+    /// A view's epoch does not match its position in the file.
     #[error(
         "the cluster configurations in the trust file are not consecutive: found epoch {found}, expected epoch \
          {expected}"
     )]
     Epoch {
-        /// The epoch of its place.
+        /// The epoch that its position requires.
         expected: u64,
         /// Its epoch.
         found: u32,
@@ -85,7 +85,7 @@ pub enum Error {
     },
 }
 
-/// A cluster's genesis and views, each under a token of its key.
+/// A cluster's genesis and views, each signed with the cluster's key.
 #[derive(Clone, Debug)]
 pub struct Trust {
     views: Vec<(View, Token)>,
@@ -93,7 +93,7 @@ pub struct Trust {
 }
 
 impl Trust {
-    /// The trust in a cluster that has only its genesis.
+    /// Creates the trust for a cluster that has only its genesis, and verifies the token.
     pub fn new(genesis: View, token: Token) -> Result<Self, Error> {
         if genesis.epoch() != 0 {
             return Err(Error::Epoch { expected: 0, found: genesis.epoch() });
@@ -119,7 +119,8 @@ impl Trust {
         Self::read(bytes, None, &known.views)
     }
 
-    /// Both [`Trust::parse_after`] and [`Trust::parse_for`], for what a server of the cluster of `known` has sent.
+    /// Combines [`Trust::parse_after`] and [`Trust::parse_for`], for a trust file received from a server of the `known`
+    /// cluster.
     pub fn parse_update(bytes: &[u8], known: &Self) -> Result<Self, Error> {
         Self::read(bytes, Some(known.cluster()), &known.views)
     }
@@ -199,7 +200,7 @@ impl Trust {
         Some(Self { views, current })
     }
 
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.map(4).uint(0).text(TAG);

@@ -2,14 +2,14 @@
 //!
 //! # Specification
 //!
-//! As many operators as the view asks for sign the level that is to come; where there are none, a quorum of the members
-//! does. Their approvals go into the log as one command, and from the next entry on all servers apply the rules of that
-//! level.
+//! The quorum of operators that the view requires signs the new level; if there are no operators, a quorum of the
+//! members does. Their approvals enter the log as one command, and from the next entry on all servers apply the rules
+//! of that level.
 //!
 //! # Guarantees
 //!
-//! [`ApprovedUpgrade::agreed`] gives only what enough distinct signers of this very view have signed (vectors
-//! `upgrade.json`).
+//! [`ApprovedUpgrade::agreed`] returns only a level that enough distinct signers of exactly this view have signed
+//! (vectors `upgrade.json`).
 
 use std::collections::BTreeMap;
 
@@ -36,38 +36,38 @@ pub enum Error {
     /// An approval is not well-formed, or its signature does not verify.
     #[error("invalid approval of a cluster upgrade: {0}")]
     Cose(#[from] cose::Error),
-    /// Something else was approved.
+    /// An approval is for another upgrade.
     #[error("the approval is for the cluster upgrade {found:?}, expected {expected:?}")]
     Other {
-        /// What it should be.
+        /// The expected value.
         expected: Upgrade,
-        /// What it is.
+        /// The value found.
         found: Upgrade,
     },
-    /// The approvals are not in order, or one is there twice.
+    /// The approvals are not sorted by key, or one occurs twice.
     #[error(
         "the approvals must be sorted by signing key, without duplicates, but key {found} follows key {last}"
     )]
     Order {
-        /// The one before.
+        /// The preceding key.
         last: KeyId,
-        /// The one out of place.
+        /// The key that is out of order.
         found: KeyId,
     },
     /// An approval is signed by an unauthorized key.
     #[error("key {found} is not one of the {expected} keys that may approve an upgrade of this cluster")]
     Stranger {
-        /// How many there are.
+        /// The number of authorized keys.
         expected: usize,
         /// Who signed.
         found: KeyId,
     },
-    /// Too few agreed.
+    /// It has too few approvals.
     #[error("the upgrade has only {found} approvals, but {expected} are required")]
     TooFew {
         /// The number that the view requires.
         expected: usize,
-        /// As many as there are.
+        /// The number of approvals.
         found: usize,
     },
     /// This program does not know the level.
@@ -81,14 +81,14 @@ pub enum Error {
     },
 }
 
-/// What is signed.
+/// The payload that is signed to approve an upgrade.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Upgrade {
     /// The cluster.
     pub cluster: ClusterId,
     /// The view's epoch.
     pub epoch: u32,
-    /// The level that is to come.
+    /// The new feature level.
     pub level: u16,
 }
 
@@ -154,7 +154,7 @@ impl ApprovedUpgrade {
     ///
     /// # Errors
     ///
-    /// If they are of something else.
+    /// If they are for another upgrade.
     pub fn merge(&mut self, other: Self) -> Result<(), Error> {
         let (expected, found) = (self.upgrade, other.upgrade);
         if expected != found {
@@ -164,7 +164,7 @@ impl ApprovedUpgrade {
         Ok(())
     }
 
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.array(self.approvals.len());
@@ -178,7 +178,7 @@ impl ApprovedUpgrade {
     ///
     /// # Errors
     ///
-    /// If it is something else.
+    /// If it is malformed.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
         let count = reader.array_from_one("the approvals", MOST)?;

@@ -36,7 +36,7 @@ impl VotingRound {
         self.0.get()
     }
 
-    /// The round after it; none after the last that can be written.
+    /// The next round; `None` on overflow.
     pub const fn next(self) -> Option<Self> {
         match self.0.checked_add(1) {
             Some(number) => Some(Self(number)),
@@ -60,7 +60,7 @@ pub struct Leaf {
     pub round: VotingRound,
     /// The verdict.
     pub verdict: Verdict,
-    /// When: the entry's time in round 1; in a later round what the statements that opened it give.
+    /// In round 1 the entry's time; in a later round, the time derived from the statements that opened it.
     pub time: Timestamp,
     /// SHA-256 of the NRO.
     pub nro: Digest,
@@ -69,7 +69,7 @@ pub struct Leaf {
 }
 
 impl Leaf {
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.map(7).uint(0).uint(KIND_VERDICT);

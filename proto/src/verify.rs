@@ -3,21 +3,21 @@
 //! # Specification
 //!
 //! 1. **Trust**: the proof's genesis is the trusted one, its views chain to the same key.
-//! 2. **NRO**: the sender's chain, valid at the recorded time; the signature; the terms.
-//! 3. **Evidence**: the same for NRR, withdrawal or refusal, over this very NRO.
+//! 2. **NRO**: the sender's chain is valid at the recorded time, and so are the signature and the terms.
+//! 3. **Evidence**: the same for the NRR, withdrawal or refusal, which must refer to exactly this NRO.
 //! 4. **Quorum certificate**: votes of a quorum of one view for one leaf, which names this NRO and this evidence; its
 //!    time is consistent with the verdict.
-//! 5. **Token**, of the cluster's key, for this exchange and this verdict. Votes without it prove nothing.
-//! 6. **Opening**: the sealed mail opens under the token, and its content is what the terms commit to. Without the
-//!    mail, or in CMP2 without its lock, the answer is "accepted, content not shown". With a mail that was not released
-//!    there is nothing to open; it must be the one that the NRO is about all the same.
+//! 5. **Token**: the cluster's key signed this exchange and this verdict. Votes without the token prove nothing.
+//! 6. **Opening**: the sealed mail decrypts with the token, and its content is what the terms commit to. Without the
+//!    mail, or in CMP2 without its lock, the answer is "accepted, content not shown". A mail that was not released
+//!    cannot be decrypted, but must still be the one that the NRO names.
 //!
-//! The first step that fails ends the verification and names itself, with what was expected and what was found.
+//! Verification stops at the first step that fails. The error names that step, what was expected and what was found.
 //!
 //! # Relies on
 //!
-//! The [`Trust`] that is passed in is of the cluster that the judge means. The judge does not ask whether a certificate
-//! was revoked: voters record nothing under one that was ([`crate::revocation`]).
+//! The [`Trust`] that is passed in belongs to the cluster that the verifier intends to trust. The verifier does not
+//! check revocations, because members record nothing under a revoked certificate ([`crate::revocation`]).
 //!
 //! # Guarantees
 //!
@@ -46,7 +46,7 @@ pub use self::ContentCheck as Opening;
 /// The step that failed, and how.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Step 1: the proof is of another cluster.
+    /// Step 1: the proof is from another cluster.
     #[error("trust check failed: the proof is from cluster {found}, but the trust file is for {expected}")]
     Cluster {
         /// The trusted cluster.
@@ -54,7 +54,7 @@ pub enum Error {
         /// The proof's.
         found: ClusterId,
     },
-    /// Step 1: the votes are of a view that the proof does not verify.
+    /// Step 1: the votes are from a view that the proof does not contain.
     #[error(
         "trust check failed: the votes are from cluster configuration number {found}, but the proof has \
          configurations only up to number {newest}"
@@ -123,7 +123,7 @@ pub enum Error {
     Early {
         /// The leaf's time.
         time: Timestamp,
-        /// Deadline and grace.
+        /// The deadline plus the grace period.
         due: Timestamp,
     },
     /// Step 4: there is no quorum.
@@ -141,7 +141,7 @@ pub enum Error {
         /// What is wrong.
         source: threshold_signing::Error,
     },
-    /// Step 6: the mail at hand is not the one that the NRO is about.
+    /// Step 6: the supplied mail is not the one that the NRO names.
     #[error(
         "mail content check failed: the sealed mail has digest {found}, but the sender signed {expected}"
     )]
@@ -151,7 +151,7 @@ pub enum Error {
         /// The mail's.
         found: Digest,
     },
-    /// Step 6: fraud is claimed of a mail that was not released, so that nobody can have opened it.
+    /// Step 6: fraud is claimed for a mail that was not released, which nobody can have opened.
     #[error(
         "mail content check failed: the mail's outcome is {0}, and only a Released (delivered) mail can be decrypted"
     )]
@@ -166,7 +166,7 @@ pub enum Error {
         /// Digest of the lock in the proof, if there is one.
         found: Option<Digest>,
     },
-    /// Step 6: the mail can't be read, or its outside is malformed.
+    /// Step 6: the mail can't be read, or its container or header is malformed.
     #[error("mail content check failed: {0}")]
     Sealed(#[from] mail_sealing::Error),
     /// Step 6: the mail does not open to what the sender signed. Against the sender, that is a proof of fraud.
@@ -181,7 +181,8 @@ pub enum Error {
         /// The content's digest.
         found: Digest,
     },
-    /// Step 6: fraud is claimed, and there is no mail to look at. For callers of [`verify`], which can't know that.
+    /// Step 6: the fraud claim cannot be verified without the sealed mail. Callers of [`verify`] return this
+    /// themselves, because it can't know whether they have the mail.
     #[error(
         "mail content check failed: the proof accuses the sender of fraud, which cannot be verified without the \
          sealed mail: supply that mail"
@@ -189,7 +190,7 @@ pub enum Error {
     FraudUnseen,
 }
 
-/// What the judge has seen of the content.
+/// The result of checking the mail's content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ContentCheck {
     /// The sealed mail opens under the token, and is what the terms commit to.
@@ -220,7 +221,7 @@ pub struct Report {
     pub epoch: u32,
     /// The names of the members that voted.
     pub voters: Vec<String>,
-    /// What was seen of the content.
+    /// The result of checking the content.
     pub opening: ContentCheck,
 }
 
@@ -320,7 +321,7 @@ pub fn open<R: Read + Seek, W: Write>(
     }
 }
 
-/// Where the body begins, which must be the one that the NRO is about.
+/// Returns the offset of the container's body, after checking that the body has the NRO's digest.
 pub(crate) fn find_body<R: Read + Seek>(container: &mut R, expected: Digest) -> Result<u64, Error> {
     mail_sealing::read_header(&mut *container)?;
     let start = container.stream_position().map_err(mail_sealing::Error::from)?;
@@ -362,7 +363,7 @@ fn step_certificate(proof: &Proof, view: &View, checked: &VerifiedEvidence) -> R
     Ok(proof.certificate.check(view)?)
 }
 
-/// That the leaf is about what was checked, and that its time suits its verdict.
+/// Checks that the leaf matches the verified evidence, and that its time is consistent with its verdict.
 pub(crate) fn check_leaf(view: &View, leaf: &Leaf, checked: &VerifiedEvidence) -> Result<(), Error> {
     let (expected, found) = (checked.exchange, leaf.exchange);
     if expected != found {

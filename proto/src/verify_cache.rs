@@ -2,18 +2,19 @@
 //!
 //! # Specification
 //!
-//! A server meets the same objects several times: a receipt when it is submitted, when its entry is applied, when a
+//! A server sees the same objects several times: a receipt when it is submitted, when its entry is applied, and when a
 //! client asks again; a certificate with each mail of its owner. Whether a signature verifies, and which anchor signed
-//! a path of certificates, follows from bytes alone and never changes. So that is what is remembered, under the SHA-256
-//! of all these bytes. What depends on the time (is a certificate valid *now*?), on an address or on a deadline is
+//! a certificate path, depends only on the bytes and never changes. So these results are cached under the SHA-256 of
+//! all those bytes. Whatever depends on the time (is a certificate valid *now*?), on an address or on a deadline is
 //! checked every time.
 //!
-//! Only success is remembered: what fails is checked again, and its error made again.
+//! Only successes are cached: a failed check is repeated, and produces its error again.
 //!
 //! # Guarantees
 //!
-//! - Nothing passes with the cache that would not pass without: the key covers every byte that was checked, signature
-//!   included (`no_flipped_bit_of_evidence_counts` in `tests/promises/hostile.rs`, whose view remembers the unflipped).
+//! - Nothing passes with the cache that would not pass without it: the key covers every byte that was checked,
+//!   including the signature (`no_flipped_bit_of_evidence_counts` in `tests/promises/hostile.rs`, whose view has the
+//!   original cached).
 //! - Its memory is bounded, whatever the input ([`LruCache`]; `old_ones_are_forgotten`).
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -28,19 +29,19 @@ const SIGNATURES: usize = 16_384;
 /// How many paths: one for each person that is active just now.
 const PATHS: usize = 16_384;
 
-/// Remembers what was found to hold, for one view.
+/// The successful verifications for one view.
 #[derive(Debug)]
 pub(crate) struct VerifyCache {
     signatures: Mutex<LruCache<Digest, ()>>,
     paths: Mutex<LruCache<(FeatureLevel, Digest), VerifiedCertificatePath>>,
 }
 
-/// A path of certificates whose signatures hold.
+/// A certificate path whose signatures are valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct VerifiedCertificatePath {
-    /// The anchor's place in the view.
+    /// The anchor's index in the view.
     pub(crate) anchor: usize,
-    /// How many CAs stand between it and the signer.
+    /// The number of intermediate CAs between the anchor and the signer.
     pub(crate) between: usize,
 }
 
@@ -56,7 +57,7 @@ impl VerifyCache {
         locked(&self.signatures).get(object).is_some()
     }
 
-    /// The object with this digest is.
+    /// Records that the object with this digest is signed by its own first certificate's key.
     pub(crate) fn signed(&self, object: Digest) {
         locked(&self.signatures).insert(object, ());
     }
@@ -66,7 +67,7 @@ impl VerifyCache {
         locked(&self.paths).get(&(level, certificates)).copied()
     }
 
-    /// The certificates with this digest have this path, by the rules of this level.
+    /// Records the path for the certificates with this digest, by the rules of this level.
     pub(crate) fn leads(&self, level: FeatureLevel, certificates: Digest, path: VerifiedCertificatePath) {
         locked(&self.paths).insert((level, certificates), path);
     }

@@ -1,8 +1,8 @@
-//! Votes, and the quorum certificate that enough of them make.
+//! Votes and quorum certificates.
 //!
-//! A ballot is a tree of its own, because a server may abstain from one leaf of an entry and vote for the others.
-//! Between servers a vote travels with a bitmap of its leaves, which all of them know, and proofs are made only for a
-//! certificate.
+//! A ballot is a separate Merkle tree, because a server may abstain from one leaf of an entry and vote for the others.
+//! Servers exchange a vote with a bitmap of its leaves, which they all know, and build inclusion proofs only for a
+//! quorum certificate.
 //!
 //! # Specification
 //!
@@ -13,11 +13,11 @@
 //!
 //! # Guarantees
 //!
-//! [`QuorumCertificate::check`] gives `Ok` only for `q` distinct members of the view, each of whom signed a ballot with
-//! this very leaf (vectors `certificate.json`; `tests/promises/certificate.rs`, above all
-//! `a_member_counts_once_however_often_it_votes` and `a_leaf_in_the_log_alone_is_an_abstention`). A certificate says
-//! that a quorum voted; only the token says that it was released: votes without a token prove nothing (test
-//! `step_5_votes_without_the_token_prove_nothing`).
+//! [`QuorumCertificate::check`] returns `Ok` only for `q` distinct members of the view, each of whom signed a ballot
+//! with exactly this leaf (vectors `certificate.json`; `tests/promises/certificate.rs`, in particular
+//! `a_member_counts_once_however_often_it_votes` and `a_leaf_in_the_log_alone_is_an_abstention`). A quorum certificate
+//! shows that a quorum voted, but only the token shows that the mail was released: votes without a token prove nothing
+//! (test `step_5_votes_without_the_token_prove_nothing`).
 
 use crate::cbor::{self, Map, Reader, Writer};
 use crate::cluster_view::View;
@@ -31,7 +31,7 @@ use crate::verdict_leaf::Leaf;
 #[doc(hidden)]
 pub use self::QuorumCertificate as Certificate;
 
-/// Why votes make no certificate.
+/// Why a quorum certificate is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not the canonical CBOR that the format requires.
@@ -40,7 +40,7 @@ pub enum Error {
     /// A vote is malformed, or its signature does not verify.
     #[error("invalid vote {place}: {source}")]
     Vote {
-        /// Its place in the certificate, from 0.
+        /// The vote's index in the quorum certificate, from 0.
         place: usize,
         /// What is wrong with it.
         source: cose::Error,
@@ -51,7 +51,7 @@ pub enum Error {
          {before}"
     )]
     Order {
-        /// Its place in the certificate.
+        /// The vote's index.
         place: usize,
         /// The signer of the vote before it.
         before: KeyId,
@@ -61,27 +61,27 @@ pub enum Error {
     /// A vote is for another cluster.
     #[error("vote {place} is for cluster {found}, expected {expected}")]
     Cluster {
-        /// Its place.
+        /// The vote's index.
         place: usize,
         /// The view's cluster.
         expected: ClusterId,
         /// The vote's.
         found: ClusterId,
     },
-    /// A vote was given in another view.
+    /// A vote was cast in another view.
     #[error("vote {place} was cast in epoch {found}, expected {expected}")]
     Epoch {
-        /// Its place.
+        /// The vote's index.
         place: usize,
         /// The view's epoch.
         expected: u32,
         /// The vote's.
         found: u32,
     },
-    /// A vote is by nobody in the view.
+    /// A vote's signer is not a member of the view.
     #[error("vote {place} is by {found}, which is not a member in epoch {epoch}")]
     NoMember {
-        /// Its place.
+        /// The vote's index.
         place: usize,
         /// Its signer.
         found: KeyId,
@@ -91,7 +91,7 @@ pub enum Error {
     /// A vote's ballot does not include the leaf.
     #[error("vote {place} of the quorum certificate does not cover this outcome of the mail: {source}")]
     Ballot {
-        /// Its place.
+        /// The vote's index.
         place: usize,
         /// How the inclusion proof fails.
         source: merkle::Error,
@@ -101,7 +101,7 @@ pub enum Error {
     TooFew {
         /// The quorum.
         needed: usize,
-        /// The votes there are.
+        /// The number of votes.
         found: usize,
     },
 }
@@ -121,7 +121,8 @@ pub struct Vote {
     pub log_root: Digest,
     /// Root of the tree over the leaves that this member votes for.
     pub ballot: Digest,
-    /// Counts what this member signs in this epoch, from 1: a server that was set back shows a number twice.
+    /// A counter of what this member signs in this epoch, from 1. A server whose state was rolled back uses a number
+    /// twice.
     pub number: u64,
 }
 
@@ -162,7 +163,7 @@ impl Payload for Vote {
     }
 }
 
-/// An epoch: it fits 32 bits.
+/// Reads an epoch, which must fit in 32 bits.
 pub fn read_epoch(reader: &mut Reader<'_>) -> Result<u32, cbor::Error> {
     let epoch = reader.uint()?;
     u32::try_from(epoch).map_err(|_| cbor::Error::Value {
@@ -180,7 +181,7 @@ pub struct QuorumCertificate {
 }
 
 impl QuorumCertificate {
-    /// The certificate of `leaf` with these votes and the proofs that their ballots include it.
+    /// Creates the quorum certificate of `leaf` from these votes and the proofs that their ballots include it.
     pub fn new(leaf: Leaf, mut votes: Vec<(Signed<Vote>, InclusionProof)>) -> Self {
         votes.sort_by_key(|(vote, _)| *vote.signer());
         Self { leaf, votes }
@@ -201,12 +202,12 @@ impl QuorumCertificate {
         self.votes.iter()
     }
 
-    /// The epoch in which the first vote was given.
+    /// The epoch in which the first vote was cast.
     pub fn epoch(&self) -> Option<u32> {
         self.votes.first().map(|(vote, _)| vote.payload().epoch)
     }
 
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.map(2).uint(0).bytes(&self.leaf.to_bytes()).uint(1).array(self.votes.len());
@@ -216,7 +217,7 @@ impl QuorumCertificate {
         writer.finish()
     }
 
-    /// Parses the canonical encoding of a certificate.
+    /// Parses the canonical encoding of a quorum certificate.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
         let mut map = reader.map()?;

@@ -2,20 +2,20 @@
 //!
 //! # Specification
 //!
-//! - **Statement**: what a member knows of the exchange, and its promise to vote and to acknowledge in no round below
-//!   this one, and to give no share on a certificate of round 1 alone. It carries the quorum certificate of the highest
-//!   round that its author holds for the exchange, whole. Statements of a quorum open the round: from them everybody
-//!   computes the one leaf that may be voted for in it.
-//! - **Acknowledgement**: its author has the certificate of this leaf on disk, and has promised no higher round. In
-//!   later rounds a share is given only against the acknowledgements of a quorum.
+//! - **Statement**: what a member knows about the exchange, and its promise not to vote or acknowledge in any lower
+//!   round, and not to release a signature share on a quorum certificate of round 1 alone. It carries the complete
+//!   quorum certificate of the highest round that its author has for the exchange. Statements from a quorum open the
+//!   round: from them everybody computes the only leaf that may be voted for in it.
+//! - **Acknowledgement**: its author has the quorum certificate of this leaf on disk, and has promised no higher round.
+//!   In later rounds a member releases its signature share only after a quorum has acknowledged.
 //!
-//! A member gives at most one statement for each exchange and round, and always the same bytes.
+//! A member signs at most one statement for each exchange and round, and always sends the same bytes.
 //!
 //! # Guarantees
 //!
-//! A parsed [`RoundChangeStatement`] is for round 2 or later, and its certificate, if it has one, for the same
-//! exchange: of a lower round, or of an earlier epoch. Whether that certificate is a quorum's is for
-//! [`QuorumCertificate::check`] to say (vectors `statement.json`, `acknowledgement.json`).
+//! A parsed [`RoundChangeStatement`] is for round 2 or later. Its quorum certificate, if it has one, is for the same
+//! exchange, and from a lower round or an earlier epoch. [`QuorumCertificate::check`] verifies that certificate's votes
+//! (vectors `statement.json`, `acknowledgement.json`).
 
 use crate::cbor::{self, Map, Reader, Writer};
 use crate::cose::{self, Payload};
@@ -29,7 +29,7 @@ use crate::vote::{self, QuorumCertificate};
 #[doc(hidden)]
 pub use self::{QuorumCertificateAck as Acknowledgement, RoundChangeStatement as Statement};
 
-/// The largest statement that is read: a certificate has a vote and its proof for each member at most.
+/// The size limit of a statement: a quorum certificate has at most one vote and proof for each member.
 const MAX_STATEMENT: usize = (Quorum::MAX_SERVERS + 1) * 3 * 1024;
 
 /// What a member knows of an exchange, and what it promises.
@@ -43,8 +43,8 @@ pub struct RoundChangeStatement {
     pub exchange: ExchangeId,
     /// The round that it may open: 2 or later.
     pub round: VotingRound,
-    /// The certificate of the highest round that the author has for the exchange, or else one that it has inherited
-    /// from an earlier epoch.
+    /// The quorum certificate of the highest round that the author has for the exchange, or else one that it has
+    /// inherited from an earlier epoch.
     pub certificate: Option<QuorumCertificate>,
     /// When the author first saw a receipt for the exchange.
     pub receipt: Option<Timestamp>,
@@ -112,7 +112,8 @@ impl Payload for RoundChangeStatement {
     }
 }
 
-/// A member has a certificate of a later round on disk, and has promised no higher round.
+/// A member's acknowledgement that it has a quorum certificate of a later round on disk, and has promised no higher
+/// round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuorumCertificateAck {
     /// The cluster.
@@ -121,9 +122,9 @@ pub struct QuorumCertificateAck {
     pub epoch: u32,
     /// The exchange.
     pub exchange: ExchangeId,
-    /// The certificate's round: 2 or later.
+    /// The quorum certificate's round: 2 or later.
     pub round: VotingRound,
-    /// The hash of the certificate's leaf: [`crate::verdict_leaf::Leaf::hash`].
+    /// The hash of the quorum certificate's leaf: [`crate::verdict_leaf::Leaf::hash`].
     pub leaf: Digest,
     /// Counts what this member signs in this epoch.
     pub number: u64,

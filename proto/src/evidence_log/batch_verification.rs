@@ -1,4 +1,4 @@
-//! Tokens of several logs, verified many at once.
+//! Batch verification of tokens from several logs.
 
 use std::collections::HashMap;
 
@@ -7,7 +7,7 @@ use rand::{CryptoRng, RngCore};
 use crate::ids::{ClusterId, ExchangeId, Verdict};
 use crate::threshold_signing::{Message, PublicKey, Token};
 
-/// So many are verified together.
+/// The batch size.
 const TOGETHER: usize = 128;
 
 /// Where a token stands: which log, and the leaf's index in it.
@@ -31,17 +31,17 @@ pub struct PendingSignatures {
     key: PublicKey,
     cluster: ClusterId,
     waiting: Vec<(ExchangeId, Verdict, Token, Vec<Place>)>,
-    /// By exchange, verdict and token: several logs have the same ones, about the same time.
+    /// Indexed by exchange, verdict and token, because several logs contain the same tokens at about the same time.
     known: HashMap<(ExchangeId, Verdict, [u8; Token::SIZE]), usize>,
 }
 
 impl PendingSignatures {
-    /// None yet, of this cluster.
+    /// Creates an empty batch for this cluster.
     pub fn new(cluster: ClusterId, key: PublicKey) -> Self {
         Self { key, cluster, waiting: Vec::new(), known: HashMap::new() }
     }
 
-    /// Takes a token in.
+    /// Queues a token for verification.
     pub fn add(&mut self, log: usize, index: u64, exchange: ExchangeId, verdict: Verdict, token: Token) {
         let next = self.waiting.len();
         let known = *self.known.entry((exchange, verdict, token.to_bytes())).or_insert(next);
@@ -51,7 +51,7 @@ impl PendingSignatures {
         }
     }
 
-    /// Whether it is time to verify them.
+    /// Whether the batch is full.
     pub fn is_due(&self) -> bool {
         self.waiting.len() >= TOGETHER
     }
@@ -80,7 +80,7 @@ impl PendingSignatures {
         refused
     }
 
-    /// The places of those that are wrong, by halves: a few wrong ones cost little more than none.
+    /// Finds the indices of the invalid tokens by bisection, so that a few invalid ones cost little more than none.
     fn search<R: RngCore + CryptoRng>(
         &self,
         signed: &[(Message, Token)],

@@ -5,7 +5,7 @@ use super::{CheckKind, Location};
 use crate::ids::{ExchangeId, Verdict};
 use crate::verdict_leaf::VotingRound;
 
-/// What is remembered of a leaf for the checks that need the whole log.
+/// The part of a leaf that is kept for the checks that need the whole log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerdictSummary {
     pub(super) exchange: ExchangeId,
@@ -52,8 +52,8 @@ impl VerdictSummary {
 }
 
 impl Verifier<'_> {
-    /// Removes what is remembered of the leaves so far, whose tokens must have been verified. The caller passes all
-    /// of it to [`check_once`](Self::check_once) after the last record, and can keep it on disk until then.
+    /// Takes the summaries of the leaves so far, whose tokens must have been verified. The caller passes all of them to
+    /// [`check_once`](Self::check_once) after the last record, and can keep them on disk until then.
     pub fn take_seen(&mut self) -> Vec<VerdictSummary> {
         std::mem::take(&mut self.seen)
     }

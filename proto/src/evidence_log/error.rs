@@ -3,18 +3,18 @@
 use crate::ids::Digest;
 use crate::{cbor, cose, merkle, threshold_signing};
 
-/// Why a file is no evidence log.
+/// Why a file is not a valid evidence log.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It can't be read.
     #[error("the evidence log can't be read: {0}")]
     Io(#[from] std::io::Error),
-    /// Something in it is wrong.
+    /// A record is invalid.
     #[error("{problem}; it is in record {record} of the evidence log, at byte {at}")]
     At {
-        /// The record, from 1.
+        /// The record's number, from 1.
         record: u64,
-        /// Where it begins.
+        /// Its byte offset in the file.
         at: u64,
         /// What is wrong.
         problem: Problem,
@@ -36,32 +36,32 @@ pub enum Problem {
     /// The token is malformed.
     #[error("the token (threshold signature) is malformed: {0}")]
     Token(#[from] threshold_signing::Error),
-    /// It is larger than any that is written.
+    /// It exceeds the size limit.
     #[error("a record of the evidence log has {found} bytes, the limit is {most}")]
     TooLarge {
         /// The limit.
         most: usize,
-        /// What it says.
+        /// The record's declared size.
         found: u64,
     },
     /// The file is truncated within the record.
     #[error("the file is truncated within a record: {missing} bytes are missing")]
     Truncated {
-        /// How many, as far as is known.
+        /// The number of bytes known to be missing.
         missing: u64,
     },
-    /// Another record belongs here.
+    /// A record is out of order.
     #[error("the evidence log's records are out of order: found {found} where {expected} was expected")]
     Order {
-        /// What belongs here.
+        /// The expected kind of record.
         expected: &'static str,
-        /// What came.
+        /// The kind found.
         found: &'static str,
     },
     /// The votes of an entry are not in ascending order of their signers.
     #[error("the votes in a log entry must be sorted by signer, but vote {place} is out of order")]
     Votes {
-        /// Its place, from 0.
+        /// The vote's index, from 0.
         place: usize,
     },
     /// A ballot's bitmap does not have one bit for each leaf.
@@ -70,18 +70,18 @@ pub enum Problem {
          outcomes in the log entry"
     )]
     Ballot {
-        /// The entry's leaves.
+        /// The number of leaves in the entry.
         expected: usize,
-        /// The bytes that came.
+        /// The bitmap's size in bytes.
         found: usize,
     },
-    /// Signed statements are either here or dropped.
+    /// The record must have either the signed statements or the time of their deletion.
     #[error(
         "the signed statements of sender and recipient are {found}; expected either the statements or the time of \
          their deletion"
     )]
     Statements {
-        /// What came.
+        /// What it has instead.
         found: &'static str,
     },
     /// The counts in the end record don't match the records that were read.
@@ -89,22 +89,22 @@ pub enum Problem {
         "the evidence log is damaged: its final record counts {expected} records before it, but there are {found}"
     )]
     Count {
-        /// The end's.
+        /// The count in the end record.
         expected: u64,
-        /// Those that came.
+        /// The number of records read.
         found: u64,
     },
-    /// The end names another digest than the file has.
+    /// The digest in the end record does not match the file.
     #[error(
         "the evidence log is damaged: its final record gives the file's digest as {expected}, but the digest is {found}"
     )]
     Digest {
-        /// The end's.
+        /// The digest in the end record.
         expected: Digest,
-        /// The file's.
+        /// The file's digest.
         found: Digest,
     },
-    /// Something follows the end.
+    /// Data follows the end record.
     #[error("trailing data follows the final record of the evidence log")]
     Trailing,
 }

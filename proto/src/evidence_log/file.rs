@@ -12,13 +12,13 @@ use crate::merkle::MerkleFrontier;
 /// A position in a file, after a record.
 #[derive(Clone)]
 pub struct Position {
-    /// How many bytes it has up to here.
+    /// The number of bytes up to here.
     pub bytes: u64,
-    /// How many records.
+    /// The number of records up to here.
     pub records: u64,
-    /// Sequence of the last entry; before the first that of the one before it.
+    /// Sequence of the last entry read; before the first entry, the sequence that precedes it.
     pub sequence: u64,
-    /// The right edge of the log, as the leaves up to here make it.
+    /// The Merkle frontier of the log after the leaves up to here.
     pub log: MerkleFrontier,
     digest: Sha256,
     next: Next,
@@ -45,7 +45,7 @@ impl Position {
         self.next == Next::EntryOrEnd
     }
 
-    /// The end that belongs here.
+    /// The end record for a file that ends here.
     pub fn end(&self) -> FileTrailer {
         FileTrailer {
             sequence: self.sequence,
@@ -128,11 +128,11 @@ impl<R: Read> Reader<R> {
         Self { input, position: Position::start(), whole: Position::start(), body: Vec::new() }
     }
 
-    /// The header, which comes first.
+    /// Reads the header, which must be the first record.
     ///
     /// # Errors
     ///
-    /// If something else does.
+    /// If the file does not begin with a valid header.
     pub fn header(&mut self) -> Result<Header, Error> {
         match self.next()? {
             Some(Record::Header(header)) => Ok(header),
@@ -186,12 +186,12 @@ impl<R: Read> Reader<R> {
         &self.position
     }
 
-    /// The last position behind a whole entry, whatever came after it.
+    /// The position after the last complete entry, ignoring whatever followed it.
     pub const fn whole(&self) -> &Position {
         &self.whole
     }
 
-    /// The body of the next record into the buffer; gives its head.
+    /// Reads the body of the next record into the buffer, and returns its head.
     fn head(&mut self) -> Result<Vec<u8>, Error> {
         let mut head = Vec::with_capacity(9);
         self.need(1)?;
@@ -220,7 +220,7 @@ impl<R: Read> Reader<R> {
         Ok(head)
     }
 
-    /// Reads so many bytes into the buffer.
+    /// Reads exactly `count` bytes into the buffer.
     fn need(&mut self, count: usize) -> Result<(), Error> {
         match self.fill(count)? {
             found if found == count => Ok(()),
@@ -228,7 +228,7 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    /// Reads up to so many bytes into the buffer; gives how many there were.
+    /// Reads up to `count` bytes into the buffer, and returns the number read.
     fn fill(&mut self, count: usize) -> io::Result<usize> {
         self.body.clear();
         self.input.by_ref().take(count as u64).read_to_end(&mut self.body)
@@ -271,11 +271,11 @@ impl<W: Write> Writer<W> {
         Ok(record)
     }
 
-    /// Adds the end.
+    /// Writes the end record.
     ///
     /// # Errors
     ///
-    /// If it does not belong here, or can't be written.
+    /// If the file cannot end here, or the write fails.
     pub fn finish(mut self) -> Result<W, Error> {
         self.put(&self.position.end().to_bytes())?;
         self.output.flush()?;
@@ -287,7 +287,7 @@ impl<W: Write> Writer<W> {
         &self.position
     }
 
-    /// What it writes to.
+    /// The underlying writer.
     pub const fn output(&mut self) -> &mut W {
         &mut self.output
     }

@@ -10,13 +10,13 @@ const SHOWN: usize = 100;
 /// A kind of check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CheckKind {
-    /// Sequences, times and places.
+    /// Sequence numbers, times and indices.
     Order,
     /// Sizes and roots.
     Tree,
     /// Votes.
     Votes,
-    /// What persons signed.
+    /// The statements that senders and recipients signed.
     Statements,
     /// Acknowledgements of later rounds.
     Acknowledgements,
@@ -55,12 +55,12 @@ pub struct Location {
     pub exchange: Option<ExchangeId>,
 }
 
-/// Something that is not as it should be.
+/// A problem or anomaly that verification found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// By which check.
+    /// The check that found it.
     pub check: CheckKind,
-    /// Where.
+    /// Its location in the log.
     pub mark: Location,
     /// What was expected, and what found.
     pub problem: String,
@@ -90,7 +90,7 @@ impl Findings {
     }
 }
 
-/// How much was looked at.
+/// How many items of each kind were checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecordCounts {
     /// Entries.
@@ -99,7 +99,7 @@ pub struct RecordCounts {
     pub leaves: u64,
     /// Exchanges: each has a leaf for each of its rounds.
     pub exchanges: u64,
-    /// Exchanges whose last leaf in the file says this, in the order of the verdicts' codes.
+    /// Exchanges by the verdict of their last leaf in the file, in the order of the verdicts' codes.
     pub verdicts: [u64; 4],
     /// Votes.
     pub votes: u64,
@@ -111,8 +111,8 @@ pub struct RecordCounts {
     pub evidence: u64,
     /// Leaves whose signed statements were dropped.
     pub dropped: u64,
-    /// Of them, those with neither the votes of a quorum nor a token, behind the log that a quorum has signed: nothing
-    /// signed speaks for them.
+    /// Of those, the leaves after the last checkpoint that have neither the votes of a quorum nor a token, so that no
+    /// signature supports them.
     pub unproven: u64,
     /// Tokens.
     pub tokens: u64,
@@ -140,7 +140,7 @@ impl RecordCounts {
     }
 }
 
-/// A log whose root a quorum has signed.
+/// A checkpoint: a log position whose Merkle root a quorum has signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SignedRoot {
     /// The last entry.
@@ -158,7 +158,7 @@ pub struct SignedRoot {
 pub struct VerificationResult {
     /// The header.
     pub header: Header,
-    /// Where the log ends in the file.
+    /// The Merkle frontier of the log at the end of the file.
     pub log: MerkleFrontier,
     /// Sequence of the last entry.
     pub sequence: u64,
@@ -166,10 +166,10 @@ pub struct VerificationResult {
     pub time: Timestamp,
     /// How much was checked.
     pub counts: RecordCounts,
-    /// The newest log that a quorum has signed.
+    /// The latest checkpoint.
     pub vouched: Option<SignedRoot>,
     /// What is wrong.
     pub findings: Findings,
-    /// What is noteworthy, and not wrong.
+    /// Anomalies that are not errors.
     pub notes: Findings,
 }

@@ -1,26 +1,26 @@
-//! The evidence log of a server as a file: what an auditor takes away, and verifies without the cluster.
+//! A server's evidence log as a file, which an auditor can verify offline.
 //!
-//! The file has the ledger's shape, entry by entry: a quorum certificate for each leaf would repeat the votes of its
+//! The file is organized by ledger entry, because a quorum certificate for each leaf would repeat the votes of its
 //! whole entry.
 //!
 //! # Specification
 //!
 //! The file is a CBOR sequence (RFC 8742) of byte strings, each of which holds one record:
 //!
-//! 1. one [`Header`]: of which cluster, which server, from where to where;
-//! 2. for each entry of the server's ledger an [`Entry`]: its leaves, the log after them, and the votes that the server
-//!    has; and right after it, for each of its leaves, a [`VerdictEvidence`]: what persons signed, and the token, as
-//!    far as the server has them;
-//! 3. one [`FileTrailer`]: how far it goes, and the digest of all before it.
+//! 1. one [`Header`]: the cluster, the server, and the range of entries;
+//! 2. for each entry of the server's ledger an [`Entry`]: its leaves, the log's size and root after them, and the votes
+//!    that the server has; directly followed by a [`VerdictEvidence`] for each of its leaves: the parties' signed
+//!    statements and the token, if the server has them;
+//! 3. one [`FileTrailer`]: the final position, and the digest of everything before it.
 //!
-//! A file without an end is the beginning of one: an export that was interrupted resumes after its last whole entry.
+//! A file without an end record is an incomplete export, which resumes after its last complete entry.
 //!
 //! # Guarantees
 //!
-//! - Records come out in this order or not at all, in memory that is bounded by the largest record, whatever the file
-//!   says ([`Reader`]; hostile targets `evidence-log` and `evidence-record`).
-//! - A file with a valid end record is what was written: nothing is missing, nothing was changed ([`Reader::next`];
-//!   test `a_damaged_file_has_no_end`). That what was written is *true* is for [`Verifier`] to say.
+//! - Records are returned in this order or not at all, and memory use is bounded by the largest record, for any input
+//!   ([`Reader`]; fuzz targets `evidence-log` and `evidence-record`).
+//! - A file with a valid end record is complete and unchanged ([`Reader::next`]; test `a_damaged_file_has_no_end`).
+//!   [`Verifier`] checks whether its content is *true*.
 
 mod batch_verification;
 mod duplicate_verdicts;

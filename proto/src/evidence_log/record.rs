@@ -1,4 +1,4 @@
-//! The records, and how they are written.
+//! The record types and their encoding.
 
 use super::{MAX_RECORD, Problem, TAG};
 use crate::cbor::{self, Reader, Writer};
@@ -17,7 +17,7 @@ const ENTRY: u64 = 1;
 const KEPT: u64 = 2;
 const END: u64 = 3;
 
-/// What a file is about.
+/// The first record of a file: where the log is from, and which entries the file covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
     /// The cluster.
@@ -30,7 +30,7 @@ pub struct Header {
     pub node: String,
     /// Sequence of the entry before the first one in the file; 0 if it begins with the first.
     pub sequence: u64,
-    /// The right edge of the log after that entry.
+    /// The Merkle frontier of the log after that entry.
     pub log: MerkleFrontier,
     /// Sequence of the last entry that the file is to have.
     pub until: u64,
@@ -85,19 +85,20 @@ pub type EncodedToken = [u8; Token::SIZE];
 pub struct VerdictEvidence<T = Token> {
     /// The leaf's index in the log.
     pub index: u64,
-    /// The sender's NRO, as it came; none once it was dropped.
+    /// The sender's NRO, as received; none once it was dropped.
     pub nro: Option<Vec<u8>>,
-    /// NRR, withdrawal or refusal, as it came; none for Expired, and once it was dropped.
+    /// NRR, withdrawal or refusal, as received; none for Expired, and once it was dropped.
     pub evidence: Option<Vec<u8>>,
     /// When the signed bytes were dropped.
     pub dropped: Option<Timestamp>,
     /// The token for the leaf's verdict, if the node has it.
     pub token: Option<T>,
-    /// Of a leaf of a later round: who has acknowledged its certificate.
+    /// For a leaf of a later round, the members' acknowledgements of its quorum certificate.
     pub acknowledgements: Vec<Signed<QuorumCertificateAck>>,
 }
 
-/// A [`VerdictEvidence`] as its parts lie on the node's disk: it was checked before, and is not parsed to be written.
+/// A [`VerdictEvidence`] whose parts are still encoded as on the node's disk. They were verified earlier, and are
+/// written without parsing.
 #[derive(Clone, Copy, Debug)]
 pub struct RawVerdictEvidence<'b> {
     /// The leaf's index in the log.
@@ -132,18 +133,18 @@ pub struct FileTrailer {
 /// Any record.
 #[derive(Clone, Debug)]
 pub enum Record<T = Token> {
-    /// The first.
+    /// The first record.
     Header(Header),
     /// An entry.
     Entry(Entry),
-    /// What is kept of a leaf.
+    /// The evidence for a leaf.
     Kept(VerdictEvidence<T>),
-    /// The last.
+    /// The last record.
     End(FileTrailer),
 }
 
 impl Header {
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.map(9).uint(0).text(TAG).uint(1).bytes(self.cluster.as_bytes());
@@ -195,7 +196,7 @@ impl Header {
 }
 
 impl Entry {
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.map(7).uint(0).uint(ENTRY).uint(1).uint(self.sequence).uint(2).uint(self.time.millis());
@@ -269,7 +270,7 @@ impl Entry {
 }
 
 impl RawVerdictEvidence<'_> {
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.map(7).uint(0).uint(KEPT).uint(1).uint(self.index);
@@ -287,7 +288,7 @@ impl RawVerdictEvidence<'_> {
 }
 
 impl VerdictEvidence {
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let token = self.token.as_ref().map(Token::to_bytes);
         RawVerdictEvidence {
@@ -353,7 +354,7 @@ fn read_signed(reader: &mut Reader<'_>, what: &'static str) -> Result<Option<Vec
 }
 
 impl FileTrailer {
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.map(6).uint(0).uint(END).uint(1).uint(self.sequence).uint(2).uint(self.log_size);
@@ -377,7 +378,7 @@ impl FileTrailer {
 }
 
 impl Record {
-    /// Its one encoding.
+    /// Its canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         match self {
             Self::Header(header) => header.to_bytes(),
@@ -402,7 +403,7 @@ impl Record<EncodedToken> {
     ///
     /// # Errors
     ///
-    /// If that is no point of the right group.
+    /// If the token is not a point of the right group.
     pub fn decode(self) -> Result<Record, Problem> {
         Ok(match self {
             Self::Header(header) => Record::Header(header),
@@ -415,11 +416,11 @@ impl Record<EncodedToken> {
         })
     }
 
-    /// As [`Record::parse`], but of a token only the length is checked.
+    /// As [`Record::parse`], but checks only the length of a token.
     ///
     /// # Errors
     ///
-    /// If it is no record.
+    /// If it is malformed.
     pub fn parse_encoded(bytes: &[u8]) -> Result<Self, Problem> {
         if bytes.len() > MAX_RECORD {
             return Err(Problem::TooLarge { most: MAX_RECORD, found: bytes.len() as u64 });

@@ -1,4 +1,4 @@
-//! One verdict with what proves it, outside any evidence log: version 0.1.0-2 archived epochs record by record.
+//! A verdict with its evidence, outside any evidence log. Version 0.1.0-2 archived epochs as such records.
 
 use super::{MAX_RECORD, Problem};
 use crate::cbor::{Reader, Writer};
@@ -24,7 +24,7 @@ pub struct VerdictRecord {
     pub evidence: Option<Vec<u8>>,
     /// When the two were dropped.
     pub dropped: Option<Timestamp>,
-    /// The quorum certificate, encoded. A token is a verdict without it, but no proof.
+    /// The encoded quorum certificate. Without it, the token still establishes the verdict, but no proof can be built.
     pub certificate: Option<Vec<u8>>,
     /// The token, encoded: parsing it costs more than all the rest.
     pub token: [u8; Token::SIZE],
@@ -48,7 +48,7 @@ impl VerdictRecord {
     ///
     /// # Errors
     ///
-    /// If it is something else.
+    /// If it is malformed.
     pub fn parse(bytes: &[u8]) -> Result<Self, Problem> {
         if bytes.len() > MAX_RECORD {
             return Err(Problem::TooLarge { most: MAX_RECORD, found: bytes.len() as u64 });
@@ -90,7 +90,7 @@ impl VerdictRecord {
     ///
     /// # Errors
     ///
-    /// What is wrong, in words.
+    /// A message that describes the failed check.
     pub fn verify_except_token(&self, view: &View, now: Timestamp) -> Result<(Message, Token), String> {
         let (leaf, rules) = (&self.leaf, view.parameters());
         if self.epoch != view.epoch() {

@@ -2,26 +2,28 @@
 //!
 //! # Specification
 //!
-//! | what | is valid if |
-//! |---|---|
-//! | order | sequences follow one another, times never go back, a leaf of round 1 has its entry's time |
-//! | tree | the leaves make the size and root that each entry says (RFC 9162) |
-//! | votes | each is a member's, of the epoch's view, signed, on this entry, for just the leaves that it is said to be for |
-//! | statements | NRO and evidence are those that the leaf names, and are valid at its time, as for a judge; Released was recorded before the deadline, Expired not before deadline and grace. They are missing only where the view lets them be dropped, and by now |
-//! | acknowledgements | each is a member's, signed, of this leaf |
-//! | token | it is the cluster's, for this exchange and verdict |
-//! | once | an exchange has one leaf in each round, rounds follow one another, and it has tokens for one verdict at most |
+//! - **order**: sequences are consecutive, times never decrease, and a leaf of round 1 has its entry's time.
+//! - **tree**: the leaves yield the size and root that each entry declares (RFC 9162).
+//! - **votes**: each is signed by a member of its epoch's view, for this entry and for exactly the leaves listed with
+//!   it.
+//! - **statements**: NRO and evidence are those that the leaf names, and are valid at its time, as in a proof. Released
+//!   was recorded before the deadline, Expired not before the deadline plus the grace period. Statements are missing
+//!   only if the view's retention period allowed their deletion, at a time that is not in the future.
+//! - **acknowledgements**: each is signed by a member, for this leaf.
+//! - **token**: it is the cluster's, for this exchange and verdict.
+//! - **once**: an exchange has one leaf in each round, its rounds are consecutive, and it has tokens for at most one
+//!   verdict.
 //!
-//! A leaf without a quorum certificate, a token or both is no fault: a server that took a snapshot has no earlier
-//! votes, and a token is made when somebody asks for it. They are counted, and so are those that no signature supports
-//! at all. A vote of a member whose log has another root is no fault of this log, and is noted.
+//! A leaf may lack a quorum certificate, a token or both: a server that installed a snapshot has no earlier votes, and
+//! a token is created on request. Such leaves are counted, as are those that no signature supports at all. A vote from
+//! a member whose log has another root is not an error in this log, and is reported as a note.
 //!
 //! # Guarantees
 //!
-//! Any change of any field of any record is found, unless what it says is true as well
-//! (`tests/promises/evidence_log.rs`: `no_changed_field_passes`). Memory: 48 bytes for each leaf, to see that no
-//! exchange is decided twice, unless the caller takes them away ([`Verifier::take_seen`]); and a bounded number of
-//! findings.
+//! Any change to any field of any record is detected, unless the changed record is also true
+//! (`tests/promises/evidence_log.rs`: `no_changed_field_passes`). Memory use is 48 bytes for each leaf, to detect
+//! exchanges that are decided twice, unless the caller takes that data ([`Verifier::take_seen`]), plus a bounded number
+//! of findings.
 
 use std::collections::HashMap;
 
@@ -105,7 +107,8 @@ impl<'t> Verifier<'t> {
         Ok(Self { view, trust, log, verified, entry: None, seen: Vec::new(), dropped: None })
     }
 
-    /// For a section of a log, whose header says where the section begins: the entry before it has this time.
+    /// Sets the time of the preceding entry, for verifying a section of a log. The header says where the section
+    /// begins.
     #[must_use]
     pub const fn after(mut self, time: Timestamp) -> Self {
         self.verified.time = time;
@@ -142,7 +145,7 @@ impl<'t> Verifier<'t> {
         }
     }
 
-    /// Takes the news that a token is wrong.
+    /// Records that a token failed verification.
     pub fn refuse(&mut self, refused: &InvalidVerdictSignature) {
         let InvalidVerdictSignature { index, exchange, verdict, .. } = *refused;
         if let Some(seen) = self.seen_at(index) {

@@ -12,7 +12,7 @@ use crate::ids::{Digest, ExchangeId, Protocol};
 use crate::key_encryption::EncryptedFileKey;
 use crate::quote_input;
 
-/// A stanza in order: of our type, canonical, its parts of the right length, and in CMP1 with a valid lock.
+/// A valid stanza: of a Fairpost type, canonical, with parts of the right length, and in CMP1 with a valid lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stanza {
     exchange: ExchangeId,
@@ -44,7 +44,7 @@ pub fn inspect<R: Read>(body: R, protocol: Protocol, exchange: ExchangeId) -> Re
 }
 
 impl Stanza {
-    /// Whose stanza it is.
+    /// The protocol variant of the stanza.
     pub const fn protocol(&self) -> Protocol {
         match self.body {
             Body::Cmp1 { .. } => Protocol::Cmp1,
@@ -65,7 +65,7 @@ impl Stanza {
         }
     }
 
-    /// The lock, where anybody can see it: in CMP1.
+    /// The lock of a CMP1 stanza, which anybody can read.
     ///
     /// # Errors
     ///

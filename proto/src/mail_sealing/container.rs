@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 use super::{Error, each_piece};
 use crate::ids::Digest;
 
-/// How a container begins.
+/// The magic bytes at the start of a container.
 pub const MAGIC: [u8; 8] = *b"FPSEAL1\n";
 
 /// The greatest length of a container's header, in bytes.
@@ -69,7 +69,7 @@ pub fn body_digest<R: Read>(body: R) -> Result<Digest, Error> {
     Ok(Digest::new(hasher.finalize().into()))
 }
 
-/// So many bytes, or fewer if the reader ends before.
+/// Reads `length` bytes, or fewer if the input ends first.
 fn read_up_to<R: Read>(reader: &mut R, length: u64) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
     reader.take(length).read_to_end(&mut bytes)?;

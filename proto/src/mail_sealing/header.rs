@@ -1,8 +1,8 @@
 //! The age v1 header with exactly one stanza, in its canonical encoding.
 //!
-//! The `age` crate reads headers with any number of stanzas, without a limit, and writes none without a random "grease"
-//! stanza beside the recipient's. So reading and writing the header is done here; the crate still checks the MAC and
-//! does all of the payload.
+//! The `age` crate reads headers with an unlimited number of stanzas, and always writes a random "grease" stanza in
+//! addition to the recipient's. So this module reads and writes the header; the crate still checks the MAC and handles
+//! the payload.
 
 use std::io::{BufRead, Read as _};
 
@@ -24,7 +24,7 @@ pub const MAX_AGE_HEADER: u64 = 64 * 1024;
 const VERSION: &str = "age-encryption.org/v1";
 const STANZA: &str = "-> ";
 const MAC: &str = "---";
-/// A stanza's body is wrapped at so many columns, and its last line is shorter.
+/// The column at which a stanza's body is wrapped. Its last line is shorter.
 const COLUMNS: usize = 64;
 
 /// The one stanza of a header.
@@ -60,7 +60,7 @@ pub(super) fn read(reader: &mut impl BufRead) -> Result<Vec<u8>, Error> {
 }
 
 impl Header {
-    /// Parses a header's bytes, as [`read`] gives them.
+    /// Parses a header's bytes, as [`read`] returns them.
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut lines = Lines { rest: bytes, number: 0 };
         lines.next("version", |line| (line == VERSION.as_bytes()).then_some(()))?;
@@ -95,7 +95,7 @@ impl Header {
         }
     }
 
-    /// The header's bytes, with the MAC that `file_key` gives.
+    /// Encodes the header, with a MAC derived from `file_key`.
     pub(super) fn to_bytes(&self, file_key: &FileKey) -> Vec<u8> {
         let mut bytes = format!("{VERSION}\n{STANZA}{}", self.tag).into_bytes();
         for arg in &self.args {

@@ -32,7 +32,7 @@ impl SealingKey {
         Self::from_bytes(&bytes)
     }
 
-    /// The key with these bytes: any 32 are one (RFC 7748 §5 fixes the bits that must be).
+    /// Creates a key from any 32 bytes (RFC 7748 §5 clamps the required bits).
     pub fn from_bytes(bytes: &[u8; 32]) -> Self {
         Self(StaticSecret::from(*bytes))
     }
@@ -47,12 +47,12 @@ impl SealingKey {
         SealingPublicKey(PublicKey::from(&self.0).to_bytes())
     }
 
-    /// What is in this copy, if it was sealed to this key for this exchange.
+    /// Decrypts this copy of a lock, if it was sealed to this key for this exchange.
     pub(super) fn open(&self, exchange: ExchangeId, copy: &[u8; COPY]) -> Option<Vec<u8>> {
         self.open_for(&info(exchange), copy)
     }
 
-    /// What was sealed to this key with this `info`: RFC 9180 §6.1, base mode, as in [`SealingPublicKey::seal_for`].
+    /// Decrypts what [`SealingPublicKey::seal_for`] sealed to this key with this `info` (RFC 9180 §6.1, base mode).
     pub(crate) fn open_for(&self, info: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
         let (encapsulated, ciphertext) = sealed.split_first_chunk::<32>()?;
         let secret = <X25519HkdfSha256 as Kem>::PrivateKey::from_bytes(&*self.to_bytes()).ok()?;

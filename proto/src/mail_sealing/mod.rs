@@ -2,9 +2,9 @@
 //!
 //! # Specification
 //!
-//! A **container** is the 8 bytes [`MAGIC`], the length of a header as four big-endian bytes (at most [`MAX_HEADER`]),
-//! the header (the NRO and its chain, opaque here), and to its end the **body**, which alone is what the NRO calls the
-//! sealed mail.
+//! A **container** consists of the 8 bytes [`MAGIC`], the header's length as four big-endian bytes (at most
+//! [`MAX_HEADER`]), the header (the NRO and its chain, opaque here), and the **body**, which extends to the end. The
+//! NRO's digest of the sealed mail covers only the body.
 //!
 //! The body is an age v1 file (<https://age-encryption.org/v1>) whose header holds exactly one stanza:
 //!
@@ -21,7 +21,7 @@
 //! (32 bytes), and the associated data is empty.
 //!
 //! The plaintext is a salt of 32 random bytes, then the mail, byte for byte. The terms commit to SHA-256 of both. A
-//! last chunk of 64 KiB that decrypts also as one that is not the last is garbage.
+//! final chunk of 64 KiB that also decrypts as a non-final chunk is invalid.
 //!
 //! Before anybody signs, [`inspect`] checks the stanza, and in CMP2 [`Stanza::lock_for`] the party's own copy. Once the
 //! token exists, [`open`] writes the mail. A body that passed the inspection and then does not open to what the terms
@@ -35,13 +35,13 @@
 //!
 //! # Guarantees
 //!
-//! - Nothing but one stanza of our own, canonically encoded, passes ([`inspect`]; test
+//! - Only a header with a single, canonically encoded Fairpost stanza is accepted ([`inspect`]; test
 //!   `every_vector_is_taken_or_refused_by_name`).
-//! - A copy of one exchange is no copy of another ([`Stanza::lock_for`]; test
+//! - A copy of a lock cannot be reused for another exchange ([`Stanza::lock_for`]; test
 //!   `a_copy_spliced_from_another_exchange_is_refused`).
-//! - A lock that is not the one in the stanza accuses nobody ([`open`]; test
+//! - A lock that differs from the stanza's is never blamed on the sender ([`open`]; test
 //!   `another_lock_is_refused_and_accuses_nobody`).
-//! - A reader or writer that fails is never mistaken for garbage (test `a_failing_stream_accuses_nobody`).
+//! - An I/O error is never mistaken for malformed content (test `a_failing_stream_accuses_nobody`).
 //! - Memory does not grow with the mail (test `any_size_goes_through_in_constant_memory`).
 
 mod age_stanza;
@@ -98,10 +98,10 @@ pub enum Error {
     ContainerCut {
         /// The length that it claims, or that of the part before the header.
         expected: u64,
-        /// The bytes that there are.
+        /// The number of bytes present.
         found: u64,
     },
-    /// The body is no age v1 file.
+    /// The body is not an age v1 file.
     #[error(
         "the body of the sealed mail is not in the age encryption format: it begins with {found:?}, not with \
          {expected:?}"
@@ -121,17 +121,17 @@ pub enum Error {
     /// The body ends within the age header.
     #[error("the encrypted mail ends within the age header, after {found} bytes")]
     AgeHeaderCut {
-        /// The bytes that there are.
+        /// The number of bytes present.
         found: usize,
     },
-    /// A line of the age header is not as the format has it, or not in its one canonical encoding.
+    /// A line of the age header is malformed, or not canonically encoded.
     #[error("line {line} of the age header of the encrypted mail is not a valid {expected}: {found:?}")]
     AgeHeaderLine {
         /// Which line, counted from 1.
         line: usize,
-        /// What it should be.
+        /// The expected kind of line.
         expected: &'static str,
-        /// What it is.
+        /// The line found.
         found: String,
     },
     /// There is a second stanza.
@@ -147,9 +147,9 @@ pub enum Error {
         "unexpected recipient entry in the encrypted mail's age header: the stanza is {found:?}, not {expected:?}"
     )]
     StanzaType {
-        /// The type that the protocol has.
+        /// The protocol's stanza type.
         expected: &'static str,
-        /// The stanza's.
+        /// The type found.
         found: String,
     },
     /// The stanza has too many arguments, or too few.
@@ -157,17 +157,17 @@ pub enum Error {
         "the stanza (recipient entry) in the encrypted mail's age header has {found} arguments, not {expected}"
     )]
     Arguments {
-        /// The number that its type has.
+        /// The number that its type requires.
         expected: usize,
-        /// Its own.
+        /// The number found.
         found: usize,
     },
     /// An argument is not the canonical base64url of 32 bytes.
     #[error("{found:?} is not {what} in unpadded base64url")]
     Argument {
-        /// What it should be.
+        /// What the argument should encode.
         what: &'static str,
-        /// What it is.
+        /// The value found.
         found: String,
     },
     /// The stanza belongs to another exchange.
@@ -175,26 +175,26 @@ pub enum Error {
         "wrong exchange ID in the encryption header: the mail is sealed for exchange {found}, not {expected}"
     )]
     Exchange {
-        /// The exchange that the terms make.
+        /// The exchange id derived from the terms.
         expected: ExchangeId,
         /// The stanza's.
         found: ExchangeId,
     },
-    /// The stanza's body has not the length of its type.
+    /// The stanza's body has the wrong length for its type.
     #[error(
         "the stanza (recipient entry) in the encrypted mail's age header is malformed: its body has {found} bytes, not \
          {expected}"
     )]
     StanzaBody {
-        /// The length that its type has.
+        /// The length that its type requires.
         expected: usize,
-        /// Its own.
+        /// The length found.
         found: usize,
     },
-    /// The lock is no valid lock.
+    /// The lock is malformed.
     #[error(transparent)]
     Lock(#[from] key_encryption::Error),
-    /// In CMP2 the lock lies in the parties' copies only.
+    /// In CMP2 the lock is available only from the parties' encrypted copies.
     #[error(
         "the mail is end-to-end encrypted (CMP2): reading its key requires the recipient's or the sender's private key"
     )]
@@ -245,7 +245,7 @@ pub enum Error {
     Encrypt(String),
 }
 
-/// In what way a sealed mail is garbage, although its stanza is in order and the token is right.
+/// How a sealed mail fails to decrypt to the signed content, although its stanza and the token are valid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MalformedContent {
@@ -255,7 +255,7 @@ pub enum MalformedContent {
     /// The file key from the lock does not authenticate the age header.
     #[error("the age header's MAC does not verify under the decrypted mail key")]
     HeaderMac,
-    /// The payload is changed or cut.
+    /// The payload is modified or truncated.
     #[error("the mail's payload does not decrypt beyond its first {after} bytes")]
     Payload {
         /// How many bytes of plaintext came before.
@@ -279,7 +279,7 @@ pub enum MalformedContent {
     },
 }
 
-/// Reads to the end, in pieces of a fixed buffer that is wiped afterwards. Gives the number of bytes.
+/// Reads to the end in chunks, through a fixed buffer that is wiped afterwards. Returns the number of bytes.
 fn each_piece<R: Read>(
     mut reader: R,
     mut take: impl FnMut(&[u8]) -> Result<(), Error>,

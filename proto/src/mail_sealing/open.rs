@@ -14,7 +14,7 @@ use crate::ids::Digest;
 use crate::key_encryption::EncryptedFileKey;
 use crate::threshold_signing::Token;
 
-/// A mail that was opened, and is what the terms commit to.
+/// A decrypted mail that matches the terms' content commitment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DecryptedMail {
     /// The mail's length in bytes.

@@ -18,8 +18,8 @@ use crate::ids::{ClusterId, Digest, ExchangeId};
 use crate::key_encryption;
 use crate::threshold_signing::{Message, PublicKey};
 
-/// 32 random bytes that are sealed together with the mail, so that the commitment to a mail that can be guessed
-/// does not betray it. Wiped from memory when dropped.
+/// 32 random bytes that are sealed together with the mail, so that the commitment does not reveal a guessable mail.
+/// Wiped from memory when dropped.
 pub struct Salt(Zeroizing<[u8; Self::SIZE]>);
 
 impl Salt {
@@ -39,7 +39,7 @@ impl Salt {
     }
 }
 
-/// To whom a mail is sealed, and until when.
+/// Who can decrypt a mail, and which release unlocks it.
 #[derive(Clone, Debug)]
 pub struct SealParameters {
     /// The cluster that is to release it.
@@ -57,7 +57,7 @@ pub struct SealParameters {
 pub enum DecryptionPolicy {
     /// CMP1: anybody with the mail and the token.
     Cmp1,
-    /// CMP2: these two, with the token.
+    /// CMP2: only the recipient and the sender, with the token.
     Cmp2 {
         /// The recipient's key, from its card.
         recipient: SealingPublicKey,
@@ -66,7 +66,7 @@ pub enum DecryptionPolicy {
     },
 }
 
-/// What was sealed.
+/// The result of sealing a mail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sealed {
     /// SHA-256 of the body, which the NRO signs.

@@ -1,9 +1,9 @@
-//! The right edge of a tree that grows.
+//! The frontier (right edge) of a growing Merkle tree.
 
 use super::{Error, MerkleNodeSource, check_size, empty_root, node_hash};
 use crate::ids::Digest;
 
-/// What must be kept of a tree to go on growing it: the roots of its perfect subtrees, the largest (leftmost) first.
+/// The state needed to append to a tree: the roots of its perfect subtrees, the largest (leftmost) first.
 ///
 /// There is one for each bit set in the size.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,7 +18,7 @@ impl MerkleFrontier {
         Self { size: 0, roots: Vec::new() }
     }
 
-    /// The frontier of a tree of `size` leaves, from what [`MerkleFrontier::to_parts`] gave.
+    /// The frontier of a tree of `size` leaves, from the result of [`MerkleFrontier::to_parts`].
     pub fn from_parts(size: u64, roots: Vec<Digest>) -> Result<Self, Error> {
         check_size(size)?;
         let (expected, found) = (size.count_ones() as usize, roots.len());
@@ -59,9 +59,10 @@ impl MerkleFrontier {
         from_right.fold(*last, |right, left| node_hash(left, &right))
     }
 
-    /// Appends the leaf with this hash, and says which nodes it completed, from the leaf upwards: level, index, hash.
+    /// Appends the leaf with this hash, and returns the nodes that it completed, from the leaf upwards: level, index,
+    /// hash.
     ///
-    /// A log that stores all of them has all that proofs are made of ([`super::MerkleNodeSource`]).
+    /// A log that stores all of them can build any proof ([`super::MerkleNodeSource`]).
     pub fn push(&mut self, leaf: Digest) -> Vec<(u8, u64, Digest)> {
         let mut completed = vec![(0, self.size, leaf)];
         let (mut index, mut node) = (self.size, leaf);

@@ -3,12 +3,12 @@
 use super::{Error, check_size, check_sizes, node_hash};
 use crate::ids::Digest;
 
-/// A path from a leaf to the root: that the leaf is in the tree.
+/// A proof that a leaf is in a tree: the path from the leaf to the root.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InclusionProof {
     /// How many leaves the tree has.
     pub tree_size: u64,
-    /// Which of them it is, counted from 0.
+    /// The leaf's index, counted from 0.
     pub leaf_index: u64,
     /// The sibling hashes along the path from the leaf to the root, in that order.
     pub path: Vec<Digest>,
@@ -98,7 +98,7 @@ impl Climb {
         Self { node: index, last: size - 1 }
     }
 
-    /// Goes up to the next node that has one beside it, and tells the side; then one level further.
+    /// Climbs to the next node that has a sibling and returns that sibling's side, then climbs one level further.
     fn step(&mut self) -> Side {
         let side = if self.node & 1 == 1 || self.node == self.last {
             // A last node without a right neighbour is its own parent, so levels without a left one are skipped.
