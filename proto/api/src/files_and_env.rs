@@ -1,4 +1,4 @@
-//! Secret files, volumes and environment variables, as all programs must expect them on a host or in a container.
+//! Handling of secret files, volumes and environment variables that all programs share, on a host or in a container.
 
 use std::fs::{self, File, Metadata};
 use std::io::Read as _;
@@ -40,7 +40,7 @@ pub fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// The name of something that somebody has put into this directory; none if it is as empty as a new volume.
+/// The name of the first entry in this directory, ignoring those that a new volume has; `None` if there is no other.
 ///
 /// # Errors
 ///

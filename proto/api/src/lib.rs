@@ -1,4 +1,4 @@
-//! What goes over the network: the gRPC API, and the pinned TLS that all of it runs on.
+//! The network layer: the gRPC API, and the pinned TLS that it runs on.
 //!
 //! - [`v1`]: messages, clients and servers, generated from `fairpost/v1/*.proto`. What the `bytes` fields contain is
 //!   parsed by `fairpost-proto`.
@@ -15,8 +15,8 @@ pub mod v1 {
     tonic::include_proto!("fairpost.v1");
 }
 
-/// The metadata that says which Raft a call to `Consensus` is for: the 32 bytes of the cluster's id, or, in a key
-/// ceremony, of the proposal's digest.
+/// The metadata key that selects the Raft group of a call to `Consensus`. Its value is the 32 bytes of the cluster's
+/// id, or, in a key ceremony, of the proposal's digest.
 pub const GROUP: &str = "fairpost-group-bin";
 
 /// The metadata that says which epoch a call of a member or an operator is for, as a decimal number. Without it the

@@ -1,4 +1,4 @@
-//! The largest messages, in bytes, for `max_decoding_message_size` and `max_encoding_message_size`.
+//! Message size limits in bytes, for `max_decoding_message_size` and `max_encoding_message_size`.
 //!
 //! gRPC's default of 4 MiB applies where nothing is set, and is right for `Admin` and all answers to parties.
 
@@ -7,20 +7,20 @@ use fairpost_proto::cose;
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
 
-/// A call to `Cluster`, or to gRPC's own health and reflection: names at most, and anybody may send it.
+/// A call to `Cluster`, or to gRPC's health and reflection services. It contains only names, and anybody may send it.
 pub const QUESTION: usize = 4 * KIB;
 
-/// A call to `Exchange`: three signed objects, and what protobuf puts around them.
+/// A call to `Exchange`: three signed objects, plus protobuf overhead.
 pub const PARTY_REQUEST: usize = 3 * cose::MAX_BYTES + KIB;
 
-/// A message of `Peer`: 4 MiB of commands, and what protobuf puts around 1,024 of them.
+/// A message of `Peer`: 4 MiB of commands, plus protobuf overhead for 1,024 of them.
 pub const PEER: usize = 4 * MIB + 16 * KIB;
 
-/// A message of `Consensus`: a body of 16 MiB, and what protobuf puts around it.
+/// A message of `Consensus`: a body of 16 MiB, plus protobuf overhead.
 pub const CONSENSUS: usize = 16 * MIB + KIB;
 
-/// How a node is: some numbers and a few names, but the sentence that says why it is not ready, and
-/// a hundred bytes for each of up to 4,096 past epochs.
+/// A node's status: some numbers and names, the reason why it is not ready, and a hundred bytes for each of up to 4,096
+/// past epochs.
 pub const STATUS: usize = 512 * KIB;
 
 /// A piece of an evidence log or a page of verdict records: a quarter of a mebibyte, and one more record.

@@ -1,4 +1,4 @@
-//! A client's side: a gRPC channel to one address, over pinned TLS.
+//! The client side: a gRPC channel to one address, over pinned TLS.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -25,7 +25,7 @@ use tower::service_fn;
 
 use super::peer;
 
-/// Why a text names no server.
+/// Why a server address cannot be parsed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TargetError {
     /// It has no port.
@@ -102,26 +102,26 @@ impl fmt::Display for Target {
     }
 }
 
-/// How patient a channel is.
+/// A channel's timeouts and keepalive settings.
 ///
-/// The sizes of messages are not the channel's: set them on each client, from [`crate::limits`].
+/// Message size limits are set on each client instead, from [`crate::limits`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChannelOptions {
-    /// How long name lookup, TCP and TLS may take together. 5 s.
+    /// The timeout for name lookup, TCP connect and TLS handshake together. Default: 5 s.
     pub connect_timeout: Duration,
-    /// How long a call may take whose own deadline is no earlier; none: as long as it likes. 30 s.
+    /// The timeout for a call that has no earlier deadline of its own; `None` for no limit. Default: 30 s.
     pub request_timeout: Option<Duration>,
-    /// How often to ask a silent server for a heartbeat; none: never. 10 s.
+    /// The interval between HTTP/2 pings to a silent server; `None` disables them. Default: 10 s.
     pub keepalive: Option<Duration>,
-    /// How long to wait for that sign before the connection is given up. 5 s.
+    /// How long to wait for the reply to a ping before closing the connection. Default: 5 s.
     pub keepalive_timeout: Duration,
-    /// Whether to ask also while no call is in progress. True. Without it, where the system can do that
-    /// (TCP_USER_TIMEOUT, RFC 5482), a connection is still given up when what was last sent on it is not acknowledged
-    /// in those times.
+    /// Whether to send pings also while no call is in progress. Default: true. Without that, on systems with
+    /// `TCP_USER_TIMEOUT` (RFC 5482), a connection is still closed if sent data stays unacknowledged for `keepalive`
+    /// plus `keepalive_timeout`.
     pub keepalive_idle: bool,
 }
 
-/// How long an address has for itself before the next one is tried beside it (RFC 8305, section 5).
+/// The delay before the next address is tried in parallel (RFC 8305, section 5).
 const HEAD_START: Duration = Duration::from_millis(250);
 
 /// Whether the system gives up a connection on which nothing is acknowledged.
@@ -139,37 +139,37 @@ impl Default for ChannelOptions {
     }
 }
 
-/// Why there is no connection.
+/// Why a connection attempt failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// Nobody answers there.
+    /// The name lookup or the TCP connection failed.
     #[error("can't connect to {target}: {source}")]
     Tcp {
-        /// Where.
+        /// The server's address.
         target: String,
-        /// What the system says.
+        /// The system's error.
         source: io::Error,
     },
-    /// The server is not the one that was asked for.
+    /// The server's certificate does not prove the expected identity.
     #[error("refused the connection to {target}: {source}")]
     Refused {
-        /// Where.
+        /// The server's address.
         target: String,
-        /// What its certificate lacks.
+        /// Why its certificate was rejected.
         source: Arc<dyn StdError + Send + Sync>,
     },
     /// The handshake failed for another reason.
     #[error("TLS handshake with {target}: {source}")]
     Tls {
-        /// Where.
+        /// The server's address.
         target: String,
-        /// What TLS says.
+        /// The TLS error.
         source: io::Error,
     },
-    /// It took too long.
+    /// The connection attempt timed out.
     #[error("no connection to {target} within {limit:?}")]
     Timeout {
-        /// Where.
+        /// The server's address.
         target: String,
         /// The limit.
         limit: Duration,
@@ -246,8 +246,8 @@ async fn dial(target: &Target, silence: Option<Duration>) -> io::Result<TcpStrea
     Ok(socket)
 }
 
-/// The addresses of a server. To look a name up can't be broken off, and takes a thread of its own: a runtime that ends
-/// waits for all that is done in its threads.
+/// Resolves a server's addresses. A name lookup can't be cancelled, so it runs on its own thread: a runtime that shuts
+/// down waits for all work on its threads.
 async fn look_up(target: &Target) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = target.host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(address, target.port)]);
@@ -261,9 +261,9 @@ async fn look_up(target: &Target) -> io::Result<Vec<SocketAddr>> {
     finding.await.map_err(io::Error::other)?
 }
 
-/// A connection to whichever of these addresses takes one first. They are tried in their order, each as soon as the one
-/// before has failed or had its [`HEAD_START`]: one that drops packets, as IPv6 does where it leads nowhere, takes no
-/// time from the others.
+/// Connects to whichever of these addresses accepts first. They are tried in order, each as soon as the previous one
+/// has failed or had its [`HEAD_START`], so that one which drops packets (such as unrouted IPv6) does not delay the
+/// others.
 async fn first_of(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve");
     let mut under_way = FuturesUnordered::new();

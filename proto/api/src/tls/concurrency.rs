@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use fairpost_proto::ids::KeyId;
 
-/// Whom an address stands for: an IPv4 address for itself, an IPv6 address for its network of 64 bits, which is what
-/// one customer gets.
+/// The unit for per-client limits: an IPv4 address, or the /64 network of an IPv6 address, which is what one customer
+/// gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ClientNetwork(IpAddr);
 
@@ -33,7 +33,7 @@ impl std::fmt::Display for ClientNetwork {
     }
 }
 
-/// Counts what each has, and what all have together.
+/// Limits the number of permits for each key and in total.
 #[derive(Debug)]
 pub struct ConcurrencyLimit<K> {
     taken: Mutex<(HashMap<K, usize>, usize)>,
@@ -42,12 +42,12 @@ pub struct ConcurrencyLimit<K> {
 }
 
 impl<K: Copy + Eq + Hash> ConcurrencyLimit<K> {
-    /// At most `each` for one, and `all` together.
+    /// Allows at most `each` permits for one key, and `all` in total.
     pub fn new(each: usize, all: usize) -> Arc<Self> {
         Arc::new(Self { taken: Mutex::new((HashMap::new(), 0)), each, all })
     }
 
-    /// A place for `key`, free again when it is dropped; none if there is none.
+    /// Takes a permit for `key`, which is released when dropped; `None` if a limit is reached.
     pub fn take(self: &Arc<Self>, key: K) -> Option<ConcurrencyPermit<K>> {
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let (of, all) = &mut *taken;
@@ -59,7 +59,8 @@ impl<K: Copy + Eq + Hash> ConcurrencyLimit<K> {
         Some(ConcurrencyPermit { places: Arc::clone(self), key })
     }
 
-    /// Who has most, if all are taken and it would not have fewer than `key` after giving one up for it.
+    /// The key with the most permits, if the total limit is reached and that key would still have at least as many as
+    /// `key` after giving one up to it.
     pub fn busiest(&self, key: K) -> Option<K> {
         let (of, all) = &*self.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let own = of.get(&key).copied().unwrap_or_default();
@@ -67,18 +68,18 @@ impl<K: Copy + Eq + Hash> ConcurrencyLimit<K> {
         (*all >= self.all && *most > own + 1).then_some(*busiest)
     }
 
-    /// Whether all are taken, whoever has them.
+    /// Whether the total limit is reached.
     pub fn is_full(&self) -> bool {
         self.taken() >= self.all
     }
 
-    /// How many are taken.
+    /// The number of permits in use.
     pub fn taken(&self) -> usize {
         self.taken.lock().unwrap_or_else(PoisonError::into_inner).1
     }
 }
 
-/// One of the [`ConcurrencyLimit`].
+/// A permit from a [`ConcurrencyLimit`], released when dropped.
 #[derive(Debug)]
 pub struct ConcurrencyPermit<K: Copy + Eq + Hash> {
     places: Arc<ConcurrencyLimit<K>>,
@@ -86,7 +87,7 @@ pub struct ConcurrencyPermit<K: Copy + Eq + Hash> {
 }
 
 impl<K: Copy + Eq + Hash> ConcurrencyPermit<K> {
-    /// Who has it.
+    /// The key that holds the permit.
     pub const fn key(&self) -> K {
         self.key
     }
@@ -106,16 +107,16 @@ impl<K: Copy + Eq + Hash> Drop for ConcurrencyPermit<K> {
     }
 }
 
-/// The place of a connection, whoever holds it.
+/// A connection's permit under the connection limits.
 #[derive(Debug)]
 pub(super) enum ConnectionSlot {
-    /// Of a connection from that address.
+    /// For an unknown client, counted by its network.
     Of(#[expect(dead_code, reason = "kept until the connection ends")] ConcurrencyPermit<ClientNetwork>),
-    /// Of a member's or an operator's.
+    /// For a member or an operator, counted by its identity key.
     Known(#[expect(dead_code, reason = "kept until the connection ends")] ConcurrencyPermit<KeyId>),
 }
 
-/// How many connections there are.
+/// Live counters of a server's connections.
 #[derive(Clone, Debug)]
 pub struct ConnectionCounts {
     pub(super) strangers: Arc<ConcurrencyLimit<ClientNetwork>>,
@@ -125,12 +126,12 @@ pub struct ConnectionCounts {
 }
 
 impl ConnectionCounts {
-    /// Of those whom nobody knows.
+    /// Open connections of unknown clients.
     pub fn strangers(&self) -> usize {
         self.strangers.taken()
     }
 
-    /// Of members and operators.
+    /// Open connections of members and operators.
     pub fn known(&self) -> usize {
         self.known.taken()
     }
@@ -140,7 +141,7 @@ impl ConnectionCounts {
         self.handshakes.load(Ordering::Relaxed)
     }
 
-    /// How many were closed because there were too many already, since the start.
+    /// How many connections were closed at a limit, since the start.
     pub fn refused(&self) -> u64 {
         self.refused.load(Ordering::Relaxed)
     }

@@ -27,15 +27,15 @@ type Versions = &'static [&'static SupportedProtocolVersion];
 /// TLS 1.2 is for clients of other makes; ours meet in 1.3.
 const VERSIONS: Versions = &[&TLS13, &TLS12];
 
-/// Whom a client wants at the other end.
+/// The server identity that a client accepts.
 #[derive(Clone, Debug)]
 pub enum ExpectedPeer {
     /// The holder of this identity key.
     Identity(VerifyingKey),
     /// The holder of one of these: for an address behind which any member may answer.
     AnyOf(Vec<VerifyingKey>),
-    /// Anybody. Only for fetching the trust file of a cluster whose id is known from elsewhere: the file proves
-    /// itself by that id, and who handed it over does not matter. Nothing else may go over such a connection.
+    /// Any server. Only for fetching the trust file of a cluster whose id is already known: that id authenticates the
+    /// file, so its source does not matter. Nothing else may go over such a connection.
     FirstContact,
 }
 
@@ -57,7 +57,8 @@ impl ExpectedPeer {
     }
 }
 
-/// How a server shakes hands: with `credentials`, and with clients that show a certificate with a binding, or none.
+/// The server's TLS configuration: presents `credentials`, and accepts clients that present a certificate with a
+/// binding, or none.
 pub fn server_config(credentials: &Credentials) -> Result<Arc<ServerConfig>, rustls::Error> {
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(VERSIONS)?
@@ -69,7 +70,8 @@ pub fn server_config(credentials: &Credentials) -> Result<Arc<ServerConfig>, rus
     Ok(Arc::new(config))
 }
 
-/// How a client shakes hands: with whom `pin` says, showing `credentials` if there are any and the server asks.
+/// The client's TLS configuration: accepts only the server that `pin` names, and presents `credentials`, if any, when
+/// the server asks.
 pub fn client_config(
     pin: ExpectedPeer,
     credentials: Option<&Credentials>,
@@ -95,7 +97,7 @@ fn client(
     Ok(Arc::new(config))
 }
 
-/// The cryptography of all TLS here. Named, because a process-wide default may be somebody else's.
+/// The crypto provider for all TLS here. It is explicit, because other code may set the process-wide default.
 pub(super) fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: OnceLock<Arc<CryptoProvider>> = OnceLock::new();
     Arc::clone(PROVIDER.get_or_init(|| Arc::new(ring::default_provider())))

@@ -1,4 +1,4 @@
-//! What a server remembers of a connection while it is open.
+//! The server's state for an open connection.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
@@ -11,12 +11,12 @@ use futures::task::AtomicWaker;
 
 use super::io_batching::tick_millis;
 
-/// How many keys of parties are remembered for one connection; the oldest gives way.
+/// How many parties' keys are remembered for one connection. The oldest is evicted first.
 const KEYS: usize = 256;
 /// For how many ticks reads are batched after a request was shed.
 pub(super) const BATCHED_TICKS: u8 = 5;
 
-/// A connection: how busy it is, and who has proven to sign over it.
+/// A connection's activity, and the keys that have signed requests on it.
 #[derive(Debug)]
 pub struct Connection {
     number: u64,
@@ -41,7 +41,7 @@ struct Usage {
 }
 
 impl Connection {
-    /// A connection that was made now.
+    /// Creates the state of a new connection.
     pub fn new() -> Arc<Self> {
         Self::at(0)
     }
@@ -61,18 +61,18 @@ impl Connection {
         })
     }
 
-    /// No other connection of this process has this number.
+    /// An id that is unique among this process's connections.
     pub const fn number(&self) -> u64 {
         self.number
     }
 
-    /// The server's port that it came to.
+    /// The server port that accepted it.
     pub const fn port(&self) -> u16 {
         self.port
     }
 
-    /// Notes that a request has come. It is in progress until what this gives is dropped; a connection with none in
-    /// progress for long is cut.
+    /// Records the start of a request, which is in progress until the returned guard is dropped. A connection that
+    /// stays idle for long is closed.
     pub fn begin(self: &Arc<Self>) -> InFlightRequestGuard {
         let mut usage = self.usage.lock().unwrap_or_else(PoisonError::into_inner);
         usage.open += 1;
@@ -80,7 +80,7 @@ impl Connection {
         InFlightRequestGuard(Arc::clone(self))
     }
 
-    /// Notes that a request that came over this connection was signed by `key`, and the signature holds.
+    /// Records that a request on this connection had a valid signature by `key`.
     pub fn prove(&self, key: KeyId) {
         let mut proven = self.proven.lock().unwrap_or_else(PoisonError::into_inner);
         if proven.contains(&key) {
@@ -97,7 +97,7 @@ impl Connection {
         self.proven.lock().unwrap_or_else(PoisonError::into_inner).contains(key)
     }
 
-    /// Whether any key has.
+    /// Whether any key has signed a request on this connection.
     pub fn has_proven_any(&self) -> bool {
         !self.proven.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
@@ -117,24 +117,25 @@ impl Connection {
         Some(self.tick_millis.load(Ordering::Relaxed))
     }
 
-    /// Ends the connection at once, with all that is in progress on it.
+    /// Closes the connection at once, aborting all requests in progress.
     pub fn cut(&self) {
         self.cut.store(true, Ordering::Relaxed);
         self.driver.wake();
     }
 
-    /// Whether it is to end.
+    /// Whether the connection is marked to be closed.
     pub fn is_cut(&self) -> bool {
         self.cut.load(Ordering::Relaxed)
     }
 
-    /// Ready when it is to end. The last task that asked is woken for it.
+    /// Ready once the connection is marked to be closed. Only the last task that polled is woken.
     pub fn poll_cut(&self, context: &Context<'_>) -> Poll<()> {
         self.driver.register(context.waker());
         if self.is_cut() { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    /// How much longer the connection may stay without a request; none: its time is over.
+    /// How much longer the connection may stay idle; `None` if it has timed out. The timeout is `first` before the
+    /// first request, and `next` afterwards.
     pub(super) fn may_idle(&self, first: Duration, next: Duration) -> Option<Duration> {
         let usage = self.usage.lock().unwrap_or_else(PoisonError::into_inner);
         let limit = if usage.begun { next } else { first };
@@ -145,7 +146,7 @@ impl Connection {
     }
 }
 
-/// A request that is in progress.
+/// Marks a request as in progress until it is dropped.
 #[derive(Debug)]
 pub struct InFlightRequestGuard(Arc<Connection>);
 

@@ -6,10 +6,10 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// A stream that is read so many bytes at a time. After them its task gives way once to all others that are ready.
+/// A stream that is read in portions. After each portion, its task yields once to all other ready tasks.
 ///
-/// HTTP/2 reads for as long as there is something to read, and begins every request that it finds. From a full socket
-/// buffer that is thousands in a row.
+/// HTTP/2 reads as long as data is available, and starts every request that it finds. With a full socket buffer, that
+/// is thousands in a row.
 #[derive(Debug)]
 pub(super) struct CooperativeReader<S> {
     stream: S,
@@ -18,7 +18,7 @@ pub(super) struct CooperativeReader<S> {
 }
 
 impl<S> CooperativeReader<S> {
-    /// Reads `stream` in portions of so many bytes, at least 1.
+    /// Reads `stream` in portions of `portion` bytes, at least 1.
     pub(super) fn new(stream: S, portion: usize) -> Self {
         let portion = portion.max(1);
         Self { stream, portion, left: portion }

@@ -44,7 +44,7 @@ pub enum CredentialsError {
     /// The key or the certificate could not be made.
     #[error("can't make a TLS certificate: {0}")]
     Generate(#[from] rcgen::Error),
-    /// It could not be brought into DER or PEM.
+    /// Encoding as DER or PEM failed.
     #[error("can't encode a TLS certificate: {0}")]
     Encode(#[from] der::Error),
     /// The PEM text holds no certificate, or no PKCS #8 key.
@@ -75,8 +75,8 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Makes a new TLS key that speaks for `identity`. `names` are the DNS names and IP addresses by which clients of
-    /// other makes know the server; an operator's credentials need none.
+    /// Generates a new TLS key bound to `identity`. `names` are the DNS names and IP addresses by which third-party
+    /// clients know the server; an operator's credentials need none.
     pub fn generate(
         identity: &SigningKey,
         names: &[String],
@@ -118,7 +118,7 @@ impl Credentials {
         Self::new(certificate, secret)
     }
 
-    /// The certificate alone, for clients of other makes to trust.
+    /// The certificate alone, for third-party clients to trust.
     pub fn certificate_pem(&self) -> Result<String, CredentialsError> {
         encode("CERTIFICATE", &self.certificate)
     }
@@ -128,7 +128,7 @@ impl Credentials {
         &self.certificate
     }
 
-    /// When the certificate expires; none if it does not say so in a way that can be read.
+    /// When the certificate expires; `None` if that cannot be parsed.
     pub fn not_after(&self) -> Option<Timestamp> {
         let certificate = x509_cert::Certificate::from_der(&self.certificate).ok()?;
         let expires = certificate.tbs_certificate.validity.not_after.to_unix_duration();
@@ -140,8 +140,8 @@ impl Credentials {
         &self.peer
     }
 
-    /// From now on `new` is shown in these credentials' place, by servers and clients that were made with them or a
-    /// clone of them, on new connections.
+    /// Replaces the certificate for new connections: servers and clients that were configured with these credentials,
+    /// or a clone of them, present `new` from now on.
     pub fn replace(&self, new: &Self) {
         self.shown.0.store(new.shown.0.load_full());
     }
@@ -151,7 +151,7 @@ impl Credentials {
     }
 }
 
-/// What is shown at the next handshake.
+/// The certificate and key to use in the next handshake.
 #[derive(Clone, Debug)]
 pub(super) struct CurrentCertificate(Arc<ArcSwap<CertifiedKey>>);
 

@@ -1,4 +1,4 @@
-//! A server's side: from a listening socket to TLS streams for tonic.
+//! The server side: accepts connections on a listening socket, and yields TLS streams for tonic.
 
 use std::collections::{HashMap, VecDeque};
 use std::io;
@@ -32,30 +32,34 @@ use super::peer::{Error, PeerCertificate};
 const EXHAUSTED: Duration = Duration::from_millis(100);
 /// How many bytes of a stranger's connection are read before others are let in.
 const PORTION: usize = 8 * 1024;
-/// How long, in milliseconds, a peer may take nothing of what is sent to it. The system looks after that: where nothing
-/// can be sent, no ping finds out.
+/// How long, in milliseconds, a peer may accept none of the data sent to it. The kernel enforces this, because a ping
+/// can't detect it when nothing can be sent.
 #[cfg(target_os = "linux")]
 const SILENCE: u32 = 30_000;
 
-/// Bounds on what strangers can make a server hold.
+/// Limits on the resources that unknown clients can occupy on a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IncomingOptions {
-    /// How long a handshake may take. 5 s.
+    /// How long a handshake may take. Default: 5 s.
     pub handshake_timeout: Duration,
-    /// How many handshakes may be in progress; at least 1. One more, and the oldest gives way: a flood of silent
-    /// connections then costs its sender more than a honest client, which is done in a round trip or two. 512.
+    /// How many handshakes may be in progress; at least 1. Beyond that, the oldest one of the busiest source is
+    /// aborted, so a flood of silent connections hurts its sender more than an honest client, which finishes in a round
+    /// trip or two. Default: 512.
     pub max_handshakes: usize,
-    /// How many of them may come from one [`ClientNetwork`]; one more, and the oldest of that source gives way. 64.
+    /// How many of them may come from one [`ClientNetwork`]. Beyond that, the oldest one of that source is aborted.
+    /// Default: 64.
     pub max_handshakes_per_source: usize,
-    /// How many connections of strangers may be open. One more is closed at once. 4,096.
+    /// How many connections of unknown clients may be open. Any more are closed right after their handshake. Default:
+    /// 4,096.
     pub max_connections: usize,
-    /// How many of them may come from one [`ClientNetwork`]. 128.
+    /// How many of them may come from one [`ClientNetwork`]. Default: 128.
     pub max_connections_per_source: usize,
-    /// How many connections each of those may have that are [`IsKnownPeer`]: they count for nothing else. 64.
+    /// How many connections each peer that [`IsKnownPeer`] accepts may have open. They do not count against the other
+    /// connection limits. Default: 64.
     pub max_connections_per_known: usize,
-    /// How long a stranger's connection may stay after its handshake without a request. 10 s.
+    /// How long an unknown client may take from the handshake to its first request. Default: 10 s.
     pub first_request: Duration,
-    /// How long a stranger's connection may stay without a request after the last one. 5 min.
+    /// How long an unknown client's connection may stay idle after its last request. Default: 5 min.
     pub idle: Duration,
 }
 
@@ -74,38 +78,39 @@ impl Default for IncomingOptions {
     }
 }
 
-/// Tells whether a certificate's holder is somebody whom strangers must not keep out: a member, an operator.
+/// Decides whether a certificate belongs to a member or an operator, whom unknown clients must not be able to crowd
+/// out.
 pub type IsKnownPeer = Arc<dyn Fn(&PeerCertificate) -> bool + Send + Sync>;
 
-/// Who is at the other end. A service finds it with `request.extensions().get::<ConnectInfo>()`.
+/// Information about the client. A service gets it with `request.extensions().get::<ConnectInfo>()`.
 #[derive(Clone, Debug)]
 pub struct ConnectInfo {
     /// The address that the connection comes from.
     pub remote_addr: SocketAddr,
-    /// The client's certificate, if it showed one. It holds that key; whether the identity that the binding names is
-    /// anybody, and has signed it, is still to be asked: [`PeerCertificate::speaks_for`].
+    /// The client's certificate, if it presented one. The client holds its TLS key, but the caller must still check
+    /// that the identity in the binding is known and has signed it: [`PeerCertificate::speaks_for`].
     pub peer: Option<Arc<PeerCertificate>>,
-    /// What is remembered of the connection.
+    /// The server's state for the connection.
     pub connection: Arc<Connection>,
 }
 
 /// Connections with a finished handshake, for tonic's `serve_with_incoming_shutdown`.
 ///
 /// The configuration is read again for each connection, so that storing another one in the `ArcSwap` changes the
-/// certificate without a restart. What goes wrong with one connection ends that connection, and is logged at level
-/// debug; this stream never ends and yields no error. Dropping it closes the listener and all unfinished handshakes.
+/// certificate without a restart. An error on one connection closes that connection, and is logged at debug level; this
+/// stream never ends and yields no error. Dropping it closes the listener and all unfinished handshakes.
 pub struct Incoming {
     streams: Pin<Box<dyn Stream<Item = TlsStream> + Send>>,
     connections: ConnectionCounts,
 }
 
 impl Incoming {
-    /// Takes connections from `listener`; nobody is known.
+    /// Accepts connections from `listener`, and treats every client as unknown.
     pub fn new(listener: TcpListener, config: Arc<ArcSwap<ServerConfig>>, options: IncomingOptions) -> Self {
         Self::knowing(listener, config, options, Arc::new(|_| false))
     }
 
-    /// Takes connections from `listener`; whom `known` knows has places that nobody else can take.
+    /// Accepts connections from `listener`. Peers that `known` recognizes have reserved connection slots.
     pub fn knowing(
         listener: TcpListener,
         config: Arc<ArcSwap<ServerConfig>>,
@@ -115,7 +120,7 @@ impl Incoming {
         Self::of_listeners(stream::iter([listener]), config, options, known)
     }
 
-    /// The same for several ports, which may be added while it runs.
+    /// As `knowing`, for several listeners, which may be added while it runs.
     pub fn of_listeners(
         listeners: impl Stream<Item = TcpListener> + Send + 'static,
         config: Arc<ArcSwap<ServerConfig>>,
@@ -156,7 +161,7 @@ impl Incoming {
         Self { streams: Box::pin(streams), connections: self.connections }
     }
 
-    /// How many there are, at any time.
+    /// A handle to the live connection counters.
     pub fn connections(&self) -> ConnectionCounts {
         self.connections.clone()
     }

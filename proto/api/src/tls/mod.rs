@@ -6,8 +6,7 @@
 //! ([`fairpost_proto::tls_binding`]); a self-signed certificate for that TLS key carries it. TLS proves possession of
 //! the TLS key, and the binding says which identity it speaks for.
 //!
-//! - A client names the identity that it wants at the other end ([`ExpectedPeer`]), and gets a connection to nobody
-//!   else.
+//! - A client names the server identity that it expects ([`ExpectedPeer`]), and connects to no other.
 //! - A server asks for a certificate but does not require one. It accepts any that proves possession and carries a
 //!   binding; each service authorizes each call, from [`ConnectInfo`] and the current view.
 //!

@@ -1,4 +1,4 @@
-//! What a presented certificate says about its holder.
+//! Parsing and verification of a peer's TLS certificate.
 
 use std::sync::OnceLock;
 
@@ -10,7 +10,7 @@ use rustls_pki_types::CertificateDer;
 use webpki::EndEntityCert;
 use x509_cert::der::{self, AnyRef, Decode, Reader as _, SliceReader, Tag, TagNumber, Tagged as _};
 
-/// The largest certificate that is read at all, in bytes. One that Fairpost makes has some 700.
+/// The size limit of a certificate, in bytes. Fairpost's own have about 700.
 const MAX_BYTES: usize = 8 * 1024;
 
 /// The certificate field that holds the extensions (RFC 5280 §4.1).
@@ -19,7 +19,7 @@ const EXTENSIONS: Tag = Tag::ContextSpecific { constructed: true, number: TagNum
 /// What is wrong with a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is larger than any that Fairpost makes.
+    /// It exceeds the size limit.
     #[error("the certificate has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
@@ -42,10 +42,10 @@ pub enum Error {
     /// Its binding is malformed, for another TLS key, or not signed by the identity that it names.
     #[error("the signature that binds the TLS certificate to an identity key does not verify: {0}")]
     Binding(#[from] tls_binding::Error),
-    /// It speaks for an identity that was not asked for.
+    /// It belongs to an unexpected identity.
     #[error("the peer's TLS certificate belongs to identity key {found}, expected {}", one_of(.expected))]
     OtherIdentity {
-        /// The identities that would do.
+        /// The acceptable identities.
         expected: Vec<KeyId>,
         /// The identity that it claims.
         found: KeyId,
@@ -56,8 +56,8 @@ fn one_of(keys: &[KeyId]) -> String {
     keys.iter().map(KeyId::to_string).collect::<Vec<_>>().join(" or ")
 }
 
-/// A certificate with a binding for its own key. Whether the identity that the binding names has signed it is for
-/// [`PeerCertificate::speaks_for`] to say.
+/// A certificate with a binding for its own key. [`PeerCertificate::speaks_for`] checks that the identity which the
+/// binding names has signed it.
 #[derive(Clone, Debug)]
 pub struct PeerCertificate {
     tls_key: KeyId,
@@ -98,7 +98,7 @@ impl PeerCertificate {
         *self.binding.signer()
     }
 
-    /// That `identity` signed the binding: the holder of the certificate's key speaks for it.
+    /// Checks that `identity` signed the binding, so that the holder of the certificate's key acts for that identity.
     pub fn speaks_for(&self, identity: &VerifyingKey) -> Result<(), tls_binding::Error> {
         if self.spoken_for.get() != Some(identity) {
             tls_binding::check(&self.binding, identity, self.tls_key)?;

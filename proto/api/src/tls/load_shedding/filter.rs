@@ -16,9 +16,9 @@ use crate::tls::ConnectInfo;
 /// How far the filter reads ahead to find a call's message: a client may send the headers of many calls first.
 const LOOKAHEAD_BYTES: usize = 48 * 1024;
 const LOOKAHEAD_FRAMES: usize = 512;
-/// With so many bytes of responses unsent, calls go to the library, which has limits for clients that don't read.
+/// Once this many bytes of responses are unsent, calls go to the library, which has limits for clients that don't read.
 pub(super) const MAX_UNSENT: usize = 32 * 1024;
-/// The same with so many rejected calls that the client has not ended.
+/// The same limit for the number of rejected calls that the client has not ended.
 const MAX_UNENDED: usize = 512;
 /// `SETTINGS_HEADER_TABLE_SIZE` = 0.
 const NO_HEADER_TABLE: [u8; 6] = [0, 1, 0, 0, 0, 0];

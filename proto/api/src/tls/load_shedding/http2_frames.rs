@@ -1,4 +1,4 @@
-//! As much of HTTP/2's framing (RFC 9113) and HPACK (RFC 7541) as it takes to drop and insert frames.
+//! The subset of HTTP/2 framing (RFC 9113) and HPACK (RFC 7541) that is needed to drop and insert frames.
 
 use std::collections::VecDeque;
 
@@ -81,7 +81,7 @@ impl Frame {
 pub(super) struct ReceivedFrames {
     pub(super) frames: VecDeque<Frame>,
     buffer: BytesMut,
-    /// So many bytes are still to be passed on without parsing.
+    /// How many bytes are still to be passed on without parsing.
     unparsed: usize,
 }
 
@@ -90,7 +90,7 @@ impl ReceivedFrames {
         Self { frames: VecDeque::new(), buffer: BytesMut::new(), unparsed: PREFACE_LENGTH }
     }
 
-    /// Where to append up to so many bytes, before calling [`Self::parse`].
+    /// Reserves room for `bytes` more bytes, and returns the buffer to append to before calling [`Self::parse`].
     pub(super) fn space(&mut self, bytes: usize) -> &mut BytesMut {
         self.buffer.reserve(bytes);
         &mut self.buffer

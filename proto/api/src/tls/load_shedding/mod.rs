@@ -39,7 +39,7 @@ use super::incoming::ConnectInfo;
 
 /// The most bytes that one read takes from the connection.
 const READ_SIZE: usize = 8 * 1024;
-/// After so many steps without a frame for the library, the connection's task yields to the others.
+/// After this many steps without a frame for the library, the connection's task yields to the others.
 const STEPS_PER_POLL: usize = 256;
 
 /// Decides which calls of anonymous clients are rejected before they reach the gRPC server.
