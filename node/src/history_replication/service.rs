@@ -49,17 +49,28 @@ impl HistoryReplicator {
         self.list_peers();
         // A member of the first epoch has no history.
         let (mut newest, mut local) = (self.0.options.newest.subscribe(), self.0.local.subscribe());
+        let is_in_first_epoch = self.trust().view().epoch() == 0;
         while newest.borrow_and_update().view().epoch() == 0 && local.borrow_and_update().contains_key(&0) {
             tokio::select! {
                 _ = newest.changed() => {}
                 _ = local.changed() => {}
             }
         }
+        if is_in_first_epoch && let Some(first) = self.engine(0) {
+            // All members are about to create their stores and connect to each other.
+            self.await_turn(&first.view).await;
+        }
         tokio::select! {
             () = Box::pin(self.poll()) => {}
             () = Box::pin(self.import()) => {}
             () = Box::pin(self.retain()) => {}
             () = Box::pin(self.retain_in_linked_ledgers()) => {}
+        }
+    }
+
+    async fn await_turn(&self, view: &View) {
+        if let Some((index, _)) = view.member_by_key(self.0.options.key) {
+            sleep(stagger::delay(index)).await;
         }
     }
 
@@ -168,10 +179,8 @@ impl HistoryReplicator {
         if !is_owed && !(backoff.is_due(&epoch) && (may_lack || !local.files.is_copied())) {
             return;
         }
-        if !backoff.0.contains_key(&epoch)
-            && let Some((index, _)) = local.view.member_by_key(self.0.options.key)
-        {
-            sleep(stagger::delay(index)).await;
+        if !backoff.0.contains_key(&epoch) {
+            self.await_turn(&local.view).await;
         }
         backoff.start(epoch);
         match self.copy_ledger(&local).await {

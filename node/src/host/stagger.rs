@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 /// About as long as such work takes a member.
-const STEP: Duration = Duration::from_millis(300);
+const STEP: Duration = Duration::from_millis(500);
 /// Larger clusters are split into this many groups.
 const GROUPS: u16 = 10;
 
@@ -18,7 +18,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_take_turns_within_three_seconds() {
-        assert_eq!([0, 1, 9, 10, 63].map(|index| delay(index).as_millis()), [0, 300, 2700, 0, 900]);
+    fn members_take_turns_within_five_seconds() {
+        assert_eq!([0, 1, 9, 10, 63].map(|index| delay(index).as_millis()), [0, 500, 4500, 0, 1500]);
     }
 }

@@ -38,9 +38,7 @@ pub enum SubmissionRejection {
     #[error(
         "{sender} can't send certified mail here: use the address of your account with this provider as the sender"
     )]
-    NoCustomer {
-        sender: Address,
-    },
+    NoCustomer { sender: Address },
     /// It is too large.
     #[error(
         "this mail has {}.{} MB, and the limit for certified mail is {} MB: send large attachments in several \

@@ -38,16 +38,10 @@ const MAX_FILE_BYTES: u64 = 64 * 1024;
 pub enum Error {
     /// The file can't be read.
     #[error("the configuration {path} can't be read: {source}")]
-    Io {
-        path: PathBuf,
-        source: std::io::Error,
-    },
+    Io { path: PathBuf, source: std::io::Error },
     /// A key or value is wrong.
     #[error("the configuration {path}: {source}")]
-    Invalid {
-        path: PathBuf,
-        source: Box<figment::Error>,
-    },
+    Invalid { path: PathBuf, source: Box<figment::Error> },
     /// Settings conflict with each other.
     #[error("the configuration {path}: {problem}")]
     Conflict {
