@@ -22,8 +22,10 @@ impl HistoryReplicator {
     pub(super) async fn retain_in_linked_ledgers(&self) {
         loop {
             let (trust, mut pause) = (self.trust(), RETENTION_EVERY);
-            for view in (0..trust.view().epoch()).filter_map(|epoch| trust.view_of(epoch)) {
-                if let Err(error) = self.retain_in_linked_ledger(view).await {
+            let has_room = self.check_room().is_ok();
+            let linked = self.store().map(|store| store.linked_epochs()).unwrap_or_default();
+            for view in linked.into_iter().filter_map(|epoch| trust.view_of(epoch)) {
+                if let Err(error) = self.retain_in_linked_ledger(view, has_room).await {
                     error.downcast_ref::<store::Error>().inspect(|error| self.note_failure(error));
                     warn!(%error, epoch = view.epoch(), "failed to enforce the retention period in an archived ledger");
                     pause = RETENTION_RETRY;
@@ -33,9 +35,8 @@ impl HistoryReplicator {
         }
     }
 
-    async fn retain_in_linked_ledger(&self, view: &View) -> anyhow::Result<()> {
+    async fn retain_in_linked_ledger(&self, view: &View, has_room: bool) -> anyhow::Result<()> {
         let (epoch, Some(store)) = (view.epoch(), self.store()) else { return Ok(()) };
-        let has_room = self.check_room().is_ok();
         let opening = spawn_blocking(move || {
             if has_room {
                 store.close_read_only_ledgers();

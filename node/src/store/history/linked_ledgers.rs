@@ -293,7 +293,8 @@ impl PastEpochStore {
         self.linked_epochs().into_iter().filter_map(|epoch| self.linked_log(epoch).transpose()).collect()
     }
 
-    fn linked_epochs(&self) -> Vec<u32> {
+    /// The epochs that have a linked ledger.
+    pub fn linked_epochs(&self) -> Vec<u32> {
         self.0
             .epochs
             .read()
