@@ -3,7 +3,7 @@
 use std::fs;
 
 use fairpost_tests::release::{RELEASED_WITH_EPOCHS, Release};
-use fairpost_tests::{Settings, begun};
+use fairpost_tests::{Settings, begun, eventually};
 
 use super::{End, Site, ctl};
 
@@ -48,6 +48,8 @@ async fn two_epochs_upgrade_and_downgrade_under_load() {
     assert_eq!(raised.code, Some(0), "{raised:?}");
     for node in 0..4 {
         site.cluster.retired(node).await.unwrap();
+        let has_index = async || site.cluster.log(node).contains("indexed the pending mails").then_some(());
+        eventually("the index of pending mails", has_index).await.unwrap();
     }
     let decided = site.desk.exchange(&old).await;
     // The first border is by claims, and the next two by closings.

@@ -146,7 +146,7 @@ impl Store {
         let mut ops = WriteOps::new();
         put_watermark(&mut ops, &state);
         self.writer.write(ops, Durability::Synced).await?;
-        if size > 0 {
+        if state.sequence > 0 {
             info!(
                 mails = size,
                 "indexed the pending mails, so that a reconfiguration need not scan the database"
