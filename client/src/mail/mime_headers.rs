@@ -205,9 +205,9 @@ fn encoded_word(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     Some((word, after))
 }
 
-/// `text` safe to show on a terminal: without controls, and not too long.
+/// `text` made safe to show on a terminal, and truncated.
 fn printable(text: &str) -> String {
-    text.chars().take(100).map(|each| if each.is_control() { '\u{FFFD}' } else { each }).collect()
+    crate::sanitize::printable(text).chars().take(100).collect()
 }
 
 /// A field's value and its parameters: `value; name=value; name="value"`.

@@ -267,8 +267,9 @@ fn what_a_mail_names_cannot_steer_a_terminal() {
         "Content-Type: application/vnd.fairpost.sealed+cose; name=\"\x1b[2J\x07x.fairpost\"\r\n\r\nFPSEAL1\n";
     let (found, _) = found(&multipart(&[part])).unwrap();
     assert!(found.name.unwrap().chars().all(|each| !each.is_control()));
-    let error = self::found(&multipart(&["Content-Type: a/\x1b[2J\r\n\r\n"])).unwrap_err().to_string();
-    assert!(!error.contains('\x1b'), "{error:?}");
+    let error =
+        self::found(&multipart(&["Content-Type: a/\x1b[2J\u{202E}\r\n\r\n"])).unwrap_err().to_string();
+    assert!(!error.contains(['\x1b', '\u{202E}']), "{error:?}");
 }
 
 #[test]
