@@ -5,8 +5,18 @@ use metrics::{counter, describe_counter, describe_gauge, gauge};
 use super::{CommandOutcome, LedgerState};
 
 /// The values of the label `outcome`.
-const OUTCOMES: [&str; 7] =
-    ["decided", "too_late", "too_early", "invalid", "not_opened", "upgraded", "not_upgraded"];
+const OUTCOMES: [&str; 10] = [
+    "decided",
+    "too_late",
+    "too_early",
+    "invalid",
+    "not_opened",
+    "upgraded",
+    "not_upgraded",
+    "revoked",
+    "not_revoked",
+    "under_revoked",
+];
 
 pub fn describe() {
     describe_counter!("fairpost_decisions_total", "Commands applied to this server's ledger, by outcome.");
