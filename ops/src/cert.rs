@@ -157,7 +157,7 @@ pub struct RenewedCertificate {
 ///
 /// # Errors
 ///
-/// If the node's files are inconsistent or cannot be written, in which case nothing is changed.
+/// If the node's files are inconsistent or cannot be written.
 pub async fn renew(config: &Path, now: Timestamp, patience: Duration) -> Result<RenewedCertificate, Error> {
     let load = |path: &Path| Config::load_from_outside(path).map_err(settings::Error::from);
     // They all show the same file.

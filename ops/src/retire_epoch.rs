@@ -61,7 +61,7 @@ pub struct RetirementOptions<'a> {
 ///
 /// # Errors
 ///
-/// If the epoch cannot be retired, in which case nothing is changed.
+/// If the epoch cannot be retired. A backup may have been restored by then.
 pub fn retire(
     plan: &RetirementOptions<'_>,
     now: Timestamp,

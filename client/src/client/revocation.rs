@@ -1,7 +1,7 @@
 //! Asking whether a person's certificate was revoked.
 //!
 //! Answers are not signed. A revocation is trusted when more servers report it than may be compromised, and its absence
-//! when a quorum reports none.
+//! when enough report none that an honest one among them would know of it.
 
 use core::fmt;
 

@@ -7,7 +7,7 @@
 //! disabled and replaced by this one:
 //!
 //! - A member that has not heard a leader within a randomized election timeout asks the others whether they would vote
-//!   for it (Ongaro, *Consensus: Bridging Theory and Practice*, 9.6: PreVote). This changes no state.
+//!   for it (Ongaro, *Consensus: Bridging Theory and Practice*, 9.6: PreVote). This changes nobody's term.
 //! - It starts an election if a majority agrees and it still has not heard a leader. Otherwise it retries with backoff.
 //! - A member agrees if the request passes the [`message_filter`], it has heard no leader within the lease (the minimum
 //!   election timeout), and it has no entry that the candidate lacks.

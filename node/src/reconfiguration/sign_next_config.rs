@@ -147,8 +147,8 @@ impl NextConfigSigner {
     ///
     /// # Errors
     ///
-    /// If the reconfiguration is not approved, its timing is out of range, or the disk fails. In that case nothing was
-    /// signed.
+    /// If the reconfiguration is not approved, its timing is out of range, or the disk fails. No signature is
+    /// released then, but after a disk failure the server may already be committed to this view.
     pub fn end(
         &self,
         request: &EndEpochRequest,

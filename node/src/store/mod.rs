@@ -86,7 +86,7 @@ pub use writer::{Durability, Writer, WriterHandle};
 pub enum DatabaseKind {
     /// Raft's entries, vote, and what is committed and purged.
     Log,
-    /// All replicated state: exchanges, evidence, the evidence log, views.
+    /// All replicated state: exchanges, evidence, and the evidence log.
     Ledger,
     /// Everything that this node has signed or promised, and its quorum certificates. The node's key share is
     /// permanently bound to it.

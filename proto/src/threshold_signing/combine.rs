@@ -69,7 +69,7 @@ struct Weights {
 }
 
 impl Weights {
-    /// The weights of these members; none if they are not small, or an index is repeated.
+    /// The weights of these distinct members, or `None` if the weights are not small.
     fn at_zero(indices: &[u16]) -> Option<Self> {
         let mut fractions = Vec::with_capacity(indices.len());
         let mut denominator = 1_i64;
@@ -134,8 +134,8 @@ fn sum_in_field(shares: &[(u16, SignatureShare)], indices: &[u16]) -> Option<G2P
     shares.iter().map(weighted).sum()
 }
 
-/// The weight at 0 of the member `index` among `indices`: the product of x / (x - x_index) over the others. None if
-/// `indices` repeats `index`.
+/// The weight at 0 of the member `index` among `indices`: the product of x / (x - x_index) over the others. The
+/// indices must be distinct.
 pub(super) fn lagrange_at_zero(index: u16, indices: &[u16]) -> Option<Fr> {
     let position = |index: u16| Fr::from(u64::from(index) + 1);
     let own = position(index);

@@ -91,7 +91,7 @@ impl VerifyArgs {
         let (trust, mut annex) = (self.cluster.load()?, SupportingEvidenceReport::default());
         let mut evidence = match given.unwrap_or_else(|| read_evidence(&self.proof)) {
             Err(error) if exit::of(&error) == Exit::Invalid => {
-                self.print(&PostingReport::of_no_proof(), String::new(), &annex)?;
+                self.print(&VerdictReport::of_no_proof(), String::new(), &annex)?;
                 return Err(error);
             }
             given => given?,
@@ -186,7 +186,7 @@ impl VerifyArgs {
             Ok(proof) => proof,
             Err(error) => {
                 // People read why on standard error.
-                self.print(&PostingReport::of_no_proof(), String::new(), annex)?;
+                self.print(&VerdictReport::of_no_proof(), String::new(), annex)?;
                 let error = if evidence.pdf.is_some() {
                     anyhow::Error::new(error).context(
                         "the embedded proof is damaged: get the PDF again, and give the file unmodified",
@@ -225,7 +225,7 @@ impl VerifyArgs {
                 ContentCheck::Fraud(_) => None,
             })?;
         }
-        let sheet = PostingReport::new(&proof, report.as_ref(), judgement.as_ref().err());
+        let sheet = VerdictReport::new(&proof, report.as_ref(), judgement.as_ref().err());
         self.print(&sheet, sheet.table(annex.is_posted()), annex)?;
         match (judgement, report) {
             (Err(error @ verify::Error::OtherMail { .. }), Some(Report { terms, .. })) => {
@@ -394,7 +394,7 @@ const fn step(error: &verify::Error) -> usize {
 
 /// The JSON form of `fairpost verify`.
 #[derive(Debug, Serialize)]
-struct PostingReport {
+struct VerdictReport {
     version: u32,
     valid: bool,
     /// Null if the file is damaged, or no proof.
@@ -430,7 +430,7 @@ struct Finding {
     content: &'static str,
 }
 
-impl PostingReport {
+impl VerdictReport {
     /// For a file that is damaged, or no proof.
     fn of_no_proof() -> Self {
         let steps = STEPS.map(|name| Step { name, result: "not done", detail: String::new() });

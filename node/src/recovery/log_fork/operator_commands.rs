@@ -21,7 +21,7 @@ enum Aim {
 }
 
 /// The aim of a command that enough operators have signed.
-fn target_root(view: &View, command: &Command) -> Option<Aim> {
+fn aim(view: &View, command: &Command) -> Option<Aim> {
     match command {
         Command::Upgrade(approved) => {
             let level = ApprovedUpgrade::parse(approved).and_then(|approved| approved.agreed(view));
@@ -37,7 +37,7 @@ fn target_root(view: &View, command: &Command) -> Option<Aim> {
 
 /// Those commands of an entry that enough operators have signed.
 pub(super) fn of(view: &View, entry: Entry) -> Vec<Command> {
-    entry.commands.into_iter().filter(|command| target_root(view, command).is_some()).collect()
+    entry.commands.into_iter().filter(|command| aim(view, command).is_some()).collect()
 }
 
 /// Resubmits the operators' commands until the ledger shows their effects.
@@ -49,7 +49,7 @@ pub(super) async fn resubmit(
 ) -> Result<(), Error> {
     let all = witness.left_commands()?.into_iter();
     let mut due: Vec<(Aim, Command)> =
-        all.filter_map(|command| Some((target_root(view, &command)?, command))).collect();
+        all.filter_map(|command| Some((aim(view, &command)?, command))).collect();
     loop {
         let (level, mut left) = (ledger.level(view), Vec::new());
         for (aim, command) in due {
