@@ -373,8 +373,8 @@ impl World {
         self.sign(member, statement)
     }
 
-    /// A round of exchange number `number` with these statements, in the order that they must have, and the evidence for
-    /// these verdicts.
+    /// A round of exchange number `number` with these statements, in the order that they must have, and the evidence
+    /// for these verdicts.
     pub(crate) fn opening(
         &self,
         number: u8,

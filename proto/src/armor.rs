@@ -138,7 +138,8 @@ fn between<'t>(text: &'t str, begin: &Marker, end: &Marker) -> &'t str {
 }
 
 fn read_body(label: &'static str, body: &str) -> Result<Vec<u8>, Error> {
-    // Where a mail is quoted-printable (RFC 2045), `=` is `=3D`, which no base64 has. A block's lines are too short to be broken.
+    // Where a mail is quoted-printable (RFC 2045), `=` is `=3D`, which no base64 has. A block's lines are too short to
+    // be broken.
     let compact = digits(body).collect::<String>().replace("=3D", "=");
     STANDARD.decode(compact).map_err(|error| Error::Base64 { label, problem: error.to_string() })
 }

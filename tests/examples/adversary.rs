@@ -1,7 +1,8 @@
-//! The adversaries mixed at random with crashes and partitions, for as long as one wants: `adversary [--seed S] [--minutes M]`.
+//! The adversaries mixed at random with crashes and partitions, for as long as one wants: `adversary [--seed S]
+//! [--minutes M]`.
 //!
-//! It needs what the tests with faults need (docs/testing.md): root, on Linux. It prints its seed first, and stops at the first thing
-//! that does not hold.
+//! It needs what the tests with faults need (docs/testing.md): root, on Linux. It prints its seed first, and stops at
+//! the first thing that does not hold.
 
 use std::process::Command;
 use std::time::Duration;

@@ -1,8 +1,9 @@
-//! What one server that is dead, or that sends wrong shares all the time, costs the others: `degraded [CLIENTS [SECONDS]]`.
+//! What one server that is dead, or that sends wrong shares all the time, costs the others: `degraded [CLIENTS
+//! [SECONDS]]`.
 //!
-//! One run, on one cluster of four: all are well; one is killed; a rogue with its keys answers every question for a share with
-//! a wrong one; the server is back. In each phase recipients redeem as fast as they can. The rates depend on the machine;
-//! what counts is how they compare.
+//! One run, on one cluster of four: all are well; one is killed; a rogue with its keys answers every question for a
+//! share with a wrong one; the server is back. In each phase recipients redeem as fast as they can. The rates depend on
+//! the machine; what counts is how they compare.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -54,12 +54,14 @@ pub fn envelope(
     Ok(PartyRequest { request, nro: nro.to_vec(), evidence: evidence.unwrap_or_default().to_vec() })
 }
 
-/// Whether a node says that its time for a request ran out, as it may on a busy machine. Then the same may be asked again.
+/// Whether a node says that its time for a request ran out, as it may on a busy machine. Then the same may be asked
+/// again.
 fn is_late<T>(answer: &Result<T, Status>) -> bool {
     answer.as_ref().is_err_and(|status| status.code() == Code::DeadlineExceeded)
 }
 
-/// Calls a method that answers with an outcome, again if the node had too little time; for the proof, see [`get_proof`].
+/// Calls a method that answers with an outcome, again if the node had too little time; for the proof, see
+/// [`get_proof`].
 pub async fn call(node: &Channel, method: Method, message: PartyRequest) -> Result<Outcome, Status> {
     let mut client = ExchangeClient::new(node.clone());
     let asking = async {

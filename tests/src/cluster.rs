@@ -31,7 +31,8 @@ use tonic_health::pb::health_client::HealthClient;
 use crate::{Ended, dealer, run};
 pub use successor::{beginning, begun};
 
-/// How long anything in a test may take before the test has failed. Machines are shared and slow: this only ends what hangs.
+/// How long anything in a test may take before the test has failed. Machines are shared and slow: this only ends what
+/// hangs.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(180);
 /// How long a client asks that is to get its answer: so that it says why it got none before `PATIENCE` is over.
 pub const DEADLINE: Duration = Duration::from_secs(150);
@@ -86,8 +87,8 @@ pub struct Settings {
     pub retention_seconds: u64,
     /// The cluster's level; none: the highest.
     pub level: Option<u16>,
-    /// Whether followers wait three to five seconds for their leader: on a machine that is busy with other things it may be
-    /// silent for one. For tests that ask whether something else takes its place from it.
+    /// Whether followers wait three to five seconds for their leader: on a machine that is busy with other things it
+    /// may be silent for one. For tests that ask whether something else takes its place from it.
     pub patient: bool,
 }
 
@@ -177,15 +178,16 @@ impl Cluster {
         Self::make_at(settings, &[])
     }
 
-    /// Makes a cluster whose nodes have these addresses, or all the loopback address if there are none. Its key is dealt.
+    /// Makes a cluster whose nodes have these addresses, or all the loopback address if there are none. Its key is
+    /// dealt.
     pub fn make_at(settings: Settings, hosts: &[IpAddr]) -> anyhow::Result<Self> {
         let mut cluster = Self::prepare(settings, hosts)?;
         cluster.trust = dealer::deal(&cluster.path())?;
         Ok(cluster)
     }
 
-    /// Prepares a cluster whose key is yet to be made. Until then its `trust` names the same members, and a key that nobody
-    /// has.
+    /// Prepares a cluster whose key is yet to be made. Until then its `trust` names the same members, and a key that
+    /// nobody has.
     pub fn prepare(settings: Settings, hosts: &[IpAddr]) -> anyhow::Result<Self> {
         Self::prepare_with(&binary("fairpostctl"), settings, hosts)
     }
@@ -267,8 +269,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Kills a node with SIGKILL, and returns when it is dead. One that waits for a disk that hangs dies only once the disk
-    /// goes on: then this fails, after a while.
+    /// Kills a node with SIGKILL, and returns when it is dead. One that waits for a disk that hangs dies only once the
+    /// disk goes on: then this fails, after a while.
     pub fn kill(&mut self, index: usize) -> anyhow::Result<()> {
         let node = self.node(index)?;
         let mut process = node.process.take().context("the node does not run")?;
@@ -322,8 +324,8 @@ impl Cluster {
         Ok(file.write_all(lines.as_bytes())?)
     }
 
-    /// What `fairpostctl` says of this cluster. It waits longer for members than by itself: on a busy machine one that is silent for some
-    /// seconds is not down.
+    /// What `fairpostctl` says of this cluster. It waits longer for members than by itself: on a busy machine one that
+    /// is silent for some seconds is not down.
     pub async fn ctl(&self, words: &str) -> anyhow::Result<Ended> {
         let dir = self.path().display().to_string();
         let words = words.split(' ').chain(["--timeout", "20", "--dir", &dir]);
@@ -347,8 +349,8 @@ impl Cluster {
         Ok(text)
     }
 
-    /// How many statements for later rounds all nodes have given so far. On a slow disk votes may take so long that an exchange gets another
-    /// round, which is a leaf more: for each there are some.
+    /// How many statements for later rounds all nodes have given so far. On a slow disk votes may take so long that an
+    /// exchange gets another round, which is a leaf more: for each there are some.
     pub async fn statements(&self) -> anyhow::Result<u64> {
         let mut statements = 0;
         for node in 0..self.nodes.len() {

@@ -58,7 +58,8 @@ pub async fn run<A: AsRef<OsStr>>(
     Ok(Ended { code: output.status.code(), out: output.stdout, err })
 }
 
-/// Waits for a command's end and for what it writes into its pipes. One that does not end in time is killed, and an error.
+/// Waits for a command's end and for what it writes into its pipes. One that does not end in time is killed, and an
+/// error.
 pub fn ended(process: Child) -> anyhow::Result<Output> {
     ended_in(process, PATIENCE)
 }

@@ -16,8 +16,8 @@ use rand::rngs::OsRng;
 use threshold_crypto::Fr;
 use threshold_crypto::poly::Poly;
 
-/// Gives the cluster that `fairpostctl init` prepared in this folder its trust file and its nodes their shares, as a key
-/// ceremony would.
+/// Gives the cluster that `fairpostctl init` prepared in this folder its trust file and its nodes their shares, as a
+/// key ceremony would.
 pub fn deal(folder: &Path) -> anyhow::Result<Trust> {
     let (trust, shares) = key(folder)?;
     for (member, share) in trust.view().members().iter().zip(&shares) {

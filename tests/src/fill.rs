@@ -1,5 +1,5 @@
-//! Fills the data folders of a cluster that was never started with exchanges, as if it had decided them: for what must be
-//! tried on a cluster that has been at work for long.
+//! Fills the data folders of a cluster that was never started with exchanges, as if it had decided them: for what must
+//! be tried on a cluster that has been at work for long.
 //!
 //! All is real: people with certificates of the cluster's CA, signatures, blocks, votes of a quorum, and the stores'
 //! own code. Signed by several threads, and put together without the checks that the ledger makes of each command; but
@@ -83,8 +83,8 @@ struct Member {
     identity: SigningKey,
 }
 
-/// Fills all nodes of the cluster that `fairpostctl init` made in this folder. None may be running or have run. A key is
-/// dealt if there is none yet.
+/// Fills all nodes of the cluster that `fairpostctl init` made in this folder. None may be running or have run. A key
+/// is dealt if there is none yet.
 pub async fn fill(cluster: &Path, filling: Filling) -> anyhow::Result<Filled> {
     fill_all(cluster, filling, false).await
 }

@@ -8,8 +8,8 @@
 //! - a token that does not verify, or tokens for two verdicts on one exchange;
 //! - a mail that was opened, or any verdict that was answered, without a proof that the judge accepts;
 //! - an answer that a node does not give any more, or gives otherwise;
-//! - an exchange that asking again does not complete, unless it is contested: so many nodes refused their vote, because they
-//!   did not see the entry within the skew or saw a receipt in time, that fewer than `q` are left;
+//! - an exchange that asking again does not complete, unless it is contested: so many nodes refused their vote, because
+//!   they did not see the entry within the skew or saw a receipt in time, that fewer than `q` are left;
 //! - nodes with different evidence logs.
 
 use std::collections::{BTreeMap, BTreeSet};

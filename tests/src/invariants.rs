@@ -2,14 +2,16 @@
 //!
 //! # Specification
 //!
-//! After a run everything is asked for that honest nodes, clients and the rogue hold ([`look`]), and from that alone [`judge`]
-//! finds what must not be:
+//! After a run everything is asked for that honest nodes, clients and the rogue hold ([`look`]), and from that alone
+//! [`judge`] finds what must not be:
 //!
-//! - an exchange with two tokens, be they given, or made of all shares that anybody was given and of what the rogue itself can sign;
-//! - a mail that could be opened, or any other verdict with a token, and no proof of it for its sender, or one that the judge does not
-//!   accept;
+//! - an exchange with two tokens, be they given, or made of all shares that anybody was given and of what the rogue
+//!   itself can sign;
+//! - a mail that could be opened, or any other verdict with a token, and no proof of it for its sender, or one that the
+//!   judge does not accept;
 //! - a verdict whose evidence and certificate some honest node does not give;
-//! - a share that the rogue was given for what no honest node holds a certificate of; a key or the content of a mail that reached it;
+//! - a share that the rogue was given for what no honest node holds a certificate of; a key or the content of a mail
+//!   that reached it;
 //! - honest nodes with different evidence logs, or with one that panicked;
 //! - evidence against an honest member, or evidence against the rogue that the judge does not take;
 //! - a cluster that does not serve although only the rogue is silent.
@@ -320,8 +322,8 @@ fn verdict(state: State) -> Option<Verdict> {
     }
 }
 
-/// The verdicts of which a token can be made of all that the rogue, the sender and the recipient are given, and of all that the rogue
-/// can sign.
+/// The verdicts of which a token can be made of all that the rogue, the sender and the recipient are given, and of all
+/// that the rogue can sign.
 async fn all_tokens(stage: &Stage, sealed: &SealedMail) -> anyhow::Result<BTreeSet<Verdict>> {
     let mut tokens = stage.tokens(sealed).await?;
     let (view, cluster) = (stage.cluster.trust.view(), stage.cluster.trust.cluster());

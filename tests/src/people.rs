@@ -101,7 +101,8 @@ impl People {
         }
     }
 
-    /// A recipient whom the sender has made up, and the NRO of a mail to it: no authority of the cluster has certified that key.
+    /// A recipient whom the sender has made up, and the NRO of a mail to it: no authority of the cluster has certified
+    /// that key.
     pub fn invent(
         &self,
         cluster: &Cluster,

@@ -1,5 +1,5 @@
-//! A mail server to test with: Debian's Postfix, OpenDKIM and Dovecot, with configuration, queue and mailboxes in a folder of their own, on free ports of
-//! this machine. Nothing leaves it.
+//! A mail server to test with: Debian's Postfix, OpenDKIM and Dovecot, with configuration, queue and mailboxes in a
+//! folder of their own, on free ports of this machine. Nothing leaves it.
 //!
 //! What the manual tells providers to add to their files is read from `ops/postfix`: what ships is what is tested.
 
@@ -129,7 +129,8 @@ impl MailServer {
         Ok(server)
     }
 
-    /// Has a customer send a mail over the port for certified mails, as a mail program does. Returns when Postfix has it.
+    /// Has a customer send a mail over the port for certified mails, as a mail program does. Returns when Postfix has
+    /// it.
     pub async fn submit(&self, from: &str, to: &[&str], mail: &str) -> anyhow::Result<()> {
         let login = ["--tls", "--auth", "PLAIN", "--auth-user", from, "--auth-password", PASSWORD];
         self.swaks(self.ports.certified, from, to, mail, &login).await
@@ -198,8 +199,8 @@ impl MailServer {
         self.postfix("flush")
     }
 
-    /// Kills one of Postfix's processes with SIGKILL, or all of them, as when the machine has lost its power: then Postfix starts again.
-    /// `choice` says which. Gives its name.
+    /// Kills one of Postfix's processes with SIGKILL, or all of them, as when the machine has lost its power: then
+    /// Postfix starts again. `choice` says which. Gives its name.
     pub async fn kill_part(&self, choice: usize) -> anyhow::Result<String> {
         let master = fs::read_to_string(self.folder.path().join("queue/pid/master.pid"))?.trim().to_owned();
         let parts = Command::new("pgrep").args(["-l", "-P", &master]).output()?;
@@ -274,8 +275,8 @@ impl Drop for MailServer {
     }
 }
 
-/// Whether there is no mail in a folder of the queue, or in those in it. Postfix marks a whole mail by letting its owner execute the file;
-/// of others it has told nobody that it has them, and whoever was killed leaves them behind.
+/// Whether there is no mail in a folder of the queue, or in those in it. Postfix marks a whole mail by letting its
+/// owner execute the file; of others it has told nobody that it has them, and whoever was killed leaves them behind.
 fn is_empty(folder: &Path) -> bool {
     let is_whole = |path: &Path| path.metadata().is_ok_and(|file| file.mode() & 0o100 != 0);
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();

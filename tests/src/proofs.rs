@@ -5,7 +5,8 @@ use fairpost_api::v1::{ExchangeStage, HoldingState, ListExchangesRequest};
 
 use crate::{Cluster, eventually};
 
-/// Waits until this node has the tokens and the certificates of so many exchanges, up to a thousand: then it can prove them alone.
+/// Waits until this node has the tokens and the certificates of so many exchanges, up to a thousand: then it can prove
+/// them alone.
 pub async fn has_proofs(cluster: &Cluster, node: usize, exchanges: usize) -> anyhow::Result<()> {
     let has_all = async || {
         let mut audit = AuditClient::new(cluster.operator_channel(node).ok()?);

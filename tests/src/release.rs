@@ -23,7 +23,8 @@ impl Release {
         Self(binary("fairpostd").with_file_name(""))
     }
 
-    /// Those of a released commit, compiled now if that was never done here; none, and a line that says why, if this clone does not have it.
+    /// Those of a released commit, compiled now if that was never done here; none, and a line that says why, if this
+    /// clone does not have it.
     pub fn of(commit: &str) -> anyhow::Result<Option<Self>> {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tools/released");
         let asked = Command::new(script).arg(commit).stderr(Stdio::inherit()).output()?;

@@ -53,8 +53,8 @@ pub enum Place {
 }
 
 impl Stage {
-    /// Takes the place of the leader, or of another node, while all have the same log. Where the rogue is to lead, the story has to be
-    /// [scripted](crate::rogue::scripted).
+    /// Takes the place of the leader, or of another node, while all have the same log. Where the rogue is to lead, the
+    /// story has to be [scripted](crate::rogue::scripted).
     pub async fn set(settings: Settings, place: Place) -> anyhow::Result<Self> {
         Self::take(Cluster::make(settings)?, place).await
     }
@@ -97,7 +97,8 @@ impl Stage {
         let (term, end) = cluster.status(liar).await.map(|status| (status.term, status.last_log_index))?;
         cluster.kill(liar)?;
         let rogue = Rogue::start(&cluster, liar).await?;
-        // At once: while a slow disk gives what the node had, the others would elect one of themselves, whose log is longer.
+        // At once: while a slow disk gives what the node had, the others would elect one of themselves, whose log is
+        // longer.
         let last = crate::rogue::place(term, rogue.id(), end);
         let stands = Box::pin(async {
             match place {

@@ -29,8 +29,9 @@
 //!
 //! - A mail that got a 250 reply is stored, synced, and reaches a final stage: a mail's stage and its next tasks change
 //!   in one transaction ([`store::Store::complete`]).
-//! - A mail's subject, content and evidence are stored encrypted for the gateway's keys; its addresses, times, Message-ID and delivery events are not. Its original is kept only until the sender's
-//!   first notification, unless the sender's domain has opted in.
+//! - A mail's subject, content and evidence are stored encrypted for the gateway's keys; its addresses, times,
+//!   Message-ID and delivery events are not. Its original is kept only until the sender's first notification, unless
+//!   the sender's domain has opted in.
 
 pub mod api;
 pub mod backup;

@@ -42,7 +42,8 @@ impl postgres::Server {
     }
 }
 
-/// The provider of `example.org` and `example.com`, in a folder of its own: `gateway.toml`, `gateway.key`, `ca`, `cluster.trust`.
+/// The provider of `example.org` and `example.com`, in a folder of its own: `gateway.toml`, `gateway.key`, `ca`,
+/// `cluster.trust`.
 pub(crate) struct Provider {
     pub(crate) folder: tempfile::TempDir,
     /// The cluster, which believes the provider's authority.

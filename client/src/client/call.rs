@@ -395,7 +395,8 @@ mod tests {
 
     /// A status that tells to come back after so many seconds.
     fn later(seconds: i64) -> Status {
-        // The fields of google.rpc.Status, Any, RetryInfo and Duration, written by hand: tonic-types sends none below zero.
+        // The fields of google.rpc.Status, Any, RetryInfo and Duration, written by hand: tonic-types sends none below
+        // zero.
         let field = |tag: u8, bytes: &[u8]| [&[tag, bytes.len() as u8][..], bytes].concat();
         let (mut number, mut left) = (vec![0x08], seconds as u64);
         while left >= 0x80 {

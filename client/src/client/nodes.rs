@@ -53,8 +53,8 @@ impl Node {
     /// Connects when it is first used.
     pub(super) fn new(member: &Member, options: Options) -> Result<Self, Error> {
         let patience = ChannelOptions {
-            // Longer than an attempt: the next one goes on with a connection that is half made. Else a slow network, or a slow
-            // lookup of the name, would have it begun anew for ever.
+            // Longer than an attempt: the next one goes on with a connection that is half made. Else a slow network, or
+            // a slow lookup of the name, would have it begun anew for ever.
             connect_timeout: 2 * options.attempt,
             request_timeout: None,
             ..ChannelOptions::default()

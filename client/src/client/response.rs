@@ -75,8 +75,8 @@ pub(super) fn outcome(
     };
     let expected = nro.digest();
     let evidence = match named {
-        // Only the sender can have signed another NRO over the same terms, and an honest one has not. To the recipient honest
-        // nodes say this, too, if the verdict is about that one.
+        // Only the sender can have signed another NRO over the same terms, and an honest one has not. To the recipient
+        // honest nodes say this, too, if the verdict is about that one.
         Some(found) if found != expected => {
             if asker == terms.sender.key {
                 return Err(format!(

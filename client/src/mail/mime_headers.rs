@@ -78,7 +78,8 @@ pub(super) fn read(
             if text.iter().all(|byte| *byte == b'\r') {
                 break None;
             }
-            // The empty line above the content is lost, and perhaps those between parts: what was read may be of several headers.
+            // The empty line above the content is lost, and perhaps those between parts: what was read may be of
+            // several headers.
             if begins_run(text) {
                 lines.again();
                 return Ok((Part::of_text(has_header), None));

@@ -24,8 +24,9 @@ fn tasks() -> usize {
     Handle::current().metrics().num_alive_tasks()
 }
 
-/// Waits until no more than so many tasks are alive: those that a dropped call had in the connections end a little later. It can
-/// be fewer: on a busy machine a server may close a connection over which many calls were dropped before it saw them.
+/// Waits until no more than so many tasks are alive: those that a dropped call had in the connections end a little
+/// later. It can be fewer: on a busy machine a server may close a connection over which many calls were dropped before
+/// it saw them.
 async fn down_to(expected: impl Fn() -> usize) {
     let started = Instant::now();
     while tasks() > expected() {
@@ -34,7 +35,8 @@ async fn down_to(expected: impl Fn() -> usize) {
     }
 }
 
-/// Watches until there are both connections to every node, for calls and for watches: they stay, and with them their tasks.
+/// Watches until there are both connections to every node, for calls and for watches: they stay, and with them their
+/// tasks.
 async fn connect(client: &Client, world: &World) {
     let mail = world.sealed_mail(Protocol::Cmp1);
     let mut watch = client.watch(&world.sender, &mail).unwrap();
@@ -73,8 +75,8 @@ fn whatever_is_dropped_at_any_moment_completes_when_it_is_asked_again_and_leaves
             Options { first: Some(0), deadline, second_opinion, hedge, silence, ..Options::default() };
         let client = Client::new(world.trust.clone(), options).unwrap();
         connect(&client, &world).await;
-        // Eight connections, and for each the channel's own task and those of HTTP/2. Which is how many must not depend on
-        // the calls: so the number is taken after one of each has come to its end.
+        // Eight connections, and for each the channel's own task and those of HTTP/2. Which is how many must not depend
+        // on the calls: so the number is taken after one of each has come to its end.
         let mut before = None;
         for round in 0..ROUNDS {
             let mut mail = world.sealed_mail(Protocol::Cmp2);
@@ -113,8 +115,8 @@ fn whatever_is_dropped_at_any_moment_completes_when_it_is_asked_again_and_leaves
                     let then = connections();
                     before = Some((settled().await, then));
                 }
-                // A connection that a server had closed may have been missing then, and be there again: with its share of the tasks.
-                // The server may count it a little later.
+                // A connection that a server had closed may have been missing then, and be there again: with its share
+                // of the tasks. The server may count it a little later.
                 Some((tasks, then)) => down_to(|| tasks + (connections() - then) * tasks.div_ceil(8)).await,
             }
         }

@@ -1,7 +1,8 @@
 //! The code in the guide compiles as it is pasted: each block alone, and all in one file.
 //!
-//! Every block is a whole example, or one or more whole items of one, and the examples are compiled. Where it is items, the example
-//! has no imports but within its functions, and none calls one of another block: so nothing is missing where it is pasted alone.
+//! Every block is a whole example, or one or more whole items of one, and the examples are compiled. Where it is items,
+//! the example has no imports but within its functions, and none calls one of another block: so nothing is missing
+//! where it is pasted alone.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

@@ -1,5 +1,5 @@
-//! The promises of the library and of the command `fairpost`, each kept by a test: against nodes within this process that do what
-//! [`support`] has them do, and with files as people have them.
+//! The promises of the library and of the command `fairpost`, each kept by a test: against nodes within this process
+//! that do what [`support`] has them do, and with files as people have them.
 //!
 //! One program for all, which is linked once. A test that looks at its process as a whole has [`own_process`].
 

@@ -166,7 +166,8 @@ async fn others_are_asked_while_nodes_are_overloaded() {
     let world = World::new();
     let _nodes = world.serve([Overloaded, Overloaded, Overloaded, Honest]);
     let mail = world.sealed_mail(Protocol::Cmp1);
-    // One after the other, however long each takes. Who waits as each of the three tells before it asks the next has too little time.
+    // One after the other, however long each takes. Who waits as each of the three tells before it asks the next has
+    // too little time.
     let one_by_one = Options { hedge: Some(ATTEMPT), deadline: 2 * BUSY, ..options() };
     client(&world, one_by_one).redeem(&world.recipient, &mail).await.unwrap();
     assert_eq!(places(&world), [0, 1, 2, 3]);

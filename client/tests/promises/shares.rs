@@ -178,8 +178,8 @@ async fn who_gave_nothing_while_the_shares_came_is_asked_after_the_others_from_t
     for mail in &mails {
         client.redeem(&world.recipient, mail).await.unwrap();
     }
-    // The first one had time enough on any machine: shares are asked for after twice the hedge delay. Of the next call's nodes,
-    // two at once, none fails and makes place for it.
+    // The first one had time enough on any machine: shares are asked for after twice the hedge delay. Of the next
+    // call's nodes, two at once, none fails and makes place for it.
     let asked = places(&world, &mails[1], Method::Redeem);
     assert!(!asked.is_empty() && !asked.contains(&0), "{asked:?}");
 }

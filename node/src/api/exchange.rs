@@ -383,8 +383,8 @@ impl Service for ExchangeService {
             let held = |exchange: &DecidedMailRecord| self.contact.witness.certificate(exchange);
             let mut certificate = held(&exchange).map_err(error::internal)?;
             if certificate.is_none() {
-                // A token that was handed over comes without it: it is asked for, as long as somebody waits. What to do next must be
-                // said before the caller gives up.
+                // A token that was handed over comes without it: it is asked for, as long as somebody waits. What to do
+                // next must be said before the caller gives up.
                 let certified = self.contact.witness.certified(&exchange.leaf.exchange);
                 let certified =
                     tokio::time::timeout(limit / 10 * 9, certified).await.map_err(|_| elsewhere())?;

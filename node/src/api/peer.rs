@@ -139,7 +139,8 @@ impl Peer for PeerService {
             .map(|command| Command::parse(&command))
             .collect::<Result<_, _>>()
             .map_err(|fault| error::bad_field("commands", "malformed", fault.to_string()))?;
-        // Whoever was away while this epoch ended may not know that yet, and is not to vote for what the next one decides.
+        // Whoever was away while this epoch ended may not know that yet, and is not to vote for what the next one
+        // decides.
         let tenure = self.contact.ledger.tenure();
         let of_next = |command: &Command| matches!(command, Command::Party(demand) if tenure.owner_of(&demand.nro) == EpochResponsibleForMail::Next);
         if tenure.ends().is_some() && commands.iter().any(of_next) {
@@ -401,7 +402,8 @@ async fn ready(witness: SigningHandle, id: ExchangeId, wait: Duration) -> (Excha
     if let Ok(Some((verdict, token))) = witness.token(&id) {
         return (id, Ready::Decided(verdict, token));
     }
-    // What was handed over need not wait for long: the own log may never have it. And it may be of a later round than what stands there.
+    // What was handed over need not wait for long: the own log may never have it. And it may be of a later round than
+    // what stands there.
     let was_handed = matches!(witness.has_bundle(&id), Ok(true));
     let wait = if was_handed { wait.min(OWN) } else { wait };
     let certified = tokio::time::timeout(wait, witness.certified(&id)).await;

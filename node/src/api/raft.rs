@@ -276,7 +276,8 @@ impl Transport for RaftTransport {
         chunks: BoxStream<'static, Bytes>,
     ) -> impl Future<Output = Result<Bytes, Error>> + Send {
         let (client, group) = (among(&self.snapshots, to), self.group);
-        // A channel in between: the compiler can't see that a mapped stream in a future is Send (rust-lang/rust#102211).
+        // A channel in between: the compiler can't see that a mapped stream in a future is Send
+        // (rust-lang/rust#102211).
         let (sender, receiver) = mpsc::channel(1);
         async move {
             let mut client = client?;

@@ -218,7 +218,8 @@ impl Epochs for ReconfigurationService {
         });
         let given = given.await?;
         if given.is_new {
-            // Whoever has led the change so far may be gone, and half an epoch's end would leave this server alone with its word.
+            // Whoever has led the change so far may be gone, and half an epoch's end would leave this server alone with
+            // its word.
             tokio::spawn(Arc::clone(member).finish());
         }
         Ok(Response::new(given.into()))

@@ -89,7 +89,8 @@ impl RaftHandle {
         let term = request.vote.leader_id.term;
         // openraft takes the greater number of two in one term for the later candidate.
         let later = request.vote.leader_id > held.leader_id;
-        // What an honest member found due is due here as well: else voters whose turns differ would never elect together.
+        // What an honest member found due is due here as well: else voters whose turns differ would never elect
+        // together.
         if later && !self.inner().grants.has_honest_grant(from, term, &grants) {
             self.inner().doubts.check_turn(from)?;
         }

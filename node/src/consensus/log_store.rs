@@ -499,7 +499,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
-        // Written with the next entries: it only spares a restarted node the wait until a leader tells it again, and is worth no sync.
+        // Written with the next entries: it only spares a restarted node the wait until a leader tells it again, and is
+        // worth no sync.
         *self.committed.lock() = committed;
         Ok(())
     }

@@ -87,7 +87,8 @@ impl RaftHandle {
         };
         let (data, turn) = self.fitting(data, meta.last_log_id).await?;
         let snapshot = Snapshot { meta, snapshot: Box::new(data) };
-        // That may take long, and Raft must hear the leader meanwhile, or calls an election. What it gets then is applied behind the snapshot.
+        // That may take long, and Raft must hear the leader meanwhile, or calls an election. What it gets then is
+        // applied behind the snapshot.
         let answer = in_turn(turn, Box::pin(self.raft().install_full_snapshot(vote, snapshot))).await;
         Ok(message::encode(&answer.map_err(fatal)?)?)
     }
@@ -104,7 +105,8 @@ impl RaftHandle {
             SnapshotData::Staged(staged) => staged,
             other => return Ok((other, None)),
         };
-        // That may take a while, for which a leader need not be kept waiting: only what comes until then is left for the second time.
+        // That may take a while, for which a leader need not be kept waiting: only what comes until then is left for
+        // the second time.
         let staged = self.checked(staged, end, NEXT_PART_TIME).await?;
         let turn = self.inner().appending.lock().await;
         let staged = self.checked(staged, end, self.options().election_min).await?;
@@ -158,7 +160,8 @@ impl RaftHandle {
         let accepted = records.accepted();
         *self.inner().accepted.lock() = Arc::downgrade(&accepted);
         let staging = self.inner().machine.stage(applied, records);
-        // Raft would take nothing of a leader that it follows no more, and the next one's snapshot would wait for this one's end.
+        // Raft would take nothing of a leader that it follows no more, and the next one's snapshot would wait for this
+        // one's end.
         let outvoted = outvoted(self.raft().server_metrics(), vote);
         let (fed, staged) = tokio::join!(unpack(chunks, feed, outvoted), staging);
         // A snapshot that is none says so itself; the machine only knows that it broke off.

@@ -282,7 +282,8 @@ impl RequestCoordinator {
                 }
                 Kind::TooEarly => return Err(error::too_early(time)),
                 Kind::Invalid => return Err(error::bad_field("evidence", "invalid", result.reason)),
-                // Another leader's entry came first: the ledger is further by now. Or the leader lies, as often as it is asked.
+                // Another leader's entry came first: the ledger is further by now. Or the leader lies, as often as it
+                // is asked.
                 Kind::Void | Kind::Unspecified => tokio::time::sleep(RETRY).await,
             }
         }

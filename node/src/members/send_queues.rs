@@ -162,8 +162,9 @@ pub(super) async fn forward(client: PeerClient<EpochChannel>, mut queue: mpsc::R
         batch.retain(|forward| !forward.answer.is_closed());
         for part in parts(batch) {
             let call = tokio::spawn(forward_batch(client.clone(), part));
-            // The leader answers when an entry is applied, and orders the next ones together: they may as well come together. On a
-            // slow network the next batch does not wait for the answer. The call goes on, and answers for itself.
+            // The leader answers when an entry is applied, and orders the next ones together: they may as well come
+            // together. On a slow network the next batch does not wait for the answer. The call goes on, and answers
+            // for itself.
             let _ = timeout(HOLD, call).await;
         }
     }

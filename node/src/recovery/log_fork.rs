@@ -237,7 +237,8 @@ pub(crate) async fn truncate_fork_in_steps(
     witness: &Store,
 ) -> Result<usize, Error> {
     let (kept, _) = end(to, ledger, log)?;
-    // Where the log begins behind the first entry of the branch, it does not go on from the one to which this node goes back.
+    // Where the log begins behind the first entry of the branch, it does not go on from the one to which this node goes
+    // back.
     if let Some(first) = ledger.block(to.saturating_add(1))?
         && log.first_seen(first.index)?.is_none()
     {

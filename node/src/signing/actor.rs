@@ -527,7 +527,8 @@ impl SigningTask {
         if self.shared.back.borrow().is_some() {
             return Ok(Vec::new());
         }
-        // Before the engine looks at the entries: the others must not take one that has just come for one that can't come any more.
+        // Before the engine looks at the entries: the others must not take one that has just come for one that can't
+        // come any more.
         let position = self.shared.past.facts.ledger.position()?;
         let direction = self.shared.engine(|engine| engine.look_for_branch())?;
         let last = direction.last;

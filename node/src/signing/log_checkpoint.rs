@@ -104,7 +104,8 @@ mod tests {
         assert_eq!(tally.certified(&world.view), all, "the leaf has a quorum");
         assert!(!tally.is_checkpointed(&world.view), "and the log has not");
 
-        // Who voted for nothing in a branch that it left may vote here; who voted for something may not, and nobody goes back.
+        // Who voted for nothing in a branch that it left may vote here; who voted for something may not, and nobody
+        // goes back.
         let before = Digest::of(b"a branch");
         assert!(tally.add(&world.view, vote(3, &none, 7, 0, before)).unwrap());
         let earlier = tally.add(&world.view, vote(3, &all, 6, 1, block.log_root));

@@ -342,8 +342,8 @@ impl ReasonsToRetryVoting {
             let (nro, evidence) = (&demand.nro, demand.evidence.as_deref());
             evidence::check_at(level, view, demand.verdict, nro, evidence, clock).is_ok()
         });
-        // Between the end of an answer's certificate and the expiry neither holds, and a round of such a time decides nothing before that. So
-        // who has only a receipt, which others may not have seen, waits for the expiry.
+        // Between the end of an answer's certificate and the expiry neither holds, and a round of such a time decides
+        // nothing before that. So who has only a receipt, which others may not have seen, waits for the expiry.
         let lapsed = is_any && !answered;
         Self {
             certified,

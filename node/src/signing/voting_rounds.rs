@@ -216,7 +216,8 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
     let evidence = options.witness.evidence(&exchange).map_err(|error| fail(&error))?;
     let mut collected = PriorVoteReports { evidence, ..PriorVoteReports::default() };
     let q = view.quorum().q();
-    // Those who don't answer are not waited for where they would be too few; but this node itself is: it tries to get the token first.
+    // Those who don't answer are not waited for where they would be too few; but this node itself is: it tries to get
+    // the token first.
     let mut is_own_due = true;
     while (is_own_due || collected.statements.len() + answers.len() >= q)
         && let Some((member, answer)) = answers.next().await
@@ -320,7 +321,8 @@ pub fn assemble(
     if all.len() < q {
         return None;
     }
-    // Whoever states that it saw a receipt hands in one that holds at that time, or lies: such are left out where others are enough.
+    // Whoever states that it saw a receipt hands in one that holds at that time, or lies: such are left out where
+    // others are enough.
     let is_shown = |statement: &&Signed<RoundChangeStatement>| {
         let holds = |seen| {
             collected.evidence.iter().filter(|demand| demand.verdict == Verdict::Released).any(|demand| {
@@ -548,7 +550,8 @@ mod tests {
     #[test]
     fn where_a_certificate_ends_between_two_statements_the_exchange_expires() {
         let world = World::with_recipient_until(50);
-        // The first one's refusal held, the second one knew of a receipt alone, and the third had to wait. None says anything else later.
+        // The first one's refusal held, the second one knew of a receipt alone, and the third had to wait. None says
+        // anything else later.
         let all = said(&world, Verdict::Refused, &[(None, 45), (Some(40), 60), (None, DUE)]);
         assert_eq!(assembled_at(&world, &all, DUE - 1), None, "it can't expire yet");
         let found = assembled_at(&world, &all, DUE + 5).expect("a leaf");

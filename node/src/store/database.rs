@@ -266,7 +266,8 @@ impl Database {
     pub fn reclaim(&self, column: ColumnFamilySpec, last: &[u8]) -> Result<(), Error> {
         self.flush_all()?;
         let (db, column) = (&self.0.db, self.0.column(column)?);
-        // Files that hold nothing else go at once, also those that end with `last`; what shares a file with entries that stay is rewritten.
+        // Files that hold nothing else go at once, also those that end with `last`; what shares a file with entries
+        // that stay is rewritten.
         db.delete_file_in_range_cf(column, &[][..], last).map_err(|error| self.0.error(&error))?;
         db.compact_range_cf(column, None::<&[u8]>, Some(last));
         Ok(())
@@ -615,8 +616,8 @@ mod tests {
         files.filter(|file| file.extension().is_some_and(|ext| ext == "log")).max().unwrap()
     }
 
-    /// The last key that is there after zeros took a place in the log. Five keys end so many bytes before the end of the log's first
-    /// block, and more follow; the place is told where each of the five ends.
+    /// The last key that is there after zeros took a place in the log. Five keys end so many bytes before the end of
+    /// the log's first block, and more follow; the place is told where each of the five ends.
     fn last_without(
         open: impl Fn(&Path) -> Result<Database, Error>,
         room: usize,
@@ -729,7 +730,8 @@ mod tests {
 
     #[test]
     fn a_record_is_not_dropped_if_another_one_has_begun_behind_it_wherever_a_block_ends() {
-        // So many bytes of the other one are in the first block: the head of a fragment, and perhaps a part of what the record begins with.
+        // So many bytes of the other one are in the first block: the head of a fragment, and perhaps a part of what the
+        // record begins with.
         for room in [7, 15, 25, 40] {
             let last = last_without(open, room, 1, |ends| ends[3] + 1000..ends[3] + 3000);
             assert!(matches!(last, Err(Error::Corrupt { .. })), "{room}: {last:?}");

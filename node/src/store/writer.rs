@@ -322,7 +322,8 @@ mod tests {
         }
         bench.handle.close().await;
         assert_eq!(*bench.events.lock(), [], "the disk has written nothing yet");
-        // The first batch has whatever was queued when the thread looked; permits for the worst case. It may have ended before it takes all.
+        // The first batch has whatever was queued when the thread looked; permits for the worst case. It may have ended
+        // before it takes all.
         for _ in 0..5 {
             let _ = bench.leave.send(Ok(()));
         }

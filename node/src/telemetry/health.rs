@@ -119,7 +119,8 @@ impl ReadinessMonitor {
                 }
                 self.look(disk.clone()).await
             };
-            // Whoever watches is told that this node stops, however long its disk takes: soon after that the connections are closed.
+            // Whoever watches is told that this node stops, however long its disk takes: soon after that the
+            // connections are closed.
             let (not_ready, checks) = tokio::select! {
                 () = crate::host::shutdown::halted(&mut stop) => break,
                 looked = looking => looked,

@@ -79,7 +79,8 @@ impl RedactionRules {
                 (rest, open) = (after.get(length..).unwrap_or_default(), false);
                 continue;
             }
-            // Errors, too, name the line that a block begins with: what follows stays, unless it may be a part of a key.
+            // Errors, too, name the line that a block begins with: what follows stays, unless it may be a part of a
+            // key.
             let kept = if pem { without_keys(line, open) } else { (*line).to_owned() };
             open = line.contains(BEGIN) || kept != *line;
             lines.push(without_addresses(&kept));
@@ -119,7 +120,8 @@ fn without_keys(line: &str, open: bool) -> String {
     let (mut clean, mut rest) = (String::with_capacity(line.len()), line);
     while !rest.is_empty() {
         let (word, after) = rest.split_at(rest.find(|char: char| !is_base64(char)).unwrap_or(rest.len()));
-        // Ids are as long, and paths, and hardly any has a capital letter. The last line of a key may be short, and stands alone.
+        // Ids are as long, and paths, and hardly any has a capital letter. The last line of a key may be short, and
+        // stands alone.
         let long = word.len() >= LINE && word.contains(|char: char| char.is_ascii_uppercase());
         let key = long || open && !word.is_empty() && word == line.trim();
         clean.push_str(if key { "[secret]" } else { word });
@@ -228,7 +230,8 @@ mod tests {
         let json =
             serde_json::json!({ "said": format!("{begin}\n{line}\n{end}\n"), "then": "more" }).to_string();
         assert_eq!(clean(&json), json.replace(&line, "[secret]"));
-        // Where something stands behind each line, what is no part of the key stays, other programs' lines among them, too.
+        // Where something stands behind each line, what is no part of the key stays, other programs' lines among them,
+        // too.
         let around: [fn(&str) -> String; 4] = [
             |line| serde_json::json!({ "log": format!("{line}\n"), "stream": "stderr" }).to_string(),
             |line| format!("{line}\u{1b}[0m"),

@@ -68,7 +68,8 @@ const CASES: &[Case] = &[
 /// "Root" as a UTF8String, and "Rööt" as a TeletexString in Latin-1.
 const ROOT: [&str; 2] = ["0c04526f6f74", "140452f6f674"];
 
-/// Attributes: the common name [`LONG`]; and in its room "Alice", with the organization "Org" behind it, which DER has first.
+/// Attributes: the common name [`LONG`]; and in its room "Alice", with the organization "Org" behind it, which DER has
+/// first.
 const TWO: [&str; 2] = [
     "301806035504030c1141206e616d6520616e6420616e206f7267",
     "300c06035504030c05416c696365300a060355040a0c034f7267",

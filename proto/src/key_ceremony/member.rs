@@ -129,7 +129,8 @@ impl Ceremony {
         }
         let old = kept.filter(|kept| kept.attempt < context.attempt);
         if old.is_some_and(|old| old.sent.contains_key(&Kind::Proof) && old.is_about(plan.digest())) {
-            // The log has lost its end, and another took its place. Whoever has the first may still finish that attempt.
+            // The log has lost its end, and another took its place. Whoever has the first may still finish that
+            // attempt.
             return Ok(Vec::new());
         }
         let Some(place) = attempt.place(me) else {
@@ -172,7 +173,8 @@ impl Turn<'_> {
         }
         self.open()?;
         let Some(set) = &attempt.set else { return Ok(()) };
-        // Whoever is late has its share all the same. It signs once the log says that it has its rows: others go by that.
+        // Whoever is late has its share all the same. It signs once the log says that it has its rows: others go by
+        // that.
         if !self.have_share()? || attempt.lacking(me).is_some() {
             return Ok(());
         }

@@ -354,7 +354,8 @@ fn another_cluster_view_or_node_is_no_log_of_this_one() {
     assert!(with(|it| it.node = "server-9".into()).contains("which is not a member"));
 }
 
-/// Every number and every byte string in a piece of CBOR, also within byte strings that are one, changed a little: one at a time.
+/// Every number and every byte string in a piece of CBOR, also within byte strings that are one, changed a little: one
+/// at a time.
 fn changed(item: &Item, take: &mut dyn FnMut(Item)) {
     match item {
         Item::Uint(value) => {

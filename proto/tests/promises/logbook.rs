@@ -168,7 +168,8 @@ pub(crate) fn file_ending(records: &[Record], change: impl FnOnce(&mut FileTrail
     bytes
 }
 
-/// What the verifier says of a file, when all statements in a [`logbook`] may have been dropped; the reader's error, if there is one.
+/// What the verifier says of a file, when all statements in a [`logbook`] may have been dropped; the reader's error, if
+/// there is one.
 pub(crate) fn verified(bytes: &[u8]) -> Result<VerificationResult, String> {
     verified_at(bytes, due().plus(world().genesis.parameters().retention))
 }

@@ -1,8 +1,8 @@
 //! Inputs that grow: work and memory must grow with them no faster than they do.
 //!
 //! The time is the thread's own on a processor, so that a busy machine changes little, and ten times the input may take
-//! forty times as long before that counts as more than linear. What is done with after a few milliseconds is fast enough
-//! whatever the ratio.
+//! forty times as long before that counts as more than linear. What is done with after a few milliseconds is fast
+//! enough whatever the ratio.
 
 use std::time::Duration;
 

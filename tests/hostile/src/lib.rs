@@ -10,8 +10,8 @@
 //! 1. its **corpus**: the files in `tests/corpus/NAME`. Those whose name begins with `valid` must be taken, those with
 //!    `refused` must be refused; each of the others once broke something, and is named after it;
 //! 2. its **seeds**, which must be taken;
-//! 3. so many **mutations** of seeds and corpus ([`plan`]): of bytes, of CBOR with its outer lengths set right again, of
-//!    text, of one seed with a piece of another. What fails is shrunk and kept in the corpus;
+//! 3. so many **mutations** of seeds and corpus ([`plan`]): of bytes, of CBOR with its outer lengths set right again,
+//!    of text, of one seed with a piece of another. What fails is shrunk and kept in the corpus;
 //! 4. inputs that **grow** ([`growth`]): of 1 MiB, and of a tenth of it.
 //!
 //! Whatever the bytes are, the decoder

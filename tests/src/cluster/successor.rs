@@ -40,8 +40,8 @@ async fn past_start(from_millis: u64) {
 }
 
 impl Cluster {
-    /// Prepares the servers of the next epoch: members of this one by these names stay, and others are new. The change is approved. Until it is applied,
-    /// the `trust` of what this gives is that of before.
+    /// Prepares the servers of the next epoch: members of this one by these names stay, and others are new. The change
+    /// is approved. Until it is applied, the `trust` of what this gives is that of before.
     pub async fn successor(&self, names: &[&str]) -> anyhow::Result<Self> {
         let trust = self.path().join("cluster.trust").display().to_string();
         let joins = names.iter().map(|name| {
@@ -55,7 +55,8 @@ impl Cluster {
         self.next_epoch(&names.iter().copied().zip(joins).collect::<Vec<_>>(), &[]).await
     }
 
-    /// The same where all servers of this epoch are lost: each of these names has a copy of its share, with this passphrase, or is new.
+    /// The same where all servers of this epoch are lost: each of these names has a copy of its share, with this
+    /// passphrase, or is new.
     pub async fn after_loss(
         &self,
         names: &[(&str, Option<&Path>)],
@@ -173,7 +174,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until the epoch before has handed over its open mails, and all its members but these have erased their shares.
+    /// Waits until the epoch before has handed over its open mails, and all its members but these have erased their
+    /// shares.
     pub async fn handed_over(&self, but: &[&str]) -> anyhow::Result<()> {
         let done = async || {
             let status = self.report().await?;

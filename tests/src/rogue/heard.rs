@@ -3,8 +3,8 @@
 //! # Specification
 //!
 //! Every message that it is sent, and every answer that it gets, is searched as it comes for what it may not learn: the
-//! others' shares of the key and their identity keys, as they stand in their files and in either order of bytes, and the content of
-//! mails. Shares of tokens are written down: whether they may have been given, the
+//! others' shares of the key and their identity keys, as they stand in their files and in either order of bytes, and
+//! the content of mails. Shares of tokens are written down: whether they may have been given, the
 //! [`invariants`](crate::invariants) ask the honest nodes.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 //! A member with real keys that lies: it stands in the place of a node, and serves, signs and sends what it likes.
 //!
-//! It speaks with the others by the node's own codecs and signs by the protocol's own types; nothing in the product is made for
-//! it.
+//! It speaks with the others by the node's own codecs and signs by the protocol's own types; nothing in the product is
+//! made for it.
 
 mod branch;
 mod closing;
@@ -104,8 +104,8 @@ impl Secret {
 const NUMBER: usize = 1_000_000;
 
 impl Rogue {
-    /// Takes the place of the node at `index`, which must not run. It gives wrong shares to whoever asks, and knows nothing of
-    /// Raft.
+    /// Takes the place of the node at `index`, which must not run. It gives wrong shares to whoever asks, and knows
+    /// nothing of Raft.
     pub async fn start(cluster: &Cluster, index: usize) -> anyhow::Result<Self> {
         let config = Config::load(&cluster.nodes.get(index).context("no such node")?.config)?;
         let view = Arc::new(cluster.trust.view().clone());
@@ -195,7 +195,8 @@ impl Rogue {
         &self.secret
     }
 
-    /// From now on gives the member of an index, for an exchange, a verdict and the bytes of a share for it; or nothing.
+    /// From now on gives the member of an index, for an exchange, a verdict and the bytes of a share for it; or
+    /// nothing.
     pub fn give(
         &self,
         giving: impl Fn(u16, ExchangeId) -> Option<(Verdict, Vec<u8>)> + Send + Sync + 'static,

@@ -86,8 +86,8 @@ impl Rogue {
         Bytes::copy_from_slice(Signed::sign(grant, signer, &self.identity).bytes())
     }
 
-    /// Stands for election, with a log that ends in `last`, until the others have elected it; and leads from then on. It goes on with
-    /// the term that it has [usurped](Self::usurp), if there is one.
+    /// Stands for election, with a log that ends in `last`, until the others have elected it; and leads from then on.
+    /// It goes on with the term that it has [usurped](Self::usurp), if there is one.
     pub async fn elected(&self, last: LogId) -> anyhow::Result<Reign> {
         if let Some(reign) = self.usurped.lock().await.take() {
             return Ok(reign);

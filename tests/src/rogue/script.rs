@@ -1,8 +1,8 @@
 //! Stories in which the rogue leads, on a machine that may be slow.
 //!
-//! Such a story has a premise: the rogue is elected, and is heard until it falls silent on purpose. Timers run in real time, so an honest member can be
-//! elected first, or while the machine stands still. Then the story is broken off before it has seen anything of that, and told again. What fails while
-//! the premise holds is never tried again.
+//! Such a story has a premise: the rogue is elected, and is heard until it falls silent on purpose. Timers run in real
+//! time, so an honest member can be elected first, or while the machine stands still. Then the story is broken off
+//! before it has seen anything of that, and told again. What fails while the premise holds is never tried again.
 
 use std::future::{pending, poll_fn};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -78,7 +78,8 @@ impl Premise {
         self.state().broken
     }
 
-    /// An election takes all honest members of a stage, so none comes about while one of them has heard the rogue within the lease.
+    /// An election takes all honest members of a stage, so none comes about while one of them has heard the rogue
+    /// within the lease.
     fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if state.heard.is_some_and(|heard| heard.elapsed() >= LEASE) {

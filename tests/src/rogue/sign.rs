@@ -71,8 +71,8 @@ impl Rogue {
         self.vote_on(*sequence, (*log_size, *log_root), leaves)
     }
 
-    /// Its vote for leaves of the entry with this sequence, after which the evidence log has this size and root; and which leaves it
-    /// is for: all of the entry's.
+    /// Its vote for leaves of the entry with this sequence, after which the evidence log has this size and root; and
+    /// which leaves it is for: all of the entry's.
     pub fn vote_on(&self, sequence: u64, log: (u64, Digest), leaves: &[Leaf]) -> (Signed<Vote>, Vec<u8>) {
         let hashes: Vec<_> = leaves.iter().map(Leaf::hash).collect();
         let mut places = vec![0; hashes.len().div_ceil(8)];
@@ -177,7 +177,8 @@ impl Rogue {
         Ok(())
     }
 
-    /// Hands commands in to the node that leads, in its name of a contact; gives what became of each, or why it takes none.
+    /// Hands commands in to the node that leads, in its name of a contact; gives what became of each, or why it takes
+    /// none.
     pub async fn forward(
         &self,
         cluster: &Cluster,
@@ -218,7 +219,8 @@ impl Rogue {
         })
     }
 
-    /// A node's share of an exchange's token, or the token if the node has it, and for which verdict; none if it gives none.
+    /// A node's share of an exchange's token, or the token if the node has it, and for which verdict; none if it gives
+    /// none.
     pub async fn gift_of(
         &self,
         cluster: &Cluster,

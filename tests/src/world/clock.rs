@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 
-/// The clock that the processes see which run with its [`Clock::environment`]. Only the time of day moves, not the clock that
-/// measures how long something takes.
+/// The clock that the processes see which run with its [`Clock::environment`]. Only the time of day moves, not the
+/// clock that measures how long something takes.
 pub struct Clock {
     file: PathBuf,
     library: PathBuf,

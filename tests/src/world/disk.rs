@@ -8,11 +8,11 @@
 //! - **Broken**: the file system meets an error and turns read-only at once, under the writers' feet, as it does
 //!   when a real disk fails (`errors=remount-ro`, set off through `/sys`). A plain `mount -o remount,ro` would not: the
 //!   kernel refuses it while files are open for writing. Repaired by `e2fsck` and a new mount.
-//! - **Slow**: the file system is frozen and thawed in turns (`fsfreeze`): every write and sync waits. This needs neither a
-//!   device mapper nor control groups.
+//! - **Slow**: the file system is frozen and thawed in turns (`fsfreeze`): every write and sync waits. This needs
+//!   neither a device mapper nor control groups.
 //!
-//! Whoever writes to a frozen file system waits until it is thawed, even for its own end when it is killed. So whatever else is
-//! done to a disk thaws it first.
+//! Whoever writes to a frozen file system waits until it is thawed, even for its own end when it is killed. So whatever
+//! else is done to a disk thaws it first.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -54,8 +54,8 @@ impl Disk {
         self.point.join("ballast")
     }
 
-    /// Leaves no room but so many bytes. RocksDB reserves room for its logs, and a node that runs goes on in that: so no
-    /// process may use it, and what one had reserved is given back first.
+    /// Leaves no room but so many bytes. RocksDB reserves room for its logs, and a node that runs goes on in that: so
+    /// no process may use it, and what one had reserved is given back first.
     pub fn fill_but(&mut self, left: u64) -> anyhow::Result<()> {
         self.thaw()?;
         give_back(&self.point)?;

@@ -1,8 +1,8 @@
 //! A cluster in a world that can be broken: each node in a network namespace of its own, on a disk of its own, with a
 //! clock of its own.
 //!
-//! A switch in the test drops and delays packets, because many kernels have no `netem`. Namespaces leave nothing behind, also
-//! where a test is killed before it can clean up.
+//! A switch in the test drops and delays packets, because many kernels have no `netem`. Namespaces leave nothing
+//! behind, also where a test is killed before it can clean up.
 
 mod clock;
 mod disk;
@@ -125,8 +125,8 @@ impl World {
         eventually("all nodes' being level", probe).await
     }
 
-    /// Kills a node with SIGKILL, and returns when it is dead. Its disk goes on if it hung: a process that waits for its disk can't
-    /// die before.
+    /// Kills a node with SIGKILL, and returns when it is dead. Its disk goes on if it hung: a process that waits for
+    /// its disk can't die before.
     pub fn kill(&mut self, node: usize) -> anyhow::Result<()> {
         self.cluster.signal(node, "KILL")?;
         if let Some(disk) = self.disks.get_mut(node) {

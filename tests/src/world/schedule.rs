@@ -89,8 +89,8 @@ impl fmt::Display for Planned {
     }
 }
 
-/// The faults of a run of so long, for so many nodes. Rounds of one fault, sometimes two at once, with calm between them, so
-/// that a quorum can be found now and then.
+/// The faults of a run of so long, for so many nodes. Rounds of one fault, sometimes two at once, with calm between
+/// them, so that a quorum can be found now and then.
 pub fn schedule(seed: u64, nodes: usize, length: Duration) -> Vec<Planned> {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut planned = Vec::new();

@@ -1,5 +1,5 @@
-//! Abuse: connections that say nothing, say too little, or are too many, floods of requests, and who is served meanwhile.
-//! Real nodes.
+//! Abuse: connections that say nothing, say too little, or are too many, floods of requests, and who is served
+//! meanwhile. Real nodes.
 //!
 //! Floods come from another loopback address (127.0.0.2) than those who must not suffer.
 

@@ -78,8 +78,8 @@ fn retry(status: &Status) -> Option<Duration> {
     delay.filter(|delay| named && !delay.is_zero())
 }
 
-/// Redeems of valid receipts, and status, all under one key; status also by recipients whom the sender has made up, each under its own. And the
-/// same with broken signatures.
+/// Redeems of valid receipts, and status, all under one key; status also by recipients whom the sender has made up,
+/// each under its own. And the same with broken signatures.
 fn requests(cluster: &Cluster) -> Requests {
     let people = People::new(cluster).unwrap();
     let mut requests = Requests::new();

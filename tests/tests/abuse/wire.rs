@@ -18,8 +18,8 @@ use tonic::codegen::http;
 
 pub(super) const FLOODER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(127, 0, 0, 2));
 
-/// Four nodes whose configurations are changed like this. They are patient: what is asked here is whether abuse takes a leader from
-/// its followers.
+/// Four nodes whose configurations are changed like this. They are patient: what is asked here is whether abuse takes a
+/// leader from its followers.
 pub(super) async fn start(change: impl Fn(&mut Config)) -> Cluster {
     let mut cluster = Cluster::make(Settings { patient: true, ..Settings::default() }).unwrap();
     cluster.adjust(change).unwrap();
@@ -68,8 +68,8 @@ impl Node {
     }
 }
 
-/// A connection after the TLS handshake, and when it was begun. On a slow machine a handshake can be cut; then it is begun
-/// again.
+/// A connection after the TLS handshake, and when it was begun. On a slow machine a handshake can be cut; then it is
+/// begun again.
 pub(super) async fn tls(cluster: &Cluster, at: usize, from: IpAddr) -> (Instant, TlsStream<TcpStream>) {
     let node = node(cluster, at);
     let shaken = async || {

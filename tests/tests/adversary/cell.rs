@@ -88,8 +88,8 @@ fn random(behaviour: &str, role: Role) -> Random {
     ChaCha8Rng::seed_from_u64(seed() ^ salt)
 }
 
-/// Lets the rogue behave so in a role, with each of these allies in turn, and checks after each that all holds. A leader gets a
-/// cluster for each, the others have one for all.
+/// Lets the rogue behave so in a role, with each of these allies in turn, and checks after each that all holds. A
+/// leader gets a cluster for each, the others have one for all.
 pub(crate) async fn play(
     behaviour: &str,
     role: Role,
@@ -178,7 +178,8 @@ pub(crate) async fn at(
     call(&stage.cluster.channel(node).unwrap(), method, ask(stage, method, sealed, Ally::Nobody)).await
 }
 
-/// What one node answers to this message, once it does: who is busy, or knows no leader just now, says so, and can be asked again.
+/// What one node answers to this message, once it does: who is busy, or knows no leader just now, says so, and can be
+/// asked again.
 pub(crate) async fn answered(
     stage: &Stage,
     node: usize,

@@ -122,8 +122,8 @@ async fn call(channel: Channel, load: &Load, mut random: Random) {
     }
 }
 
-/// Has a large command ordered that decides nothing; gives heads of its own for the same place, and the question how a log that has
-/// something else there, and lacks the next entry, stands to the node's.
+/// Has a large command ordered that decides nothing; gives heads of its own for the same place, and the question how a
+/// log that has something else there, and lacks the next entry, stands to the node's.
 async fn large(stage: &Stage) -> anyhow::Result<(Vec<Vec<u8>>, GetVotesRequest)> {
     let demand = ClientCommand { verdict: Verdict::Expired, nro: vec![0; LARGE], evidence: None };
     hand_in(stage, &[Command::Party(demand)]).await?;
@@ -184,8 +184,8 @@ async fn a_member_that_floods_the_others_keeps_nobody_from_an_exchange() {
         let vote = BallotVote { vote: forged, leaves };
         let (heads, position) = large(stage).await?;
         let (mut trace, flooded) = (Trace::default(), Instant::now());
-        // Forged votes alone once filled the one queue in which honest ones waited, too; and entries were read on for calls that had
-        // been given up, until there was no thread left, or by the threads that all calls need.
+        // Forged votes alone once filled the one queue in which honest ones waited, too; and entries were read on for
+        // calls that had been given up, until there was no thread left, or by the threads that all calls need.
         for (kinds, least) in
             [(KINDS.to_vec(), 100), (vec![Kind::ForgedVotes], 0), (vec![Kind::Entries, Kind::Position], 100)]
         {

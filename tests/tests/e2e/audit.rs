@@ -48,8 +48,9 @@ impl Desk {
         words.collect()
     }
 
-    /// Runs `fairpostctl`: a word with a leading @ is a file on this desk, one with a leading % in the cluster's folder. Where it asks
-    /// members, it waits longer for them than by itself: on a busy machine one that is silent for some seconds is not down.
+    /// Runs `fairpostctl`: a word with a leading @ is a file on this desk, one with a leading % in the cluster's
+    /// folder. Where it asks members, it waits longer for them than by itself: on a busy machine one that is silent for
+    /// some seconds is not down.
     pub(crate) async fn run(&self, line: &str) -> Ended {
         let asks = line.contains("--dir %") || line.contains("--operator");
         let patience = if asks && !line.contains("--timeout") { " --timeout 10" } else { "" };

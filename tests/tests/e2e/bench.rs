@@ -39,7 +39,8 @@ fn number(report: &Value, path: &str) -> f64 {
     found
 }
 
-/// How many exchanges the nodes had ordered between two looks at them: before the clock started, and after it had stopped.
+/// How many exchanges the nodes had ordered between two looks at them: before the clock started, and after it had
+/// stopped.
 fn ordered(report: &Value) -> f64 {
     let order = "fairpost_release_seconds{stage=\"order\"}";
     let stages = report["stages"].as_array().unwrap();
@@ -84,8 +85,8 @@ async fn the_bench_counts_what_the_cluster_has_decided_and_refuses_half_a_cluste
     println!("{rate} a second, and the cryptography alone allows {bound}");
     assert!(number(&report, "/latency_seconds/p50") <= number(&report, "/latency_seconds/p99"));
     number(&report, "/proof_latency_seconds/p50");
-    // Little's law: no more than the four clients can be busy. A machine that stands still has fewer. What each does while the clock
-    // starts or stops counts wholly, or not at all.
+    // Little's law: no more than the four clients can be busy. A machine that stands still has fewer. What each does
+    // while the clock starts or stops counts wholly, or not at all.
     let latency = |which: &str| {
         let both = ["latency_seconds", "proof_latency_seconds"];
         both.map(|latency| number(&report, &format!("/{latency}/{which}"))).iter().sum::<f64>()

@@ -1,4 +1,5 @@
-//! A member that lies to the others, with its real keys: it is found out, shown to operators, and cleared by them alone.
+//! A member that lies to the others, with its real keys: it is found out, shown to operators, and cleared by them
+//! alone.
 
 use std::time::Duration;
 

@@ -52,8 +52,8 @@ async fn ceremony(cluster: &Cluster, more: &[&str]) -> Ended {
     within("the key ceremony", run("fairpostctl", arguments, b"")).await.unwrap().unwrap()
 }
 
-/// What `fairpostctl key ceremony` says, with these arguments, when its time is over and it still waits. On a slow machine that may
-/// be before it has this to say: then it is run again.
+/// What `fairpostctl key ceremony` says, with these arguments, when its time is over and it still waits. On a slow
+/// machine that may be before it has this to say: then it is run again.
 async fn waits(cluster: &Cluster, arguments: &[&str], says: &str) -> String {
     let told = async || {
         let ended = Box::pin(ceremony(cluster, arguments)).await;
@@ -259,7 +259,8 @@ async fn a_node_that_missed_the_end_takes_it_from_another() {
     cluster.ready(2).await.unwrap();
     assert_eq!(std::fs::read(&config.trust).unwrap(), trust);
     assert!(!config.data.join("ceremony/kept").exists());
-    // As if it had been down before its own end: it has no share, and the ceremony goes on without asking anybody to repeat it.
+    // As if it had been down before its own end: it has no share, and the ceremony goes on without asking anybody to
+    // repeat it.
     cluster.stop(2).await.unwrap();
     std::fs::remove_file(config.data.join("ceremony/transcript")).unwrap();
     let share = std::fs::read(&config.share).unwrap();

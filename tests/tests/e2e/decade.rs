@@ -22,7 +22,8 @@ use crate::loss::ctl;
 
 const HOUR: Span = Span::from_seconds(3600);
 
-/// Opens one mail after the other with the first day's trust, until told to stop; gives how many, and how many did not open.
+/// Opens one mail after the other with the first day's trust, until told to stop; gives how many, and how many did not
+/// open.
 async fn load(
     cluster: &Cluster,
     people: &Arc<People>,

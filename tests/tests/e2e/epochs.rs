@@ -298,7 +298,8 @@ async fn a_change_ends_without_its_operator() {
     let approved = approved_refresh(&cluster).await;
     let shares = new_shares(&cluster, &approved).await;
 
-    // One server signs that its epoch ends, and dies. Two others are away until that time is over, and then nobody leads the change any more.
+    // One server signs that its epoch ends, and dies. Two others are away until that time is over, and then nobody
+    // leads the change any more.
     cluster.kill(2).unwrap();
     cluster.kill(3).unwrap();
     let from = fairpost::now().plus(Span::from_seconds(9));
@@ -418,7 +419,8 @@ async fn a_change_survives_kills_at_any_step() {
     let (dir, file) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
     let change = file.display().to_string();
     approved_refresh(&cluster).await;
-    // Each server dies at another step, and its next one with it. Whoever applies the change does it again until it is done.
+    // Each server dies at another step, and its next one with it. Whoever applies the change does it again until it is
+    // done.
     let apply = ["change", "apply", "--dir", &dir, "--timeout", "30", &change].map(str::to_owned);
     let applying = tokio::spawn(async move {
         loop {

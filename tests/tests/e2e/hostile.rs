@@ -1,7 +1,7 @@
 //! Input that no honest client sends, and calls that nobody has a right to.
 //!
-//! One cluster takes all of it. Whatever comes is refused by name, with what was expected and what was found, and decides
-//! nothing: afterwards the exchange that all of it was about is as undecided as before, and is completed.
+//! One cluster takes all of it. Whatever comes is refused by name, with what was expected and what was found, and
+//! decides nothing: afterwards the exchange that all of it was about is as undecided as before, and is completed.
 
 mod callers;
 mod many;

@@ -89,8 +89,8 @@ async fn with_all_nodes_killed_at_once_nothing_that_was_answered_is_lost() {
     assert_eq!(client.withdraw(&people.sender, &sealed).await.unwrap().verdict, Verdict::Released);
 }
 
-/// How many lines about a member that is down, or by Raft's library, all others may log in one term until one of them names it: dozens of
-/// heartbeats later.
+/// How many lines about a member that is down, or by Raft's library, all others may log in one term until one of them
+/// names it: dozens of heartbeats later.
 const LINES: usize = 25;
 
 #[tokio::test(flavor = "multi_thread")]

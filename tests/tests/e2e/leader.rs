@@ -1,7 +1,7 @@
 //! A member with real keys that leads, elected by the others' signed grants, and lies to them.
 //!
-//! Whatever it does: no exchange has two tokens, honest nodes serve one verdict for it, whoever could open can be proved
-//! against, and the honest nodes go on answering.
+//! Whatever it does: no exchange has two tokens, honest nodes serve one verdict for it, whoever could open can be
+//! proved against, and the honest nodes go on answering.
 
 mod censor;
 mod claims;

@@ -21,7 +21,8 @@ fn text(path: &Path) -> String {
     path.display().to_string()
 }
 
-/// A copy of n3 under the operator's key, beside `other`, which is under this passphrase. Its key part lies beside it, as a mail has brought it.
+/// A copy of n3 under the operator's key, beside `other`, which is under this passphrase. Its key part lies beside it,
+/// as a mail has brought it.
 async fn copy_for_operators(cluster: &Cluster, other: &Path, passphrase: &Path) -> PathBuf {
     let (copy, part, dir) =
         (other.with_file_name("n3"), other.with_file_name("n3.part"), text(&cluster.path()));

@@ -174,8 +174,8 @@ fn a_long_mail(desk: &Desk) {
     }
 }
 
-/// Garbage and what is left of sealed mails: an exit code that means something, and an error that names the file and what
-/// is wrong with it.
+/// Garbage and what is left of sealed mails: an exit code that means something, and an error that names the file and
+/// what is wrong with it.
 fn no_sealed_mails(desk: &Desk) {
     fs::write(desk.path("mail.eml"), b"Subject: x\r\n\r\nbody\r\n").unwrap();
     let seal = format!("seal {SENDER} --to @recipient.card --bare @mail.eml");

@@ -1,5 +1,5 @@
-//! What operators do with nodes that run: another leader, a node out of service, a share closed and opened, another certificate, a
-//! look at what is wrong, and a bundle for whoever helps.
+//! What operators do with nodes that run: another leader, a node out of service, a share closed and opened, another
+//! certificate, a look at what is wrong, and a bundle for whoever helps.
 
 mod alarms;
 
@@ -40,12 +40,14 @@ async fn of(cluster: &Cluster, words: &str) -> Ended {
     cluster.ctl(words).await.unwrap()
 }
 
-/// The command for shares, which waits longer for the node than by itself: to make a key of a passphrase takes a busy machine its time.
+/// The command for shares, which waits longer for the node than by itself: to make a key of a passphrase takes a busy
+/// machine its time.
 async fn of_share(words: &str, input: &[u8]) -> Ended {
     ctl(&format!("share {words} --timeout 60"), input).await
 }
 
-/// What a member answers that is to be drained, and is needed. The command waits for the others as long as for an answer: not for long.
+/// What a member answers that is to be drained, and is needed. The command waits for the others as long as for an
+/// answer: not for long.
 async fn needed(cluster: &Cluster, name: &str) -> Ended {
     let ended = ctl(&format!("member drain {name} --dir {}", cluster.path().display()), b"").await;
     assert_eq!(ended.code, Some(2), "{ended:?}");
@@ -83,7 +85,8 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     all
 }
 
-/// Which of these files hold one of these. Most of what the databases have reserved is empty: it is passed over byte by byte.
+/// Which of these files hold one of these. Most of what the databases have reserved is empty: it is passed over byte by
+/// byte.
 fn holding(files: &[PathBuf], needles: &[&[u8]]) -> Vec<PathBuf> {
     let holds = |path: &&PathBuf| {
         let bytes = fs::read(path).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! The Python example in `client/python`, which knows of Fairpost what the documents say: it opens mails and fetches proofs
-//! on a real cluster, and says of vectors and of damaged proofs what our code says.
+//! The Python example in `client/python`, which knows of Fairpost what the documents say: it opens mails and fetches
+//! proofs on a real cluster, and says of vectors and of damaged proofs what our code says.
 
 mod damage;
 mod pinned;

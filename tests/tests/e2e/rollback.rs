@@ -1,5 +1,5 @@
-//! A node whose data folder is an old copy: it finds out from the others, and signs nothing any more. And one that has lost its log, or
-//! all of its data.
+//! A node whose data folder is an old copy: it finds out from the others, and signs nothing any more. And one that has
+//! lost its log, or all of its data.
 
 use std::fs;
 use std::path::Path;
@@ -166,7 +166,8 @@ async fn forgetting() {
         (data.clone(), ShareState::Closed, "but found none"),
     ] {
         cluster.stop(NODE).await.unwrap();
-        // The file that says whose folder it is stays: without it the node would take the disk for one that is not mounted.
+        // The file that says whose folder it is stays: without it the node would take the disk for one that is not
+        // mounted.
         for store in ["log", "ledger", "witness"].map(|store| data.join(store)) {
             if store.starts_with(&lost) {
                 fs::remove_dir_all(store).unwrap();

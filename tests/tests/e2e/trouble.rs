@@ -1,4 +1,5 @@
-//! `fairpostctl` where things are not as they should be: no cluster, another one, half of one, a full disk, nobody who reads.
+//! `fairpostctl` where things are not as they should be: no cluster, another one, half of one, a full disk, nobody who
+//! reads.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -23,7 +24,8 @@ fn code(words: &str, expected: i32, contains: &str) {
     assert!(!all.contains("panicked"), "{words}: {all}");
 }
 
-/// More time for members than the command gives them by itself: on a busy machine one that is silent for some seconds is not down.
+/// More time for members than the command gives them by itself: on a busy machine one that is silent for some seconds
+/// is not down.
 const PATIENT: &str = "--timeout 20 --dir";
 
 /// The verbs that ask a cluster and change nothing.

@@ -61,7 +61,8 @@ async fn redeem(cluster: &Cluster, people: &People, mail: &SealedMail) {
 /// How often a node gives a sign of life.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
 
-/// How long it takes from where a watch says that there is no verdict until it gives the one that is brought about then.
+/// How long it takes from where a watch says that there is no verdict until it gives the one that is brought about
+/// then.
 async fn told_after(cluster: &Cluster, people: &People) -> Duration {
     let mail = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let client = through(cluster, WATCHED);
@@ -78,8 +79,8 @@ async fn a_watch_outlives_the_node_that_is_watched() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     let people = People::new(&cluster).unwrap();
 
-    // Nothing happens to it: the verdict comes at once, and not with the next sign of life. If it came with that, none would ever come
-    // earlier; on a busy machine some don't.
+    // Nothing happens to it: the verdict comes at once, and not with the next sign of life. If it came with that, none
+    // would ever come earlier; on a busy machine some don't.
     let early = async || (told_after(&cluster, &people).await < SIGN_OF_LIFE / 2).then_some(());
     Box::pin(eventually("a verdict before the next sign of life", early)).await.unwrap();
 

@@ -54,7 +54,8 @@ async fn order(world: &World, away: usize, mebibytes: u64) -> anyhow::Result<()>
     Ok(())
 }
 
-/// A server misses so much, comes back on a slow disk, and is level again while the others go on. Gives whether the term is the same.
+/// A server misses so much, comes back on a slow disk, and is level again while the others go on. Gives whether the
+/// term is the same.
 async fn comes_back(world: &mut World, missed: u64) -> anyhow::Result<bool> {
     let leader = world.other_leader(usize::MAX).await?;
     let away = (leader + 1) % 4;

@@ -13,7 +13,8 @@ use crate::traffic::{all_certified, exchange, exchanges};
 const SKEW: u64 = 10_000;
 const HOUR: i64 = 3_600_000;
 
-/// How often a leader may lose its place where clocks are none of its business: a busy machine can cost it that as well.
+/// How often a leader may lose its place where clocks are none of its business: a busy machine can cost it that as
+/// well.
 const LOST: usize = 5;
 
 fn settings() -> Settings {

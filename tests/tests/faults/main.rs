@@ -1,7 +1,7 @@
 //! Real processes, and all that can go wrong around them.
 //!
-//! Each test runs in namespaces of its own ([`sandboxed`](fairpost_tests::world::sandboxed)): as root, on Linux. How to run
-//! and replay them: docs/testing.md.
+//! Each test runs in namespaces of its own ([`sandboxed`](fairpost_tests::world::sandboxed)): as root, on Linux. How to
+//! run and replay them: docs/testing.md.
 
 #![allow(
     clippy::indexing_slicing,

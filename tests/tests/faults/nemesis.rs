@@ -27,8 +27,8 @@ const SEED: &str = "FAIRPOST_SEED";
 const CLIENTS: u64 = 6;
 /// About how many exchanges they begin, at most: each is looked at in the end, at every node.
 const EXCHANGES: u32 = 1200;
-/// How much longer than the faults all may take: what is under way comes to its end, and everything is looked at. Most machines need
-/// a minute.
+/// How much longer than the faults all may take: what is under way comes to its end, and everything is looked at. Most
+/// machines need a minute.
 const MORE: Duration = Duration::from_secs(600);
 /// How much longer the start, and what is kept of a failure, may take.
 const AROUND: Duration = Duration::from_secs(60);

@@ -38,7 +38,8 @@ scenario!(killed_leaders_leave_each_client_an_answer, async {
     Ok(())
 });
 
-/// How many leaders that are asked to end may be replaced as if they had died: machines have bad moments, in which nobody takes the lead.
+/// How many leaders that are asked to end may be replaced as if they had died: machines have bad moments, in which
+/// nobody takes the lead.
 const CLUMSY: usize = 4;
 
 scenario!(leaders_that_end_hand_over_their_lead_and_refuse_nobody, async {

@@ -35,7 +35,8 @@ pub(crate) async fn exchanges(world: &World, client: &Client, count: usize) -> a
     Ok(longest)
 }
 
-/// Waits until all nodes are level and none lacks a certificate: of the last leaves the votes may still be on their way.
+/// Waits until all nodes are level and none lacks a certificate: of the last leaves the votes may still be on their
+/// way.
 pub(crate) async fn all_certified(world: &World) -> anyhow::Result<()> {
     world.level().await?;
     for node in 0..world.cluster.nodes.len() {

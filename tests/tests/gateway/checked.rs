@@ -1,4 +1,5 @@
-//! `fairpost-gateway check` at a real web server, whose certificates are of an authority that only this test's processes believe.
+//! `fairpost-gateway check` at a real web server, whose certificates are of an authority that only this test's
+//! processes believe.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;

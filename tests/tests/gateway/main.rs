@@ -1,4 +1,5 @@
-//! Certified mail from any mail program: a real Postfix, OpenDKIM and Dovecot, the gateway as a process, and a cluster of four.
+//! Certified mail from any mail program: a real Postfix, OpenDKIM and Dovecot, the gateway as a process, and a cluster
+//! of four.
 
 #![allow(
     clippy::unwrap_used,

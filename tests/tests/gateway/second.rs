@@ -17,7 +17,8 @@ const SENDER: &str = "anna@example.org";
 /// So many are sent each time, each to all recipients.
 const MAILS: usize = 5;
 
-/// What the manual has whoever wants a second gateway write into both configurations, with this database and this endpoint in place of its own.
+/// What the manual has whoever wants a second gateway write into both configurations, with this database and this
+/// endpoint in place of its own.
 fn lines_of_the_manual(database: &str, endpoint: &str) -> String {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/gateway.md");
     let page = std::fs::read_to_string(page).unwrap();

@@ -25,7 +25,8 @@ impl Site {
         Self::with(cluster, "", vec![]).await
     }
 
-    /// The same with this cluster, with these further keys in the gateway's configuration, and these variables for its process.
+    /// The same with this cluster, with these further keys in the gateway's configuration, and these variables for its
+    /// process.
     pub(crate) async fn with(cluster: Cluster, keys: &str, environment: Environment) -> Self {
         let mails = MailServer::start().await.unwrap();
         let folder = tempfile::tempdir().unwrap();
@@ -47,7 +48,8 @@ impl Site {
         run("fairpost-gateway", [arguments, &["--config", &config]].concat(), b"").await.unwrap()
     }
 
-    /// A second gateway, as on another machine: with the same keys, authority and configuration. It listens at the same ports of this address.
+    /// A second gateway, as on another machine: with the same keys, authority and configuration. It listens at the same
+    /// ports of this address.
     pub(crate) fn second_gateway(&self, address: IpAddr) -> Gateway {
         let config = self.folder.path().join("second.toml");
         std::fs::write(&config, configuration(&self.cluster, &self.mails, &self.keys, address)).unwrap();

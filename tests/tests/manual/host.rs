@@ -1,8 +1,9 @@
 //! A host for a page of the manual: namespaces in which everything is its own that a command changes.
 //!
-//! Network, mounts and processes are its own; so are `/etc`, `/var/lib` and `/var/spool`, with users for servers and the mail gateway, names
-//! for four servers, and a Postfix that sends nothing anywhere. The programs are in the PATH, beside a stand-in for `systemctl`, which runs what the unit says and is
-//! told by fairpostd how it is, as systemd would be. When the host ends, everything that was started on it ends.
+//! Network, mounts and processes are its own; so are `/etc`, `/var/lib` and `/var/spool`, with users for servers and
+//! the mail gateway, names for four servers, and a Postfix that sends nothing anywhere. The programs are in the PATH,
+//! beside a stand-in for `systemctl`, which runs what the unit says and is told by fairpostd how it is, as systemd
+//! would be. When the host ends, everything that was started on it ends.
 
 use std::fs;
 use std::path::Path;
@@ -21,8 +22,8 @@ const PATIENCE: Duration = Duration::from_secs(900);
 /// How long one block may.
 const BLOCK_SECONDS: u64 = 300;
 
-/// Runs these steps, one after the other, in a folder of their own, and says what is wrong with the first that does not do
-/// what it should. Each has the page's name.
+/// Runs these steps, one after the other, in a folder of their own, and says what is wrong with the first that does not
+/// do what it should. Each has the page's name.
 pub(crate) async fn run(steps: &[(String, Step)]) -> Result<(), String> {
     let folder = tempfile::Builder::new().prefix("host").tempdir().map_err(|error| error.to_string())?;
     prepare(folder.path(), steps).map_err(|error| format!("preparing a host: {error}"))?;

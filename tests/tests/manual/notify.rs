@@ -25,7 +25,8 @@ impl Manager {
         let folder = tempfile::tempdir().unwrap();
         let socket = UnixDatagram::bind(folder.path().join("notify")).unwrap();
         let (sender, messages) = mpsc::channel();
-        // All the time: ten messages fill the socket, and with signs of life they come in a second. The next one would be lost.
+        // All the time: ten messages fill the socket, and with signs of life they come in a second. The next one would
+        // be lost.
         std::thread::spawn(move || {
             let mut buffer = [0; 4096];
             while let Ok(length) = socket.recv(&mut buffer)
@@ -137,7 +138,8 @@ async fn secrets_can_be_credentials_of_the_service_manager() {
     let said = refused(&mut cluster).await;
     assert!(said.contains("no such credential") && said.contains("LoadCredential=identity.key"), "{said}");
 
-    // As systemd hands them over: to the user itself, or by an access control list, whose mask shows as the group's bits.
+    // As systemd hands them over: to the user itself, or by an access control list, whose mask shows as the group's
+    // bits.
     hand_over(credentials.path(), &cluster, "identity.key", 0o400);
     hand_over(credentials.path(), &cluster, "tls.pem", 0o444);
     let said = refused(&mut cluster).await;

@@ -2,8 +2,8 @@
 //!
 //! # Specification
 //!
-//! Commands are in indented blocks, and in fenced ones marked `sh`; fenced blocks of other languages are none. A comment
-//! before a block says what is special about it:
+//! Commands are in indented blocks, and in fenced ones marked `sh`; fenced blocks of other languages are none. A
+//! comment before a block says what is special about it:
 //!
 //! | comment | |
 //! |---|---|
@@ -17,8 +17,8 @@
 //!
 //! Anything else in a comment, or a comment without a block, is an error.
 //!
-//! Commands that only look how the cluster is are run again for a while if they end otherwise: on a busy machine a server may miss its
-//! leader for a moment.
+//! Commands that only look how the cluster is are run again for a while if they end otherwise: on a busy machine a
+//! server may miss its leader for a moment.
 
 /// What a shell is to run, and what is expected of it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,8 @@
 //! What PromQL is made of, as far as these tests take it apart.
 
-/// The parts of an alert's expression that must answer with a series while nothing is wrong: both sides of each comparison, and of
-/// each `and` and `or`, outside of all parentheses. What stands behind `unless` keeps an alert quiet, and need not be there.
+/// The parts of an alert's expression that must answer with a series while nothing is wrong: both sides of each
+/// comparison, and of each `and` and `or`, outside of all parentheses. What stands behind `unless` keeps an alert
+/// quiet, and need not be there.
 pub(super) fn operands(expression: &str) -> Vec<String> {
     let (mut depth, mut quoted, mut skipped) = (0_usize, false, false);
     let mut parts = vec![String::new()];

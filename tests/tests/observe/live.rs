@@ -22,10 +22,11 @@ use crate::prometheus::Prometheus;
 const HOUR: Span = Span::from_seconds(3600);
 /// How many exchanges are decided: three at each node, twice.
 const EXCHANGES: u8 = 24;
-/// What Grafana puts in for `$__rate_interval`: four scrapes, and here more, so that a machine that is busy with other things may miss
-/// some.
+/// What Grafana puts in for `$__rate_interval`: four scrapes, and here more, so that a machine that is busy with other
+/// things may miss some.
 const INTERVAL: &str = "20s";
-/// The alert for a leader that changes too often, and after how many changes it may come. On a busy machine there can really be so many.
+/// The alert for a leader that changes too often, and after how many changes it may come. On a busy machine there can
+/// really be so many.
 const CHANGES: (&str, f64) = ("FairpostLeaderChanges", 3.0);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,7 +124,8 @@ async fn another_leader(cluster: &mut Cluster) {
     changes.await.unwrap();
 }
 
-/// Gauges are looked at each second, and scraped each second; a rate takes several scrapes, also of the node that was away.
+/// Gauges are looked at each second, and scraped each second; a rate takes several scrapes, also of the node that was
+/// away.
 async fn all_is_scraped(prometheus: &Prometheus) {
     let expression = format!(
         "min(fairpost_evidence_log_size) >= {EXCHANGES} and count(count_over_time(fairpost_build_info[{INTERVAL}]) >= 4) == 4"

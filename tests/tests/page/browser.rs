@@ -1,4 +1,5 @@
-//! A headless Chromium, driven over WebDriver by chromedriver: both are Debian's packages, which `tools/setup test` installs.
+//! A headless Chromium, driven over WebDriver by chromedriver: both are Debian's packages, which `tools/setup test`
+//! installs.
 
 use std::io::{Read as _, Write as _};
 use std::net::SocketAddr;

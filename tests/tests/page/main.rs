@@ -1,5 +1,5 @@
-//! What a node shows of itself over HTTP: health, status, metrics and the status page, asked by a client that behaves, by
-//! some that do not, and looked at in a real Chromium.
+//! What a node shows of itself over HTTP: health, status, metrics and the status page, asked by a client that behaves,
+//! by some that do not, and looked at in a real Chromium.
 //!
 //! With `FAIRPOST_SCREENSHOTS=<folder>` the pictures of all states are kept there.
 

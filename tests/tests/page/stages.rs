@@ -1,4 +1,5 @@
-//! What the listener says of a node in each stage of its life. Other tests have it asked in trouble: tests/page/story.rs.
+//! What the listener says of a node in each stage of its life. Other tests have it asked in trouble:
+//! tests/page/story.rs.
 
 use std::net::SocketAddr;
 

@@ -1,5 +1,5 @@
-//! Servers go from a released version to today's, back to it, and forward again, one at a time, as docs/upgrade.md says, while people use
-//! the clients of both versions. Nobody gets an error, and nothing that was decided is lost.
+//! Servers go from a released version to today's, back to it, and forward again, one at a time, as docs/upgrade.md
+//! says, while people use the clients of both versions. Nobody gets an error, and nothing that was decided is lost.
 
 #![allow(
     clippy::unwrap_used,
@@ -140,8 +140,8 @@ impl Site {
         tokio::join!(self.is_fine(from), self.desk.exchange(&self.old), self.desk.exchange(&self.new));
     }
 
-    /// Every proof that was ever given holds for judges of both versions, every mail opens again, and all servers have one evidence log, in which
-    /// nobody has lied.
+    /// Every proof that was ever given holds for judges of both versions, every mail opens again, and all servers have
+    /// one evidence log, in which nobody has lied.
     async fn holds(&self, release: &Release) {
         for mails in self.desk.proved().chunks(8) {
             let checked = mails.iter().map(async |name| {

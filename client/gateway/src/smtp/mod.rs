@@ -100,7 +100,8 @@ impl Relay {
     }
 
     async fn attempt(&self, letter: &mut OutgoingMail) -> Result<(), Error> {
-        // Postfix may have closed it meanwhile. As long as the mail's end was not sent, another connection may be tried.
+        // Postfix may have closed it meanwhile. As long as the mail's end was not sent, another connection may be
+        // tried.
         if let Some(mut connection) = self.idle() {
             match connection.send(letter).await {
                 Err(SmtpFailure::Early(_)) => {}

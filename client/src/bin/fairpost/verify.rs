@@ -364,7 +364,8 @@ fn look_inside(
     }
     Ok(match (&report.opening, report.verdict) {
         (ContentCheck::NotShown, Verdict::Released) => Exit::NotShown,
-        // The sender itself can turn its proof of delivery into this claim: who asks for the one must not take the other for it.
+        // The sender itself can turn its proof of delivery into this claim: who asks for the one must not take the
+        // other for it.
         (ContentCheck::Fraud(_), _) => Exit::Fraud,
         // Of the other verdicts nothing can be opened, so nothing is missing.
         _ => Exit::Yes,

@@ -27,7 +27,8 @@ use crate::support::{Behaviour, MAIL, World};
 /// No command takes so long.
 const ENOUGH: Duration = Duration::from_secs(180);
 
-/// Kills a process that has not ended after a while, so that no test waits for ever; not any more once the answer is dropped.
+/// Kills a process that has not ended after a while, so that no test waits for ever; not any more once the answer is
+/// dropped.
 fn limit(process: &Child) -> Sender<()> {
     let (id, (over, is_over)) = (process.id().to_string(), channel());
     thread::spawn(move || {
@@ -129,8 +130,8 @@ const SENDER: &str = "--identity sender.id --cluster cluster.trust sealed.eml";
 /// For whoever asks in vain. All others have time: a busy machine is no fault of a command.
 const SOON: &str = "--timeout 2s";
 
-/// Runs a command that asks in vain, and is to end with this code. A busy machine may keep servers without a quorum from saying anything
-/// so soon: then they have more time.
+/// Runs a command that asks in vain, and is to end with this code. A busy machine may keep servers without a quorum
+/// from saying anything so soon: then they have more time.
 fn in_vain(desk: &Desk, code: i32, line: &str) -> Output {
     let ended = desk.run(line);
     let is_early = code == 3 && ended.status.code() == Some(75);

@@ -335,7 +335,8 @@ impl World {
         self.asked.lock().unwrap().iter().map(|(_, place, method)| (*place, *method)).collect()
     }
 
-    /// Who was asked of this mail, in order. What a call before it has left under way may still arrive, and is not of it.
+    /// Who was asked of this mail, in order. What a call before it has left under way may still arrive, and is not of
+    /// it.
     pub fn asked_of(&self, mail: &SealedMail) -> Vec<(usize, Method)> {
         let asked = self.asked.lock().unwrap();
         let of_it = asked.iter().filter(|(nro, ..)| *nro == mail.nro().digest());

@@ -141,7 +141,8 @@ impl Audit for AuditService {
         }
         let engine = self.engines.of(&request)?;
         let (source, halted) = (engine.audit.clone(), engine.member.halted.clone());
-        // Under load thousands of tokens wait, and a backup should have them. What can't be kept now is in the next one.
+        // Under load thousands of tokens wait, and a backup should have them. What can't be kept now is in the next
+        // one.
         if let Ok(Err(problem)) = timeout(CHECKING, source.copies.check_all()).await {
             warn!(%problem, "failed to store the threshold signatures received from other members: this export may \
                 lack some of them");

@@ -20,7 +20,8 @@ use crate::consensus::types::{Entry, LogId, Membership, Vote};
 use crate::consensus::{Error, PeerLogComparison, PeerMessageError, RaftHandle};
 use crate::testing::until;
 
-/// A cluster of four that has worked, its leader, and the others. The leader stays until they are [free](Cluster::free).
+/// A cluster of four that has worked, its leader, and the others. The leader stays until they are
+/// [free](Cluster::free).
 async fn working() -> (Cluster, u64, Vec<u64>) {
     let cluster = Cluster::start(4, 1..=4).await;
     let (leader, others) = led(&cluster).await;
@@ -66,8 +67,8 @@ async fn replaced(cluster: &Cluster, nodes: &[u64], old: u64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_does_nothing_is_replaced() {
     let (cluster, mut mute, mut others) = working().await;
-    // For longer than an election takes nothing happens: its heartbeats are heard. Where the machine stood still for as long, another one
-    // leads by now, and is mute then.
+    // For longer than an election takes nothing happens: its heartbeats are heard. Where the machine stood still for as
+    // long, another one leads by now, and is mute then.
     let followed = async {
         loop {
             cluster.hub.faults.lock().mute = Some(mute);
@@ -300,8 +301,8 @@ async fn one_liar_who_answers_with_later_terms_brings_about_few_elections() {
     // Nobody would ask it if it led.
     may_call(cluster.handle(liar), false);
     cluster.hub.faults.lock().boasts.insert(liar, term(&cluster, leader) + 1000);
-    // Each of the others believes what it says first, and after that ever more seldom: soon one leads on whatever it says, and the cluster
-    // works.
+    // Each of the others believes what it says first, and after that ever more seldom: soon one leads on whatever it
+    // says, and the cluster works.
     let outlived = async {
         let (mut reign, mut since) = (0, 0);
         for page in 0.. {
@@ -399,8 +400,8 @@ async fn voters_whose_turns_never_meet_elect_a_leader() {
     let [one, two, three] = others[..] else { panic!("{others:?}") };
     cluster.free();
     cluster.hub.faults.lock().cut.insert(leader);
-    // All that are left must vote for the same one, and whoever calls, one of them finds that it is not its turn. It must
-    // not be both: such a candidate is in the others' way, as it votes for itself, until its pause is over.
+    // All that are left must vote for the same one, and whoever calls, one of them finds that it is not its turn. It
+    // must not be both: such a candidate is in the others' way, as it votes for itself, until its pause is over.
     let mut replaced = Box::pin(replaced(&cluster, &others, leader));
     while timeout(options(1).election_min / 20, &mut replaced).await.is_err() {
         for (voter, candidate) in [(three, one), (three, two), (one, three)] {

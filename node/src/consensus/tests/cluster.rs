@@ -90,7 +90,8 @@ impl Cluster {
         self.agree(page).await
     }
 
-    /// Waits until each node has the page, and all have the same book: a page that was proposed twice may come behind it.
+    /// Waits until each node has the page, and all have the same book: a page that was proposed twice may come behind
+    /// it.
     pub(super) async fn agree(&self, last: &str) -> Vec<Bytes> {
         for server in self.servers.values() {
             server.book.wait_for(last.as_bytes()).await;
@@ -108,7 +109,8 @@ impl Cluster {
         timeout(WAIT, same).await.unwrap_or_else(|_| panic!("the books differ: {:?}", books()))
     }
 
-    /// Has the leader stay, however long the machine stands still, until all are [free](Self::free) again. Gives the leader, and its term.
+    /// Has the leader stay, however long the machine stands still, until all are [free](Self::free) again. Gives the
+    /// leader, and its term.
     pub(super) async fn settle(&self) -> (u64, u64) {
         let nodes: Vec<&RaftHandle> = self.servers.values().map(|server| &server.handle).collect();
         settle(&nodes).await

@@ -388,7 +388,8 @@ async fn what_comes_before_a_snapshot_is_installed_is_compared_with_it() {
 async fn raft_hears_a_leader_while_a_snapshot_is_installed() {
     let (_folder, hub, server) = one_of(4).await;
     let Server { handle, book, .. } = &server;
-    // With the snapshot this node has members. Where the machine stood still it would call elections, and follow an earlier term no more.
+    // With the snapshot this node has members. Where the machine stood still it would call elections, and follow an
+    // earlier term no more.
     may_call(handle, false);
     let (mut steps, go_on) = book.hold_up();
     let whole = Ok(Bytes::from(packed(&[b"numbereda page"])));

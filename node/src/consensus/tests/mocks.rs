@@ -76,7 +76,8 @@ impl Book {
         Self { db, writer, applied, lacks, parted, held, steps, stands_still }
     }
 
-    /// From now on each check of a snapshot, and each installation, tells of itself here when it begins, and waits until it may go on.
+    /// From now on each check of a snapshot, and each installation, tells of itself here when it begins, and waits
+    /// until it may go on.
     pub(in crate::consensus) fn hold_up(&self) -> (mpsc::UnboundedReceiver<()>, std::sync::mpsc::Sender<()>) {
         let ((begun, steps), (release, go_on)) = (mpsc::unbounded_channel(), std::sync::mpsc::channel());
         *self.steps.lock() = Some(Steps { begun, go_on });
@@ -317,7 +318,8 @@ pub(in crate::consensus) struct Faults {
     pub(in crate::consensus) mute: Option<u64>,
     /// The first of each pair sends nothing to the second.
     pub(in crate::consensus) silent: BTreeSet<(u64, u64)>,
-    /// These answer to each leader that there was a later term, and to each candidate, each later than the last, which is here.
+    /// These answer to each leader that there was a later term, and to each candidate, each later than the last, which
+    /// is here.
     pub(in crate::consensus) boasts: BTreeMap<u64, u64>,
     /// The way to these is so slow.
     pub(in crate::consensus) far: BTreeMap<u64, Far>,
@@ -506,7 +508,8 @@ pub(in crate::consensus) fn known(log: LogStore, size: u64) -> PeerState {
     }
 }
 
-/// Whether this node may call elections. Where it may not, it does not depose a leader only because the machine stood still.
+/// Whether this node may call elections. Where it may not, it does not depose a leader only because the machine stood
+/// still.
 pub(in crate::consensus) fn may_call(node: &RaftHandle, may: bool) {
     if may {
         node.allow_leadership();
@@ -541,7 +544,8 @@ pub(in crate::consensus) async fn settle(nodes: &[&RaftHandle]) -> (u64, u64) {
     tokio::time::timeout(WAIT, settled).await.expect("no leader whom all follow")
 }
 
-/// Whether Raft is at work on this node. One that has stopped stays so; one that gives no answer in time may only be slow.
+/// Whether Raft is at work on this node. One that has stopped stays so; one that gives no answer in time may only be
+/// slow.
 pub(in crate::consensus) async fn works(node: &RaftHandle) -> bool {
     let works = async {
         while !node.is_healthy().await {

@@ -190,7 +190,8 @@ async fn what_comes_while_a_snapshot_is_sent_stays_until_its_receiver_has_it() {
     let both: Vec<&Server> = servers.iter().collect();
     let fill = async |pages: usize| {
         let page: Bytes = vec![0; 2 << 10].into();
-        // Raft syncs one after the other, and answers none while others wait: with more at a time a slow disk would have all proposed again.
+        // Raft syncs one after the other, and answers none while others wait: with more at a time a slow disk would
+        // have all proposed again.
         for _ in 0..pages / 8 {
             join_all((0..8).map(|_| propose(&both, page.clone()))).await;
         }

@@ -121,7 +121,8 @@ impl<F: Storage> SigningEngine<F> {
             return Ok(direction);
         }
         let mut differing = self.others.differing(vouched);
-        // Then they may have entries that this member can't have. Or a leader that lies keeps them back: who has them knows.
+        // Then they may have entries that this member can't have. Or a leader that lies keeps them back: who has them
+        // knows.
         if self.past.facts.beyond() > last {
             let mut ahead: BTreeMap<u16, Cose<Vote>> = BTreeMap::new();
             for (_, received) in self.early.range(last + 1..).flat_map(|(_, votes)| votes) {

@@ -167,8 +167,8 @@ impl<F: Storage> SigningEngine<F> {
     > {
         let view = Arc::clone(&self.past.member.view);
         let (exchange, signer) = (signed.payload().exchange, *signed.signer());
-        // Those of a round that is not the last here come too early or too late: they will be asked for. Evidence isn't read: whoever
-        // sends this chooses the exchange, and one that can't be read must not end the witness.
+        // Those of a round that is not the last here come too early or too late: they will be asked for. Evidence isn't
+        // read: whoever sends this chooses the exchange, and one that can't be read must not end the witness.
         let last = self.past.facts.standing(&exchange)?;
         let Some(last) = last.filter(|last| last.round == signed.payload().round) else {
             return Ok(Ok(None));
@@ -235,7 +235,8 @@ impl<F: Storage> SigningEngine<F> {
         if self.past.facts.stated(exchange, round)?.is_some() {
             return Ok(());
         }
-        // A certificate that was still to be written would be missing in the statement, and a share could be given on it before the promise is on disk.
+        // A certificate that was still to be written would be missing in the statement, and a share could be given on
+        // it before the promise is on disk.
         if self.has_writes() {
             return Err(SigningDisabled("an earlier database write is still in progress".into()).into());
         }
@@ -419,11 +420,13 @@ impl<F: Storage> SigningEngine<F> {
             self.load_tally(last.sequence)?;
             // What is forgotten again by now is not new.
             waited = self.since.get(&last.sequence).map_or(ROUND_TIME, |since| self.elapsed(*since));
-            // What is not certified in this log can't be seen by others to have this token: then it takes another round.
+            // What is not certified in this log can't be seen by others to have this token: then it takes another
+            // round.
             token = self.past.facts.has_token(id)? && self.is_releasable(&last.into())?;
         }
         let nros = rounds.iter().rev().filter_map(|exchange| Cose::<Nro>::parse(&exchange.nro).ok());
-        // Where the signed bytes were dropped no round can be opened, and a promise would only take shares away from what is certified.
+        // Where the signed bytes were dropped no round can be opened, and a promise would only take shares away from
+        // what is certified.
         let outlook = nros.into_iter().next().map_or_else(ReasonsToRetryVoting::default, |nro| {
             let expires = nro.payload().terms.expires;
             let found = (certificate.is_some(), receipt);

@@ -43,8 +43,8 @@ impl<F: Storage> SigningEngine<F> {
     pub(crate) fn resume(&mut self) -> Result<Range<u64>, F::Error> {
         self.voted = self.past.facts.last_chosen()?;
         self.others = self.others_heard()?;
-        // A ledger that ends before the last that was voted on came about anew, and may have other entries from the last one on that a quorum has vouched
-        // for.
+        // A ledger that ends before the last that was voted on came about anew, and may have other entries from the
+        // last one on that a quorum has vouched for.
         let next = match self.voted {
             last if self.found < last => self.checkpoint().min(last) + 1,
             last => last + 1,
@@ -213,7 +213,8 @@ impl<F: Storage> SigningEngine<F> {
         if sequence <= last {
             return self.add(sequence, from, received);
         }
-        // Bounded: only so many entries ahead, and only so many votes for each from one member, which may have those of all.
+        // Bounded: only so many entries ahead, and only so many votes for each from one member, which may have those of
+        // all.
         if sequence <= last + KEPT as u64 {
             let waiting = self.early.entry(sequence).or_default();
             let sent = waiting.iter().filter(|(sender, _)| *sender == from).count();
@@ -228,7 +229,8 @@ impl<F: Storage> SigningEngine<F> {
         self.load_tally(sequence)?;
         let view = Arc::clone(&self.past.member.view);
         let Some(tally) = self.tallies.get_mut(&sequence) else { return Ok(AddVoteResult::Nothing) };
-        // Leaves that this entry does not have are another's: the vote may be in another log, where this entry decides less, or more.
+        // Leaves that this entry does not have are another's: the vote may be in another log, where this entry decides
+        // less, or more.
         let count = tally.block().leaves.len();
         let leaves = VoteBitmap::parse(&received.leaves, count).unwrap_or_else(|| VoteBitmap::none(count));
         let (ours, vote) = (tally.block().log_root, received.vote.clone());
@@ -302,7 +304,8 @@ impl<F: Storage> SigningEngine<F> {
         let touched: Vec<&Tally> = touched.collect();
         let vouched = self.newly_vouched(&view, &touched);
         let written = touched.into_iter().filter_map(|tally| {
-            // The votes on an entry without leaves, or that certify none, are needed as well: by whoever takes a snapshot up to there.
+            // The votes on an entry without leaves, or that certify none, are needed as well: by whoever takes a
+            // snapshot up to there.
             let vouches = vouched == Some(tally.block().sequence);
             let certified = tally.unstored(&view).or_else(|| vouches.then(|| tally.certified(&view)))?;
             Some((tally.clone(), certified))
@@ -358,13 +361,14 @@ impl<F: Storage> SigningEngine<F> {
         });
         let mut asks: Vec<(bool, u64)> =
             lacking.map(|tally| (self.is_awaited(tally), tally.block().sequence)).collect();
-        // What somebody waits for first, however old; then the newest, so that old ones for which a member is gone do not take
-        // all places.
+        // What somebody waits for first, however old; then the newest, so that old ones for which a member is gone do
+        // not take all places.
         asks.sort_unstable_by_key(|ask| std::cmp::Reverse(*ask));
         asks.truncate(BATCH);
         let unvouched = self.next_unvouched(!asks.is_empty(), BATCH as u64);
         let any = !asks.is_empty() || !unvouched.is_empty();
-        // An entry that decides nothing lacks no votes, and nobody sends any. Those on the last vouch for the log before it as well.
+        // An entry that decides nothing lacks no votes, and nobody sends any. Those on the last vouch for the log
+        // before it as well.
         let (vouched, last) = (self.checkpoint(), self.past.facts.last());
         let last = (last.saturating_sub(vouched) >= UNVOUCHED).then_some(last);
         // Who has voted is asked, too: it may have the votes of those who can't be reached.

@@ -218,8 +218,8 @@ impl<'s> Run<'s> {
         self.stage.world.view.quorum().q()
     }
 
-    /// Somebody collects statements for an exchange's next round, and has it ordered if they make a leaf. Not all are reached, and some crash
-    /// over it.
+    /// Somebody collects statements for an exchange's next round, and has it ordered if they make a leaf. Not all are
+    /// reached, and some crash over it.
     fn open_round(&mut self) {
         let number = self.random.gen_range(1..=self.stage.count);
         let log = if self.trouble.fork { self.random.gen_range(0..2) } else { 0 };

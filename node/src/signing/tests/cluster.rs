@@ -371,8 +371,8 @@ impl Cluster {
         faults.extend(members.iter().map(|member| (fault, *member)));
     }
 
-    /// From now on members open further rounds of exchanges that get no certificate, or no shares, for a while. Until then an exchange
-    /// stays in its first, however slow the machine is.
+    /// From now on members open further rounds of exchanges that get no certificate, or no shares, for a while. Until
+    /// then an exchange stays in its first, however slow the machine is.
     pub(super) fn open_rounds(&self) {
         for member in &self.members {
             let rounds = member.rounds.lock().take().unwrap();
@@ -424,7 +424,8 @@ impl Cluster {
         Ok(verdict)
     }
 
-    /// The verdict that this member has a token for in the end. Like a contact, it tells of it where too few give their shares.
+    /// The verdict that this member has a token for in the end. Like a contact, it tells of it where too few give their
+    /// shares.
     pub(super) async fn settled(&self, member: usize, exchange: &ExchangeId) -> Verdict {
         let settled = async {
             loop {

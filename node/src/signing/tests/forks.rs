@@ -116,8 +116,8 @@ async fn an_entry_that_follows_nothing_here_shows_that_this_is_a_branch() {
         let cluster = Cluster::start().await;
         cluster.order(1, Verdict::Released).await;
         cluster.checkpoint(0..4, 1).await;
-        // In the second place of the log the others have an entry, and member 3 one that changes nothing; so what comes next
-        // changes nothing there either.
+        // In the second place of the log the others have an entry, and member 3 one that changes nothing; so what comes
+        // next changes nothing there either.
         let state = cluster.members[3].ledger.state();
         let head = if ahead == 0 { Digest::of(b"another history") } else { state.head };
         let strange = LedgerState { head, sequence: state.sequence + ahead, ..state };
@@ -136,7 +136,8 @@ async fn who_refuses_a_snapshot_because_of_a_fork_asks_the_others_and_goes_back(
     let cluster = Cluster::start().await;
     cluster.order(1, Verdict::Released).await;
     cluster.checkpoint(0..4, 1).await;
-    // What member 3 gets decides nothing, so it lacks no votes; and it hears none. What comes next the others' logs do not have any more.
+    // What member 3 gets decides nothing, so it lacks no votes; and it hears none. What comes next the others' logs do
+    // not have any more.
     cluster.set(Fault::Lost, &[3]);
     cluster.fork(&[(&[0, 1, 2], (2, Verdict::Released)), (&[3], (1, Verdict::Withdrawn))]).await;
     cluster.checkpoint(0..3, 2).await;

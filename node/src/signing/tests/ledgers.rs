@@ -354,7 +354,8 @@ async fn a_certificate_that_the_ledger_does_not_have_is_not_passed_over_in_a_sta
 async fn votes_that_came_with_a_snapshot_are_not_taken_for_those_on_another_logs_entry() {
     let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
     let certified = certify_and_lose(folder.path(), &world).await;
-    // The snapshot's last entry has the same number, and more leaves: another of them is the one that a quorum voted for.
+    // The snapshot's last entry has the same number, and more leaves: another of them is the one that a quorum voted
+    // for.
     let mut other = LedgerMemory::new();
     other.order(&world, after(10), &[1, 2].map(|number| world.command(number, Verdict::Withdrawn)));
     let block = other.blocks[0].clone();

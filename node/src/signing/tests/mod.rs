@@ -77,7 +77,8 @@ async fn with_store<T>(folder: &Path, world: &World, act: impl AsyncFnOnce(&Stor
     done
 }
 
-/// A member's witness over its store and ledger, among these others, and what writes down who is blamed: neither runs yet.
+/// A member's witness over its store and ledger, among these others, and what writes down who is blamed: neither runs
+/// yet.
 fn witness(
     world: &World,
     member: usize,

@@ -149,7 +149,8 @@ async fn who_has_the_token_hands_it_to_those_that_promised_a_later_round() {
     let exchange = cluster.order(1, Verdict::Released).await;
     cluster.certified(&[0, 1, 2, 3], &exchange).await;
     assert_eq!(cluster.token(2, &exchange).await.unwrap(), Verdict::Released);
-    // A liar can bring this about by asking these two alone: one more statement, and the exchange would have another round.
+    // A liar can bring this about by asking these two alone: one more statement, and the exchange would have another
+    // round.
     for member in [0, 1] {
         asked(&cluster.members[member].witness, &exchange, 2).await.unwrap();
     }
@@ -159,7 +160,8 @@ async fn who_has_the_token_hands_it_to_those_that_promised_a_later_round() {
     let decided = cluster.members[2].collector.statement(&exchange, round(2)).await;
     assert!(matches!(decided, Err(Error::Refused(RefusalToSign::Decided))), "{decided:?}");
     assert_eq!(cluster.token(0, &exchange).await.unwrap(), Verdict::Released);
-    // The other comes to it although nobody asks for it, by asking for statements; also if those are refused before it has it.
+    // The other comes to it although nobody asks for it, by asking for statements; also if those are refused before it
+    // has it.
     let member = &cluster.members[1];
     until("the token", || member.witness.token(&exchange).unwrap().is_some()).await;
     assert_eq!(member.ledger.exchange(&exchange).unwrap().unwrap().leaf.round, VotingRound::FIRST);

@@ -124,7 +124,8 @@ async fn members_are_asked_before_the_own_certificate_and_once_more_if_they_had_
     let asked = cluster.net.asked.lock().clone();
     assert!(asked.len() <= 5, "two early, and then each other member at most once: {asked:?}");
 
-    // Where the certificate is stored already, only as many are asked as are needed, and others only when those keep silent.
+    // Where the certificate is stored already, only as many are asked as are needed, and others only when those keep
+    // silent.
     cluster.net.asked.lock().clear();
     let exchange = cluster.order(2, Verdict::Released).await;
     cluster.members[0].witness.certified(&exchange).await.unwrap();

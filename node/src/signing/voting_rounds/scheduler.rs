@@ -226,7 +226,8 @@ mod tests {
         }
     }
 
-    /// How long each round of one exchange lasts where none is finished, and these members see to it, each after so long in the first ones.
+    /// How long each round of one exchange lasts where none is finished, and these members see to it, each after so
+    /// long in the first ones.
     fn lasted(waits: &[Duration], is_refused: bool) -> Vec<Duration> {
         let (mut now, contested, mut lasted) = (Instant::now(), ordered(1, 0), Vec::new());
         let (mut opened, mut round) = (now, VotingRound::FIRST);

@@ -246,7 +246,8 @@ impl Harness {
         true
     }
 
-    /// Everybody speaks, and the log takes one message after the other, in any order, until nobody has anything new to say.
+    /// Everybody speaks, and the log takes one message after the other, in any order, until nobody has anything new to
+    /// say.
     pub(super) fn run(&mut self) {
         for _ in 0..20_000 {
             if self.pending.is_empty() || self.rng.gen_range(0..3) == 0 {

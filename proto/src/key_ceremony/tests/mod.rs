@@ -1,5 +1,5 @@
-//! Ceremonies of honest members, in any order and with crashes; what is refused; in `dealings` what becomes of a dealing;
-//! in `rogues` what the compromised do; and in `resharing` how old shares are dealt on.
+//! Ceremonies of honest members, in any order and with crashes; what is refused; in `dealings` what becomes of a
+//! dealing; in `rogues` what the compromised do; and in `resharing` how old shares are dealt on.
 
 mod dealings;
 mod harness;
@@ -519,7 +519,8 @@ fn a_share_of_another_logs_set_is_replaced_by_that_of_the_key() {
     let (context, dealings) = (harness.attempt().context, harness.attempt().dealings_digest.unwrap());
     let dealer = harness.attempt().dealings[0].dealer;
     let [victim, liar, late] = [1, 2, 3].map(|next| (dealer + next) % 6);
-    // Whoever leads shows one member a complaint that the others never see: there, the set is closed without that dealing.
+    // Whoever leads shows one member a complaint that the others never see: there, the set is closed without that
+    // dealing.
     let mut shown = harness.ceremony.clone();
     for member in harness.members().filter(|member| *member != late) {
         let complaints = if member == liar { vec![0] } else { vec![] };

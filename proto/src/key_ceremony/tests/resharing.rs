@@ -27,8 +27,8 @@ pub(super) struct OldKey {
 type Size = (u16, usize);
 
 impl OldKey {
-    /// A cluster that changes from one size to the other, while so many members stay. They are the last new ones, and the
-    /// first old ones.
+    /// A cluster that changes from one size to the other, while so many members stay. They are the last new ones, and
+    /// the first old ones.
     fn new(before: Size, after: Size, staying: u16) -> Self {
         let first = after.0 - staying;
         let members = draft_of(first..first + before.0, before.1);

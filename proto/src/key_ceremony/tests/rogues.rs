@@ -263,8 +263,8 @@ fn whatever_rogues_do_there_is_a_key_or_a_reason_why_not() {
                 let made = harness.check();
                 let spare = usize::from(n) > harness.q() + f;
                 let progress = harness.ceremony.progress();
-                // With a member to spare, the set may be closed before a victim reports; then the rogue is awaited. And of
-                // two contrary messages, either may be the one that counts.
+                // With a member to spare, the set may be closed before a victim reports; then the rogue is awaited. And
+                // of two contrary messages, either may be the one that counts.
                 let raced = spare && !progress.complaints.is_empty() || matches!(rogue, Rogue::Twice(_));
                 assert!(
                     made == rogue.is_survived(spare) || raced,

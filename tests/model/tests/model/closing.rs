@@ -3,13 +3,13 @@
 //! # Specification
 //!
 //! Three epochs, each with three honest servers and a Byzantine one of its own. That one leads, so any server is shown
-//! either verdict at any time, or never. Its votes and shares count wherever they serve, and its statements and closings
-//! say whatever it can make plausible. Servers freeze at any time. The verdicts are Released and Expired.
+//! either verdict at any time, or never. Its votes and shares count wherever they serve, and its statements and
+//! closings say whatever it can make plausible. Servers freeze at any time. The verdicts are Released and Expired.
 //!
 //! Three reductions lose no run. No step depends on a later epoch, so epochs run one after the other. A server that
-//! freezes early is one that does nothing more, so all freeze at the end. And a server gives its share as soon as it may.
-//! Later rounds are one step here: [`super::machine`] checks what happens within them. What a server inherits, and what
-//! a round decides, is for the server's own rules to say ([`combine`], [`choose`], [`may_vote_on_inherited`]).
+//! freezes early is one that does nothing more, so all freeze at the end. And a server gives its share as soon as it
+//! may. Later rounds are one step here: [`super::machine`] checks what happens within them. What a server inherits, and
+//! what a round decides, is for the server's own rules to say ([`combine`], [`choose`], [`may_vote_on_inherited`]).
 
 use fairpost_node::ledger::voting_round::{PriorVoteReport, SafeProposal, choose};
 use fairpost_node::reconfiguration::state_transfer::merge_mail_states::{ReportedMailState, combine};

@@ -1,9 +1,11 @@
-//! From one epoch to the next, as a machine that a model checker runs through: which servers sign that their epoch ends, and what they vote for.
+//! From one epoch to the next, as a machine that a model checker runs through: which servers sign that their epoch
+//! ends, and what they vote for.
 //!
 //! # Specification
 //!
-//! Four servers, one of which lies: it signs and votes whatever serves. Anybody may ask any server to end its epoch so or so, at any time: two operators, or one
-//! whose command was cut off. Time passes in steps of ten seconds, and in each an exchange is created. Whether a server may sign is for the server's own rules to say
+//! Four servers, one of which lies: it signs and votes whatever serves. Anybody may ask any server to end its epoch so
+//! or so, at any time: two operators, or one whose command was cut off. Time passes in steps of ten seconds, and in
+//! each an exchange is created. Whether a server may sign is for the server's own rules to say
 //! ([`sign_next_config::is_in_time`]), and whose exchange it is ([`EpochTimeRange`]).
 
 use fairpost_node::ledger::{EpochEndTime, EpochResponsibleForMail, EpochTimeRange};

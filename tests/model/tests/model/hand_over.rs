@@ -2,8 +2,9 @@
 //!
 //! # Specification
 //!
-//! Three epochs, each with three honest servers and a liar of its own. The liar leads, so any server is shown the exchange at any time, or never. The liar's
-//! vote, share and word count wherever they serve, and it claims nothing. Servers close at any time, in any order: epochs overlap as they like.
+//! Three epochs, each with three honest servers and a liar of its own. The liar leads, so any server is shown the
+//! exchange at any time, or never. The liar's vote, share and word count wherever they serve, and it claims nothing.
+//! Servers close at any time, in any order: epochs overlap as they like.
 
 use stateright::{Checker as _, Model, Property};
 

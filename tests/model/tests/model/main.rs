@@ -1,6 +1,6 @@
-//! The release protocol, run through by a model checker, with the server's own rules; and what it finds when one of them is
-//! left out. docs/testing.md says what was run; the example `model` prints and
-//! draws each way to where something breaks.
+//! The release protocol, run through by a model checker, with the server's own rules; and what it finds when one of
+//! them is left out. docs/testing.md says what was run; the example `model` prints and draws each way to where
+//! something breaks.
 
 #![allow(
     clippy::unwrap_used,
@@ -101,8 +101,8 @@ fn four_rounds_of_the_merged_machine_never_give_two_tokens() {
     assert_eq!(states, 445_731, "another number: does the machine still have all steps?");
 }
 
-/// Merging leaves nothing out and adds nothing: from each state that there is without it the same can follow before and after, and the same
-/// holds.
+/// Merging leaves nothing out and adds nothing: from each state that there is without it the same can follow before and
+/// after, and the same holds.
 #[test]
 fn merged_states_have_the_same_ends() {
     for changes in [&[][..], &[Change::PromisesSuffice]] {
@@ -180,7 +180,8 @@ fn later_rounds_without_acknowledgements_make_two_tokens() {
     breaks("no-acknowledgements");
 }
 
-/// The merged machine finds this, but not who does it: the way is written down, and each step is asked of the reduced one.
+/// The merged machine finds this, but not who does it: the way is written down, and each step is asked of the reduced
+/// one.
 #[test]
 fn promises_in_place_of_acknowledgements_make_two_tokens_in_the_fourth_round() {
     breaks("promises-suffice");

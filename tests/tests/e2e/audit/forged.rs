@@ -16,8 +16,8 @@ use serde_json::Value;
 
 use super::Desk;
 
-/// The log of n1 as it would be if the last receipt had come a second later, with the vote of one member alone; gives that
-/// member's name.
+/// The log of n1 as it would be if the last receipt had come a second later, with the vote of one member alone; gives
+/// that member's name.
 fn forge(desk: &Desk) -> String {
     let mut reader = Reader::new(fs::File::open(desk.path("kept/n1.evidence")).unwrap());
     let mut records = Vec::new();

@@ -165,8 +165,8 @@ async fn with(rogue: Turn<'_>, until: impl Fn(&Ceremony) -> bool) -> (Cluster, R
     (cluster, player, state)
 }
 
-/// The same with five members, to the end. Four dealings count, and the rogue's is among them: one of the others is held back until
-/// they are there.
+/// The same with five members, to the end. Four dealings count, and the rogue's is among them: one of the others is
+/// held back until they are there.
 async fn with_dealing(rogue: Turn<'_>) -> (Cluster, Ceremony) {
     let mut cluster = prepared(Settings { nodes: 5, ..Settings::default() }, &[0, 1, 2, HELD]);
     waits(&cluster, &["--timeout", "1"], "waiting for 1 of n4 (join)").await;
@@ -272,8 +272,8 @@ async fn a_member_that_goes_silent_half_way_is_awaited_and_another_attempt_can_b
     works(&mut cluster, &[0, 1, 2, 3]).await;
 }
 
-/// Serves in the place of the rogue's node: it has finished, it says, and shows this transcript, but for the first time that it is
-/// asked. To operators; members get none.
+/// Serves in the place of the rogue's node: it has finished, it says, and shows this transcript, but for the first time
+/// that it is asked. To operators; members get none.
 struct Boast {
     gate: Authenticator,
     trust: Vec<u8>,
@@ -387,7 +387,8 @@ async fn a_member_that_complains_falsely_has_rows_opened_and_stops_nothing() {
     works(&mut cluster, &[0, 1, 2]).await;
 }
 
-/// A dealing of another ceremony, for tokens of so many shares. To read it takes a look at each point of its commitment.
+/// A dealing of another ceremony, for tokens of so many shares. To read it takes a look at each point of its
+/// commitment.
 fn foreign(key: &SigningKey, threshold: usize) -> Vec<u8> {
     let context = AttemptContext { proposal: Digest::of(b"another"), attempt: 1, begin: Digest::of(b"none") };
     let commitment = Polynomial::random(threshold, &mut OsRng).unwrap().commitment().unwrap();

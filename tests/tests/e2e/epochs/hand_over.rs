@@ -88,7 +88,8 @@ async fn race(people: &People, [old, new]: &[Client; 2], sealed: &SealedMail) ->
     verdict
 }
 
-/// A member of the new epoch has a mail expire there that the old one has released: the leader orders that, and nobody votes for it.
+/// A member of the new epoch has a mail expire there that the old one has released: the leader orders that, and nobody
+/// votes for it.
 pub(super) async fn gets_no_second_verdict(new: &Cluster, released: &SealedMail) {
     let liar = read_key(&Config::load(&new.nodes[0].config).unwrap().identity).unwrap();
     let commands = vec![demand(Verdict::Expired, released, None).to_bytes()];

@@ -49,8 +49,9 @@ async fn lead(
     }
 }
 
-/// The mail that the leader censors opens all the same, and nobody follows that leader any more. Were it not replaced, the client would
-/// ask until its deadline, and get nothing. So many other pairs of people keep the contact busy meanwhile.
+/// The mail that the leader censors opens all the same, and nobody follows that leader any more. Were it not replaced,
+/// the client would ask until its deadline, and get nothing. So many other pairs of people keep the contact busy
+/// meanwhile.
 async fn censored_until_replaced(busy: usize) {
     let stage = Stage::usurped(Settings::default()).await;
     let orders = stage.rogue.take_orders().await;

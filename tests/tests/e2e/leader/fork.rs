@@ -14,8 +14,9 @@ use super::{Stage, told};
 /// A cluster with a fork, the mail that its logs differ about, and those that one server alone was shown.
 type Forked = (Stage, SealedMail, Vec<SealedMail>);
 
-/// What each of the honest nodes is shown, in one place of the log, of one exchange; what the third alone is shown of further exchanges behind that,
-/// withdrawals or receipts whose deadline passes at once; and whether the rogue lends its vote to the first two.
+/// What each of the honest nodes is shown, in one place of the log, of one exchange; what the third alone is shown of
+/// further exchanges behind that, withdrawals or receipts whose deadline passes at once; and whether the rogue lends
+/// its vote to the first two.
 async fn forked(kinds: [Verdict; 3], more: &[Verdict], lends: bool) -> Forked {
     let stage = Stage::usurped(Settings::default()).await;
     let reign = stage.rogue.elected(stage.branch.last).await.unwrap();
@@ -41,7 +42,8 @@ async fn forked(kinds: [Verdict; 3], more: &[Verdict], lends: bool) -> Forked {
                 let lifetime = Span::from_seconds(if released { 1 } else { 3600 });
                 let sealed = stage.people.seal(&stage.cluster, Protocol::Cmp2, lifetime).unwrap();
                 let command = if released { stage.receipt(&sealed) } else { stage.withdrawal(&sealed) };
-                // However long it took to show what comes before: an entry much older than the mail would decide nothing.
+                // However long it took to show what comes before: an entry much older than the mail would decide
+                // nothing.
                 let time = now.max(sealed.terms().created);
                 alone.push(sealed);
                 let page = branch.add(identity, leader, time, &[command]).unwrap();
@@ -78,12 +80,14 @@ impl Stage {
         assert!(blamed.clone().all(|member| member == Some(name)), "nobody else: {report}");
     }
 
-    /// What holds once a fork has healed: one log, one verdict, and a cluster that goes on although the rogue is silent.
+    /// What holds once a fork has healed: one log, one verdict, and a cluster that goes on although the rogue is
+    /// silent.
     async fn healed(&self, mut sealed: SealedMail) -> Verdict {
         self.decides_another().await;
         self.agree().await;
         self.holds(&mut sealed).await;
-        // Every node has the verdict, or makes its token when it is asked: by a later round, if shares were refused in this one.
+        // Every node has the verdict, or makes its token when it is asked: by a later round, if shares were refused in
+        // this one.
         let mut states = BTreeSet::new();
         for node in &self.honest {
             let state = eventually("a verdict", async || {
@@ -193,16 +197,16 @@ async fn what_was_opened_is_proved_although_one_server_can_never_have_it_in_its_
         let (other, mut sealed) = (stage.seal(), stage.seal());
         let (identity, leader, now) = (&stage.rogue.identity, reign.leader(), fairpost::now());
         let third = stage.honest[2];
-        // The third gets the first entry with its command in it twice: the same leaves, and another head. So what comes next does not
-        // follow there, and it goes back to that very entry again and again.
+        // The third gets the first entry with its command in it twice: the same leaves, and another head. So what comes
+        // next does not follow there, and it goes back to that very entry again and again.
         let command = stage.withdrawal(&other);
         let mut branch = stage.branch.clone();
         let once = branch.add(identity, leader, now, std::slice::from_ref(&command)).unwrap();
         let twice = stage.branch.clone().add(identity, leader, now, &[command.clone(), command]).unwrap();
         assert_eq!(once.block.leaves, twice.block.leaves);
         let page = branch.add(identity, leader, now, &[stage.receipt(&sealed)]).unwrap();
-        // Whoever lacks votes for some seconds promises another round, and gives no share for this one. So the two have the rogue's first, and
-        // see the entry together.
+        // Whoever lacks votes for some seconds promises another round, and gives no share for this one. So the two have
+        // the rogue's first, and see the entry together.
         let others = &stage.honest[..2];
         stage.lend(&page, others).await;
         let first =

@@ -77,7 +77,8 @@ impl Split {
         lent.await.unwrap();
     }
 
-    /// Falls silent as a leader; what must hold then, and that the cluster goes on: who has another log than the rest goes back.
+    /// Falls silent as a leader; what must hold then, and that the cluster goes on: who has another log than the rest
+    /// goes back.
     async fn ends(self, expected: &[Verdict]) {
         let Self { stage, reign, mut sealed, .. } = self;
         drop(reign);

@@ -1,4 +1,5 @@
-//! It leaves the others with logs in which they can't go on together, however far each goes back, and falls silent: they begin their log anew.
+//! It leaves the others with logs in which they can't go on together, however far each goes back, and falls silent:
+//! they begin their log anew.
 //!
 //! # The attacks
 //!

@@ -49,8 +49,8 @@ pub(super) fn all(whole: &[Case]) -> Vec<Case> {
     cases
 }
 
-/// What some libraries read without bounds, in the place of the tag: a number of 20,000 bits, and lists each of which holds
-/// the one before it twice.
+/// What some libraries read without bounds, in the place of the tag: a number of 20,000 bits, and lists each of which
+/// holds the one before it twice.
 fn boundless() -> [(&'static str, Vec<u8>); 2] {
     const LISTS: usize = 27;
     let (mut number, mut lists) = (Writer::new(), Writer::new());

@@ -75,8 +75,8 @@ impl Python {
     }
 }
 
-/// The interpreter of an environment with the libraries in requirements.txt. It is made beside its place and moved there:
-/// so it is whole, or not there.
+/// The interpreter of an environment with the libraries in requirements.txt. It is made beside its place and moved
+/// there: so it is whole, or not there.
 async fn environment() -> PathBuf {
     let requirements = example().join("requirements.txt");
     let asked = done("asking Python its version", command("python3").args(["-VV"]), RUN).await;

@@ -107,8 +107,8 @@ impl Told {
 const LIAR: usize = 3;
 const TERM: u64 = 1000;
 
-/// What comes before the records: version, a leader's vote of a high term, up to where the snapshot goes, the members, a
-/// name, and the grants of these members.
+/// What comes before the records: version, a leader's vote of a high term, up to where the snapshot goes, the members,
+/// a name, and the grants of these members.
 fn head(cluster: &Cluster, granting: &[usize]) -> Vec<u8> {
     let numbers =
         |numbers: &[u64]| numbers.iter().flat_map(|number| number.to_be_bytes()).collect::<Vec<u8>>();
@@ -272,7 +272,8 @@ async fn a_snapshot_that_does_not_hold_is_refused_and_the_node_goes_on() {
     let endless = send(&cluster, 0, without_end, Some(again)).await;
     assert!(endless.message().contains("follows block"), "{endless:?}");
 
-    // A log that nobody has signed, longer than any. A node that waited for signatures would let the call run out, and say something else.
+    // A log that nobody has signed, longer than any. A node that waited for signatures would let the call run out, and
+    // say something else.
     let mut unsigned = whole.clone();
     unsigned.state.sequence += 1;
     let mut log = MerkleFrontier::new();

@@ -24,7 +24,8 @@ const SHORT: Settings = Settings {
     patient: false,
 };
 
-/// A mail that was opened and proved through this node. On a busy machine its time may be over before: then there is another.
+/// A mail that was opened and proved through this node. On a busy machine its time may be over before: then there is
+/// another.
 async fn decided(cluster: &Cluster, people: &People, node: usize) -> SealedMail {
     let client = cluster.client(node).unwrap();
     let in_time = async || {

@@ -73,8 +73,8 @@ pub(super) async fn round(world: &World, book: &Book) -> anyhow::Result<History>
     })
 }
 
-/// The nodes that refused their vote on an exchange because they had not seen its entry in time, or a receipt in time; by the
-/// exchange as it is written. The logs of a long run are long: they are read once.
+/// The nodes that refused their vote on an exchange because they had not seen its entry in time, or a receipt in time;
+/// by the exchange as it is written. The logs of a long run are long: they are read once.
 fn refusals(world: &World) -> BTreeMap<String, BTreeSet<usize>> {
     let mut refused: BTreeMap<String, BTreeSet<usize>> = BTreeMap::new();
     for node in 0..world.cluster.nodes.len() {

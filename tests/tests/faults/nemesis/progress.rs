@@ -1,5 +1,5 @@
-//! How far a run is: told now and then, so that one that is ended from outside has told something, and said when it takes too
-//! long.
+//! How far a run is: told now and then, so that one that is ended from outside has told something, and said when it
+//! takes too long.
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};

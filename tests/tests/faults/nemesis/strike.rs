@@ -7,8 +7,8 @@ use fairpost_tests::world::{Fault, Link, Target, World};
 /// How long a slow disk stalls, and works in between.
 const STALL: Duration = Duration::from_millis(300);
 
-/// Begins a fault beside those that began just before; gives the node that it hit, or any number if it hits no single one. None
-/// if it can't begin now, because the node is down already or its disk has another fault.
+/// Begins a fault beside those that began just before; gives the node that it hit, or any number if it hits no single
+/// one. None if it can't begin now, because the node is down already or its disk has another fault.
 pub(super) async fn begin(
     world: &mut World,
     fault: Fault,

@@ -16,7 +16,9 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts one with an empty bucket, for whoever has this key and its secret. It takes some 20 s for its first file, since it waits for disks of an earlier start. None, which is said, if it is not installed: Debian does not have it.
+    /// Starts one with an empty bucket, for whoever has this key and its secret. It takes some 20 s for its first file,
+    /// since it waits for disks of an earlier start. None, which is said, if it is not installed: Debian does not have
+    /// it.
     pub(crate) fn start(bucket: &str, key: &str, secret: &str) -> Option<Self> {
         let Some(program) = find_program() else {
             eprintln!(

@@ -57,7 +57,8 @@ impl Postfix {
         self.hear().await
     }
 
-    /// Hands a mail over at once, as pipelining allows; gives the answers to recipients, and to the mail for each that was taken.
+    /// Hands a mail over at once, as pipelining allows; gives the answers to recipients, and to the mail for each that
+    /// was taken.
     async fn send(&mut self, from: &str, to: &[&str], mail: &str) -> Vec<String> {
         let recipients: String = to.iter().map(|to| format!("RCPT TO:<{to}>\r\n")).collect();
         let start = self.say(&format!("MAIL FROM:<{from}> BODY=8BITMIME\r\n{recipients}DATA\r\n")).await;

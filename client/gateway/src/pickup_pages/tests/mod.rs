@@ -1,4 +1,5 @@
-//! The pages as browsers get them, with a real store. The cluster is a key that a test holds, and Postfix a list of mails.
+//! The pages as browsers get them, with a real store. The cluster is a key that a test holds, and Postfix a list of
+//! mails.
 
 mod accepting;
 mod chromium;

@@ -9,8 +9,8 @@ use super::state::{HONEST, Member, ROUNDS, State, Statement, Verdict};
 pub(crate) enum Logs {
     /// Every round that an honest one has had in its log.
     Kept,
-    /// Perhaps fewer: what only some have had in a branch may be undone, but for what an honest one has a certificate of; so many have
-    /// signed that log that nobody goes back behind it.
+    /// Perhaps fewer: what only some have had in a branch may be undone, but for what an honest one has a certificate
+    /// of; so many have signed that log that nobody goes back behind it.
     CutBack,
 }
 

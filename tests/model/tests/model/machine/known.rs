@@ -26,7 +26,8 @@ pub(crate) struct Known {
     pub(crate) logs: Logs,
     /// Whether certificates, acknowledgements, shares and tokens are no steps.
     pub(crate) reduced: bool,
-    /// The way there, where it is too long to be searched for with all that is to be told; else nothing. Who takes which step is found.
+    /// The way there, where it is too long to be searched for with all that is to be told; else nothing. Who takes
+    /// which step is found.
     pub(crate) way: &'static [Step],
 }
 
@@ -51,8 +52,8 @@ const FOLLOWING: &[Change] = &[Change::SharesFollowVotes];
 const SILENT: &[Change] = &[Change::SilentHolder];
 const KEPT_BACK: &[Change] = &[Change::NoHandOver];
 
-/// Shares for one verdict come from rounds 1 and 3, those for the other from 2 and 4: each round is opened by whoever does not know of the
-/// one before it.
+/// Shares for one verdict come from rounds 1 and 3, those for the other from 2 and 4: each round is opened by whoever
+/// does not know of the one before it.
 const FOUR_ROUNDS: &[Step] = &[
     Step::Vote(1, RELEASED),
     Step::Vote(1, RELEASED),
@@ -103,7 +104,8 @@ pub(crate) const ALL: [Known; 12] = [
 ];
 
 impl Known {
-    /// The shortest trace to where it breaks, or that which is known, and how many states were looked at; none if it does not break.
+    /// The shortest trace to where it breaks, or that which is known, and how many states were looked at; none if it
+    /// does not break.
     pub(crate) fn find(&self) -> Option<(Trace, usize)> {
         let machine = || {
             let mut machine = Machine::new(self.rounds, 2, self.changes).must(&[self.breaks]);

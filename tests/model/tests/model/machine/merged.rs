@@ -1,9 +1,12 @@
-//! The reduced machine, with states as one that differ in nothing that can still matter: for many rounds, and for "never two tokens" alone.
+//! The reduced machine, with states as one that differ in nothing that can still matter: for many rounds, and for
+//! "never two tokens" alone.
 //!
-//! - A round that no certificate decides may have any verdict, whatever receipts there are. That is more than can happen.
-//! - Once a round has a certificate, no other can come about in it; nor can one where too few are left that may vote. From then on it does not
-//!   matter who voted there, and what opened it.
-//! - Once `q` members have acknowledged a certificate, all may share on it; where no `q` can any more, nobody ever does.
+//! - A round that no certificate decides may have any verdict, whatever receipts there are. That is more than can
+//!   happen.
+//! - Once a round has a certificate, no other can come about in it; nor can one where too few are left that may vote.
+//!   From then on it does not matter who voted there, and what opened it.
+//! - Once `q` members have acknowledged a certificate, all may share on it; where no `q` can any more, nobody ever
+//!   does.
 //! - Of its certificates a member states the highest. It can have the others again from the votes.
 
 use super::rules::Change;

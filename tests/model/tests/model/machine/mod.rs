@@ -2,20 +2,21 @@
 //!
 //! # Specification
 //!
-//! Four members, one of which lies; `q` is 3. What the liar gives is never a step: its vote, acknowledgement and share count for every
-//! leaf at once, and it states whatever serves. It also leads, and so owns the order: any honest member may at any time be shown any log, if only the
-//! statements for its rounds are there ([`State::openable`]). A withdrawal and a receipt are there whenever they serve: A and B cheat. A message
-//! that is lost is a step that is not taken. What a member has not on disk takes part in nothing, so a crash is no step either,
-//! unless it takes the disk along ([`Change::StoreLost`]).
+//! Four members, one of which lies; `q` is 3. What the liar gives is never a step: its vote, acknowledgement and share
+//! count for every leaf at once, and it states whatever serves. It also leads, and so owns the order: any honest member
+//! may at any time be shown any log, if only the statements for its rounds are there ([`State::openable`]). A
+//! withdrawal and a receipt are there whenever they serve: A and B cheat. A message that is lost is a step that is not
+//! taken. What a member has not on disk takes part in nothing, so a crash is no step either, unless it takes the disk
+//! along ([`Change::StoreLost`]).
 //!
-//! Steps are those of the honest: to vote, to store a certificate, to state, to acknowledge, to give a share, to make a token. Whether one may be taken
-//! is for the server's own rules to say ([`rules`]).
+//! Steps are those of the honest: to vote, to store a certificate, to state, to acknowledge, to give a share, to make a
+//! token. Whether one may be taken is for the server's own rules to say ([`rules`]).
 //!
 //! # Guarantees
 //!
 //! - Which honest member is which matters to no rule: states are sorted, and each is looked at once for all orders.
-//! - A leaf is its round and verdict: leaves that differ in nothing but their times are taken as one, so that their votes add up, which the
-//!   server's do not.
+//! - A leaf is its round and verdict: leaves that differ in nothing but their times are taken as one, so that their
+//!   votes add up, which the server's do not.
 
 pub(crate) mod draw;
 pub(crate) mod fair;
@@ -49,8 +50,9 @@ pub(crate) enum Step {
     Combine(Verdict),
     /// Loses its disk.
     Lose,
-    /// In the reduced machine: states for a round, after it has stored the certificate of a leaf (none in round 0), with those
-    /// of rounds below, has given its share by round 1, and has acknowledged, or not, what it can't any more after that.
+    /// In the reduced machine: states for a round, after it has stored the certificate of a leaf (none in round 0),
+    /// with those of rounds below, has given its share by round 1, and has acknowledged, or not, what it can't any more
+    /// after that.
     Promise(u8, (u8, Verdict), bool, bool),
 }
 

@@ -1,8 +1,9 @@
 //! The same machine with fewer steps: whatever can be done at any time, and binds nobody, is done when it matters.
 //!
-//! To store a certificate, to acknowledge it, to give a share and to make a token keep a member from nothing. They matter where a promise
-//! puts an end to them ([`Step::Promise`]), and in what must hold. So only votes and promises are steps, and in each state it is
-//! asked what must hold after all that may still be done before the next of them, by each of the members or not.
+//! To store a certificate, to acknowledge it, to give a share and to make a token keep a member from nothing. They
+//! matter where a promise puts an end to them ([`Step::Promise`]), and in what must hold. So only votes and promises
+//! are steps, and in each state it is asked what must hold after all that may still be done before the next of them, by
+//! each of the members or not.
 
 use super::rules::Verdicts;
 use super::state::{HONEST, State, Statement, Verdict};
@@ -119,7 +120,8 @@ impl Machine {
         parts
     }
 
-    /// What these members may still do at once: they store certificates and acknowledge them, and all give what shares they may.
+    /// What these members may still do at once: they store certificates and acknowledge them, and all give what shares
+    /// they may.
     pub(crate) fn rest(&self, state: &State, who: impl Fn(usize) -> bool) -> (State, Vec<(usize, Step)>) {
         let mut now = state.clone();
         let mut steps = Vec::new();

@@ -336,8 +336,8 @@ impl Rules {
         ])]
     }
 
-    /// Whether a member need not state for the round after this leaf's, its log's last: it has the token, and all that a share
-    /// for that leaf takes, which so many have acknowledged; so all can come to the token.
+    /// Whether a member need not state for the round after this leaf's, its log's last: it has the token, and all that
+    /// a share for that leaf takes, which so many have acknowledged; so all can come to the token.
     pub(crate) fn settles(&self, member: &Member, leaf: (u8, Verdict), found: usize) -> bool {
         let (round, verdict) = leaf;
         let ripe = member.witness.held.get(round) == verdict && (round == 1 || found >= self.quorum());

@@ -194,7 +194,8 @@ impl State {
         order
     }
 
-    /// The verdicts of the leaves that can be made for a round: in the first any, whatever the leader orders; later by the statements of a quorum, of which the liar may give one, as it likes.
+    /// The verdicts of the leaves that can be made for a round: in the first any, whatever the leader orders; later by
+    /// the statements of a quorum, of which the liar may give one, as it likes.
     pub(crate) fn openable(&self, round: u8, rules: &Rules) -> Verdicts {
         if round == 1 {
             return rules.verdicts();
@@ -204,7 +205,8 @@ impl State {
         found
     }
 
-    /// Every set of statements by which a later round may be opened, each with its author's place; the liar's is [`HONEST`].
+    /// Every set of statements by which a later round may be opened, each with its author's place; the liar's is
+    /// [`HONEST`].
     pub(crate) fn sets(&self, round: u8, rules: &Rules, mut each: impl FnMut([(usize, Statement); 3])) {
         let of = |member: &Member| {
             let (now, before) = (member.witness.stated(round), member.lost.stated(round));
