@@ -20,7 +20,7 @@ use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use fairpost_api::files_and_env::{self, MAX_SECRET_BYTES, directory_of};
+use fairpost_api::secret_files::{self, MAX_SECRET_BYTES, directory_of};
 use fairpost_proto::armor;
 use rustix::fs::{AtFlags, CWD, linkat};
 use tempfile::{NamedTempFile, TempPath};
@@ -234,13 +234,13 @@ pub fn read(path: &Path) -> Result<Zeroizing<String>, Error> {
         return Err(io(io::ErrorKind::IsADirectory.into()));
     }
     let mode = metadata.mode() & 0o7777;
-    if !files_and_env::is_private(&metadata) {
+    if !secret_files::is_private(&metadata) {
         return Err(Error::Mode { path: path.to_owned(), mode });
     }
     if metadata.len() > MAX_SECRET_BYTES {
         return Err(Error::TooLarge { path: path.to_owned(), found: metadata.len() });
     }
-    let bytes = files_and_env::read_zeroizing(&file, MAX_SECRET_BYTES, MAX_SECRET_BYTES).map_err(io)?;
+    let bytes = secret_files::read_zeroizing(&file, MAX_SECRET_BYTES, MAX_SECRET_BYTES).map_err(io)?;
     Ok(armor::secret_text(&bytes))
 }
 

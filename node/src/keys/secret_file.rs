@@ -1,7 +1,7 @@
 //! Secret files: read only if private to their owner, replaced atomically, and overwritten before their space is freed.
 //!
 //! The SDK's `secret_file` writes a user's files: it follows links and accepts pipes. This module never follows a link
-//! when it writes, because root may run it in the server's directory. What both need is in [`files_and_env`].
+//! when it writes, because root may run it in the server's directory. What both need is in [`secret_files`].
 //!
 //! # Guarantees
 //!
@@ -17,7 +17,7 @@ use std::io::Write as _;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 
-use fairpost_api::files_and_env::{self, MAX_SECRET_BYTES, directory_of};
+use fairpost_api::secret_files::{self, MAX_SECRET_BYTES, directory_of};
 use fairpost_proto::armor;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use zeroize::Zeroizing;
@@ -57,11 +57,11 @@ fn read_once(path: &Path, most: u64) -> Result<(File, Zeroizing<Vec<u8>>), Error
     let io = |source| Error::Io { path: path.to_owned(), source };
     let metadata = fs::metadata(path).map_err(io)?;
     let mode = metadata.permissions().mode() & 0o7777;
-    if !files_and_env::is_private(&metadata) && !credential::is_private(path, &metadata) {
+    if !secret_files::is_private(&metadata) && !credential::is_private(path, &metadata) {
         return Err(Error::Mode { path: path.to_owned(), mode });
     }
     let file = File::open(path).map_err(io)?;
-    let bytes = files_and_env::read_zeroizing(&file, most.min(metadata.len()), most + 1).map_err(io)?;
+    let bytes = secret_files::read_zeroizing(&file, most.min(metadata.len()), most + 1).map_err(io)?;
     if bytes.len() as u64 > most {
         return Err(Error::TooLarge { path: path.to_owned(), most });
     }

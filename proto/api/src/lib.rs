@@ -4,10 +4,11 @@
 //!   parsed by `fairpost-proto`.
 //! - [`tls`]: authenticates the peer. Server, SDK and operators' tools share it.
 //! - [`limits`]: the largest messages, to be set on clients and servers.
-//! - [`files_and_env`]: secret files, and what all programs must tolerate in a container.
+//! - [`secret_files`] and [`container_support`]: secret files, and what all programs must tolerate in a container.
 
-pub mod files_and_env;
+pub mod container_support;
 pub mod limits;
+pub mod secret_files;
 pub mod tls;
 
 /// Package `fairpost.v1`.

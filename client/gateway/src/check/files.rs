@@ -95,7 +95,7 @@ fn data(config: &Config) -> Finding {
             "the gateway creates the directory at its first start",
         );
     }
-    if !fairpost_api::files_and_env::is_private(&found) {
+    if !fairpost_api::secret_files::is_private(&found) {
         let advice = format!("chmod 700 {name}");
         return check.is(
             Severity::Warning,

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use fairpost::armor;
-use fairpost_api::files_and_env;
+use fairpost_api::container_support;
 use figment::Figment;
 use figment::providers::{Env, Format as _, Toml};
 use serde::{Deserialize, Serialize};
@@ -161,12 +161,13 @@ impl Config {
             return Err(Error::Conflict { path: path.to_owned(), problem });
         }
         let text = armor::text(&std::fs::read(path).map_err(io)?);
-        let ignored = files_and_env::service_links(ENVIRONMENT).join(", ");
+        let ignored = container_support::service_links(ENVIRONMENT).join(", ");
         if !ignored.is_empty() {
             tracing::warn!(ignored, "ignoring variables that Kubernetes sets for a Service");
         }
         let environment = Env::prefixed(ENVIRONMENT).ignore(FLAGS);
-        let environment = environment.filter(|key| !files_and_env::is_service_link(key.as_str())).split("__");
+        let environment =
+            environment.filter(|key| !container_support::is_service_link(key.as_str())).split("__");
         let config = Figment::new().merge(Toml::string(&text)).merge(environment).extract();
         let mut config: Self =
             config.map_err(|source| Error::Invalid { path: path.to_owned(), source: Box::new(source) })?;

@@ -195,7 +195,7 @@ async fn configure(
 fn empty(folder: &Path) -> anyhow::Result<PathBuf> {
     let named = || folder.display().to_string();
     fs::create_dir_all(folder).with_context(named)?;
-    if fairpost_api::files_and_env::first_entry(folder).with_context(named)?.is_some() {
+    if fairpost_api::container_support::first_entry(folder).with_context(named)?.is_some() {
         bail!("{} is not empty; choose another directory, or remove this one first", folder.display());
     }
     folder.canonicalize().with_context(named)

@@ -1,44 +1,10 @@
-//! Handling of secret files, volumes and environment variables that all programs share, on a host or in a container.
+//! What all programs must tolerate in a container: a new volume's own files, and Kubernetes' Service variables.
 
-use std::fs::{self, File, Metadata};
-use std::io::Read as _;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::{env, io};
-
-use zeroize::Zeroizing;
-
-/// The size limit of a secret file, in bytes.
-pub const MAX_SECRET_BYTES: u64 = 64 * 1024;
-
-/// The variable with the numeric id of a group that may read and write secret files, such as a pod's `fsGroup`.
-pub const SECRETS_GROUP: &str = "FAIRPOST_SECRETS_GROUP";
+use std::{env, fs, io};
 
 /// What file systems keep in the root of an otherwise empty volume.
 const VOLUME_ENTRIES: [&str; 3] = ["lost+found", ".snapshot", ".zfs"];
-
-/// Whether nobody has access to this file but its owner and the group in [`SECRETS_GROUP`].
-pub fn is_private(file: &Metadata) -> bool {
-    let is_trusted = || env::var(SECRETS_GROUP).is_ok_and(|group| group.parse() == Ok(file.gid()));
-    file.mode() & 0o007 == 0 && (file.mode() & 0o070 == 0 || is_trusted())
-}
-
-/// Reads at most `limit` bytes of a secret file. The buffer is allocated for `expected` bytes at once, because growing
-/// it would leave copies of the secret in memory.
-///
-/// # Errors
-///
-/// If it can't be read.
-pub fn read_zeroizing(file: &File, expected: u64, limit: u64) -> io::Result<Zeroizing<Vec<u8>>> {
-    let mut bytes = Zeroizing::new(Vec::with_capacity(expected as usize + 1));
-    file.take(limit).read_to_end(&mut bytes)?;
-    Ok(bytes)
-}
-
-/// The directory that contains `path`; `.` for a bare file name.
-pub fn directory_of(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
-}
 
 /// The name of the first entry in this directory, ignoring those that a new volume has; `None` if there is no other.
 ///
