@@ -34,7 +34,9 @@ pub enum Action {
 #[derive(Debug, thiserror::Error)]
 pub enum MemberError {
     /// The member has joined, but has lost its one-time key.
-    #[error("this member joined DKG attempt {attempt}, but its saved DKG state is missing")]
+    #[error(
+        "this member joined key generation attempt {attempt}, but its saved key generation state is missing"
+    )]
     Nothing {
         /// The attempt.
         attempt: u32,
@@ -52,7 +54,8 @@ pub enum MemberError {
     },
     /// This member's message in the log differs from the one that it stored.
     #[error(
-        "this member's DKG message ({kind}) in the log differs from the one that it saved: was its disk rolled back, \
+        "this member's key generation message ({kind}) in the log differs from the one that it saved: was its disk \
+         rolled back, \
          or its identity key copied?"
     )]
     Other {
@@ -232,7 +235,7 @@ impl Turn<'_> {
             // All have joined.
             let join = self.attempt.joins.get(member).map(|join| join.payload().one_time);
             let key = join.ok_or_else(|| {
-                MemberError::Arithmetic(format!("member {member} has no one-time key for the DKG"))
+                MemberError::Arithmetic(format!("member {member} has no one-time key for the key generation"))
             })?;
             let reader = self.key_id(*member);
             let label: [&[u8]; 3] = [b"row", reader.as_bytes(), &key.to_bytes()];

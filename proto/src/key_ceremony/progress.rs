@@ -76,16 +76,18 @@ impl fmt::Display for AttemptFailure {
             Self::Dealings { needed, left } => {
                 write!(
                     f,
-                    "only {left} DKG contributions (dealings) can still qualify, and {needed} are required"
+                    "only {left} key generation contributions (dealings) can still qualify, and {needed} are required"
                 )
             }
             Self::Members { kind, needed, left } => {
                 write!(
                     f,
-                    "at most {left} members can send their DKG message ({kind}), and {needed} are required"
+                    "at most {left} members can send their key generation message ({kind}), and {needed} are required"
                 )
             }
-            Self::Key(why) => write!(f, "the DKG contributions (dealings) do not yield a key: {why}"),
+            Self::Key(why) => {
+                write!(f, "the key generation contributions (dealings) do not yield a key: {why}")
+            }
         }
     }
 }
@@ -164,16 +166,16 @@ impl fmt::Display for MisbehaviorKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Equivocation { kind, .. } => write!(f, "signed two contradicting messages: {kind}"),
-            Self::WrongRow { .. } => {
-                f.write_str("opened a row that does not fit its own commitment (an invalid DKG share)")
-            }
+            Self::WrongRow { .. } => f.write_str(
+                "opened a row that does not fit its own commitment (an invalid key generation share)",
+            ),
             Self::WrongShare { .. } => f.write_str("gave a share of the genesis token that is none"),
             Self::WrongConstant { .. } => f.write_str("dealt something else than its share of the key"),
             Self::WrongNewShare { .. } => f.write_str("gave a proof of its new share that is none"),
             Self::OtherLog { kind, expected, found, .. } => {
                 write!(
                     f,
-                    "sent a DKG message ({kind}) with the digest {found}, where this log has {expected}"
+                    "sent a key generation message ({kind}) with the digest {found}, where this log has {expected}"
                 )
             }
         }

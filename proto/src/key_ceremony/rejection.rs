@@ -11,7 +11,7 @@ pub enum MessageRejection {
     #[error(transparent)]
     Signature(#[from] cose::Error),
     /// It is about another proposal.
-    #[error("the DKG message is for another cluster proposal: {found}, not {expected}")]
+    #[error("the key generation message is for another cluster proposal: {found}, not {expected}")]
     Proposal {
         /// The ceremony's.
         expected: Digest,
@@ -30,7 +30,8 @@ pub enum MessageRejection {
     },
     /// It belongs to an attempt that is over, or has not begun.
     #[error(
-        "the DKG message is for attempt {found}, but the running attempt is {expected} (0 means that none is running)"
+        "the key generation message is for attempt {found}, but the running attempt is {expected} (0 means that none \
+         is running)"
     )]
     Attempt {
         /// The running attempt, 0 if there is none.
@@ -50,7 +51,7 @@ pub enum MessageRejection {
         found: Digest,
     },
     /// An attempt has the number of an older one, or one that is far above the next.
-    #[error("DKG attempt {found} can't begin: the next attempt is number {expected}")]
+    #[error("key generation attempt {found} can't begin: the next attempt is number {expected}")]
     Number {
         /// The next attempt.
         expected: u32,
@@ -59,7 +60,8 @@ pub enum MessageRejection {
     },
     /// The key is fixed, but not all required members have proved that their shares work.
     #[error(
-        "the DKG cannot be restarted, because attempt {attempt} has already determined the cluster's key: to get \
+        "the key generation cannot be restarted, because attempt {attempt} has already determined the cluster's key: \
+         to get \
          another key, make a new cluster proposal"
     )]
     Fixed {
@@ -67,7 +69,7 @@ pub enum MessageRejection {
         attempt: u32,
     },
     /// The key is made.
-    #[error("the cluster's key is already generated: DKG attempt {attempt} has finished")]
+    #[error("the cluster's key is already generated: key generation attempt {attempt} has finished")]
     Finished {
         /// The attempt that made it.
         attempt: u32,
@@ -116,7 +118,7 @@ pub enum MessageRejection {
     },
     /// The signer of the start message is not an operator.
     #[error(
-        "the DKG message is not authorized: key {found} is not one of the proposal's {operators} operators"
+        "the key generation message is not authorized: key {found} is not one of the proposal's {operators} operators"
     )]
     NoOperator {
         /// How many there are.
@@ -125,7 +127,7 @@ pub enum MessageRejection {
         found: KeyId,
     },
     /// A participant is no member.
-    #[error("DKG participant {found} is not one of the {members} members")]
+    #[error("key generation participant {found} is not one of the {members} members")]
     NoMember {
         /// How many there are.
         members: usize,
@@ -133,7 +135,9 @@ pub enum MessageRejection {
         found: u16,
     },
     /// Too few take part.
-    #[error("only {found} members take part in the DKG, but {needed} are required to begin an attempt")]
+    #[error(
+        "only {found} members take part in the key generation, but {needed} are required to begin an attempt"
+    )]
     TooFew {
         /// q + f.
         needed: usize,
@@ -141,7 +145,7 @@ pub enum MessageRejection {
         found: usize,
     },
     /// Its author does not take part in this attempt.
-    #[error("{found} does not take part in DKG attempt {attempt}")]
+    #[error("{found} does not take part in key generation attempt {attempt}")]
     Stranger {
         /// The attempt.
         attempt: u32,
@@ -149,7 +153,7 @@ pub enum MessageRejection {
         found: KeyId,
     },
     /// It arrived before the step that it depends on was complete.
-    #[error("the DKG message ({kind}) of {member} comes too early: the attempt is still {step}")]
+    #[error("the key generation message ({kind}) of {member} comes too early: the attempt is still {step}")]
     Early {
         /// The kind of message.
         kind: Kind,
@@ -160,7 +164,8 @@ pub enum MessageRejection {
     },
     /// All required dealings have already arrived.
     #[error(
-        "the DKG contribution (dealing) of {member} comes too late: all {dealings} required contributions have arrived"
+        "the key generation contribution (dealing) of {member} comes too late: all {dealings} required contributions \
+         have arrived"
     )]
     Late {
         /// Its author.
@@ -169,7 +174,7 @@ pub enum MessageRejection {
         dealings: usize,
     },
     /// The author has already sent this message, or has already been proven to equivocate.
-    #[error("the DKG message ({kind}) of {member} is a duplicate")]
+    #[error("the key generation message ({kind}) of {member} is a duplicate")]
     Repeated {
         /// The kind of message.
         kind: Kind,
@@ -178,7 +183,8 @@ pub enum MessageRejection {
     },
     /// The dealing has the wrong threshold.
     #[error(
-        "the DKG contribution (dealing) of {member} is for a threshold of {found} shares, expected {expected}"
+        "the key generation contribution (dealing) of {member} is for a threshold of {found} shares, expected \
+         {expected}"
     )]
     Threshold {
         /// Its author.
@@ -190,7 +196,8 @@ pub enum MessageRejection {
     },
     /// The dealing has the wrong number of rows.
     #[error(
-        "the DKG contribution (dealing) of {member} must have one encrypted share for each of the {expected} \
+        "the key generation contribution (dealing) of {member} must have one encrypted share for each of the \
+         {expected} \
          participants, but has {found}"
     )]
     Rows {
@@ -203,7 +210,8 @@ pub enum MessageRejection {
     },
     /// A complaint is about a dealing that is not there.
     #[error(
-        "{member} reports DKG contribution (dealing) number {found} as invalid, but there are only {dealings} \
+        "{member} reports key generation contribution (dealing) number {found} as invalid, but there are only \
+         {dealings} \
          contributions"
     )]
     NoSuchPlace {
@@ -216,7 +224,8 @@ pub enum MessageRejection {
     },
     /// An opening is for a dealing that its author did not deal.
     #[error(
-        "{member} may reveal key shares only from its own DKG contribution, but revealed one from contribution {found}"
+        "{member} may reveal key shares only from its own key generation contribution, but revealed one from \
+         contribution {found}"
     )]
     NotItsDealing {
         /// The author.
@@ -226,7 +235,8 @@ pub enum MessageRejection {
     },
     /// An opening reveals a row for which no complaint is to be answered.
     #[error(
-        "{member} may not reveal the DKG share of member {reader}: shares are revealed only to the first {answered} \
+        "{member} may not reveal the key generation share of member {reader}: shares are revealed only to the first \
+         {answered} \
          members that report theirs as invalid"
     )]
     NotAsked {
@@ -239,7 +249,8 @@ pub enum MessageRejection {
     },
     /// A member voted for a set although it lacks one of its rows.
     #[error(
-        "{member} voted to accept the DKG contribution of {dealer} without having a valid share of that contribution"
+        "{member} voted to accept the key generation contribution of {dealer} without having a valid share of that \
+         contribution"
     )]
     Unresolved {
         /// The author.

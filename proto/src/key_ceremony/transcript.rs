@@ -94,22 +94,25 @@ pub(super) fn replay(
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not the canonical CBOR that the format requires.
-    #[error("invalid DKG transcript: {0}")]
+    #[error("invalid key generation transcript: {0}")]
     Cbor(#[from] cbor::Error),
     /// It exceeds the size limit.
-    #[error("the DKG transcript has {found} bytes, the limit is {expected}", expected = Transcript::MAX_BYTES)]
+    #[error(
+        "the key generation transcript has {found} bytes, the limit is {expected}",
+        expected = Transcript::MAX_BYTES
+    )]
     TooLarge {
         /// Its size.
         found: usize,
     },
     /// The proposal is invalid, or not approved.
-    #[error("invalid DKG transcript: {0}")]
+    #[error("invalid key generation transcript: {0}")]
     Approval(#[from] proposal_approval::Error),
     /// The change is invalid, or not approved.
-    #[error("invalid DKG transcript: {0}")]
+    #[error("invalid key generation transcript: {0}")]
     Change(#[from] config_change::Error),
     /// A message is not well-formed.
-    #[error("message {place} of the DKG transcript is invalid: {source}")]
+    #[error("message {place} of the key generation transcript is invalid: {source}")]
     Message {
         /// The message's index, from 0.
         place: usize,
@@ -117,13 +120,15 @@ pub enum Error {
         source: cose::Error,
     },
     /// A begin message follows the messages of an attempt, and so voids them.
-    #[error("the DKG transcript must contain only one attempt, but message {place} starts another")]
+    #[error(
+        "the key generation transcript must contain only one attempt, but message {place} starts another"
+    )]
     Void {
         /// The message's index, from 0.
         place: usize,
     },
     /// A message is not acceptable at its position.
-    #[error("message {place} of the DKG transcript is invalid: {source}")]
+    #[error("message {place} of the key generation transcript is invalid: {source}")]
     Refused {
         /// The message's index, from 0.
         place: usize,
@@ -132,7 +137,8 @@ pub enum Error {
     },
     /// It ends before the ceremony did.
     #[error(
-        "the DKG transcript ends before the threshold signature on the first cluster configuration is complete"
+        "the key generation transcript ends before the threshold signature on the first cluster configuration is \
+         complete"
     )]
     Unfinished,
     /// It ends before the resharing did.

@@ -23,7 +23,7 @@ pub async fn work(gateway: &Gateway) -> Infallible {
             Ok(_) => tracing::info!("finished encrypting the mails stored by an earlier gateway version"),
             Err(error) => {
                 tracing::warn!(
-                    "some mails stored by the earlier gateway version can't be encrypted now: {error:#}"
+                    "failed to encrypt mails that an earlier gateway version stored unencrypted; will retry: {error:#}"
                 )
             }
         }

@@ -176,7 +176,7 @@ fn search(
 /// The error for a ledger that was replaced while a response was being built.
 fn replaced() -> Status {
     error::unavailable(
-        "a snapshot replaced this server's ledger (state machine) during the request: start again",
+        "a snapshot replaced this server's ledger (state machine) during the request: repeat the request",
     )
 }
 

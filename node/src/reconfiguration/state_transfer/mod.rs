@@ -24,6 +24,8 @@
 //!   in time counts (the model `closing`; e2e tests in `epochs::closings`).
 //! - No honest member reports an exchange as undecided if its token may exist (the same e2e tests).
 //! - Open exchanges wait only for step 1, however many were decided before.
+//! - An old member lists the exchanges beyond its log without scanning its databases
+//!   (`signing::store::pending_mail_index`; `an_indexed_store_is_not_scanned`).
 //!
 //! # Rules for closings
 //!

@@ -126,7 +126,7 @@ fn ceremonies_go_as_in_the_vectors() {
                     "participants-few".into(),
                     3,
                     list(&[0, 1, 2]),
-                    "3 members take part in the DKG, but 4".into(),
+                    "3 members take part in the key generation, but 4".into(),
                 ),
                 (
                     "participants-64".into(),
@@ -145,7 +145,7 @@ fn ceremonies_go_as_in_the_vectors() {
                     "attempt-101".into(),
                     2,
                     Item::Uint(101),
-                    "DKG attempt 101 can't begin: the next attempt is number 1".into(),
+                    "key generation attempt 101 can't begin: the next attempt is number 1".into(),
                 ),
             ],
         ),
@@ -158,9 +158,14 @@ fn ceremonies_go_as_in_the_vectors() {
                     "proposal-other".into(),
                     1,
                     bytes([9; 32]),
-                    "the DKG message is for another cluster proposal: 0909".into(),
+                    "the key generation message is for another cluster proposal: 0909".into(),
                 ),
-                ("attempt-other".into(), 2, Item::Uint(2), "the DKG message is for attempt 2".into()),
+                (
+                    "attempt-other".into(),
+                    2,
+                    Item::Uint(2),
+                    "the key generation message is for attempt 2".into(),
+                ),
                 ("begin-other".into(), 3, bytes([9; 32]), "it refers to start message 0909".into()),
                 ("key-zero".into(), 4, bytes([0; 32]), "X25519 key".into()),
                 ("key-large".into(), 4, bytes([0xff; 32]), "X25519 key".into()),
@@ -214,7 +219,8 @@ fn ceremonies_go_as_in_the_vectors() {
                     "complaint-3".into(),
                     5,
                     list(&[3]),
-                    "reports DKG contribution (dealing) number 3 as invalid, but there are only 3".into(),
+                    "reports key generation contribution (dealing) number 3 as invalid, but there are only 3"
+                        .into(),
                 ),
             ],
         ),
@@ -223,7 +229,12 @@ fn ceremonies_go_as_in_the_vectors() {
             "opening-",
             vec![
                 ("dealing-other".into(), 4, bytes([9; 32]), "but revealed one from contribution 0909".into()),
-                ("reader-2".into(), 5, Item::Uint(2), "may not reveal the DKG share of member 2".into()),
+                (
+                    "reader-2".into(),
+                    5,
+                    Item::Uint(2),
+                    "may not reveal the key generation share of member 2".into(),
+                ),
                 ("reader-64".into(), 5, Item::Uint(64), "the row's reader is 64, expected 0 to 63".into()),
                 ("row-empty".into(), 6, bytes([]), "a row has 32 bytes, not 0".into()),
                 ("row-large".into(), 6, bytes([0xff; 96]), "is not a canonical encoding of a row".into()),
@@ -270,7 +281,7 @@ fn ceremonies_go_as_in_the_vectors() {
     made.invalid(
         "join-twice",
         "The same again.",
-        "the DKG message (join) of server-2 is a duplicate",
+        "the key generation message (join) of server-2 is a duplicate",
         at(place + 1)(message),
     );
     made.invalid("join-before-begin", "No attempt has begun.", "the running attempt is 0", at(0)(message));

@@ -144,7 +144,7 @@ fn resharings_go_as_in_the_vectors() {
     made.invalid(
         "join-replaced",
         "Who is replaced takes no part.",
-        "does not take part in DKG attempt 1",
+        "does not take part in key generation attempt 1",
         at(1, &sign(join.payload().clone(), old)),
     );
     made.invalid(

@@ -144,7 +144,8 @@ fn transcripts_show_what_they_show_in_the_vectors() {
             fault(
                 "other-proposal",
                 "The messages are about another proposal.",
-                "message 0 of the DKG transcript is invalid: the DKG message is for another cluster proposal",
+                "message 0 of the key generation transcript is invalid: the key generation message is for another \
+                 cluster proposal",
                 item.with(1, bytes(approved(proposal(), &OPERATORS).to_bytes())).encode(),
             ),
             fault(
@@ -169,7 +170,8 @@ fn transcripts_show_what_they_show_in_the_vectors() {
             fault(
                 "without-begin",
                 "The attempt that made the key never began.",
-                "message 1 of the DKG transcript is invalid: the DKG message is for attempt 2, but the running \
+                "message 1 of the key generation transcript is invalid: the key generation message is for attempt 2, \
+                 but the running \
                  attempt is 1",
                 changed(&|messages| drop(messages.remove(1))),
             ),
@@ -182,19 +184,22 @@ fn transcripts_show_what_they_show_in_the_vectors() {
             fault(
                 "begins-swapped",
                 "The second attempt first.",
-                "message 1 of the DKG transcript is invalid: DKG attempt 1 can't begin: the next attempt is number 3",
+                "message 1 of the key generation transcript is invalid: key generation attempt 1 can't begin: the \
+                 next attempt is number 3",
                 changed(&|messages| messages.swap(0, 1)),
             ),
             fault(
                 "early",
                 "A dealing in front of the join.",
-                "message 2 of the DKG transcript is invalid: the DKG message (dealing) of server-1 comes too early",
+                "message 2 of the key generation transcript is invalid: the key generation message (dealing) of \
+                 server-1 comes too early",
                 changed(&|messages| messages.swap(2, 3)),
             ),
             fault(
                 "twice",
                 "A message twice.",
-                "message 3 of the DKG transcript is invalid: the DKG message (join) of server-1 is a duplicate",
+                "message 3 of the key generation transcript is invalid: the key generation message (join) of \
+                 server-1 is a duplicate",
                 changed(&|messages| messages.insert(3, messages[2].clone())),
             ),
             fault(
@@ -206,26 +211,26 @@ fn transcripts_show_what_they_show_in_the_vectors() {
             fault(
                 "begin-by-member",
                 "The member lets an attempt begin, and there are operators.",
-                "message 0 of the DKG transcript",
+                "message 0 of the key generation transcript",
                 changed(&|messages| messages[0].clone_from(&by_member)),
             ),
             fault(
                 "forged",
                 "Another key signed in the member's name.",
-                "message 2 of the DKG transcript is invalid: the signature on this",
+                "message 2 of the key generation transcript is invalid: the signature on this",
                 changed(&|messages| messages[2] = forged.bytes().to_vec()),
             ),
             fault(
                 "vote",
                 "A vote has no place here.",
-                "message 2 of the DKG transcript is invalid: the signed object is of type \
+                "message 2 of the key generation transcript is invalid: the signed object is of type \
                  \"application/vnd.fairpost.vote+cose\"",
                 changed(&|messages| messages[2] = vote.bytes().to_vec()),
             ),
             fault(
                 "message-truncated",
                 "A message without its last byte.",
-                &format!("message {last} of the DKG transcript is invalid: malformed: the bytes end"),
+                &format!("message {last} of the key generation transcript is invalid: malformed: the bytes end"),
                 changed(&|messages| assert!(messages[last].pop().is_some())),
             ),
             fault(

@@ -265,7 +265,7 @@ async fn a_member_that_goes_silent_half_way_is_awaited_and_another_attempt_can_b
     let lost = eventually("the node that has forgotten", async || {
         progress(&cluster, ROGUE).await.map(|progress| progress.lost).filter(|lost| !lost.is_empty())
     });
-    assert!(lost.await.unwrap().contains("its saved DKG state is missing"));
+    assert!(lost.await.unwrap().contains("its saved key generation state is missing"));
     let made = super::ceremony(&cluster, &["--again"]).await;
     assert_eq!(made.code, Some(0), "{}", made.err);
     assert!(String::from_utf8(made.out).unwrap().contains("n4          has its share"));
