@@ -14,8 +14,8 @@ use tokio::time::sleep;
 use tracing::warn;
 
 const TRASH: &str = "trash";
-/// Smaller files are deleted at once. A database has only a few, whatever its size.
-const LARGE: u64 = 16 << 20;
+/// The most that is freed at once. A database has only a few smaller files, whatever its size.
+const STEP: u64 = 4 << 20;
 const BYTES_PER_SECOND: u64 = 64 << 20;
 
 /// The regular files in a directory, with their sizes.
@@ -32,8 +32,7 @@ pub(super) fn take_large_files(database: &Path, data: &Path) {
     let trash = data.join(TRASH);
     // Deleting one of several hard links frees nothing.
     let is_last_link = |file: &Path| fs::metadata(file).is_ok_and(|metadata| metadata.nlink() == 1);
-    for (file, _) in files(database).into_iter().filter(|(file, bytes)| *bytes >= LARGE && is_last_link(file))
-    {
+    for (file, _) in files(database).into_iter().filter(|(file, bytes)| *bytes > STEP && is_last_link(file)) {
         let name = format!("{:016x}", rand::random::<u64>());
         let _ = fs::create_dir_all(&trash).and_then(|()| fs::rename(file, trash.join(name)));
     }
@@ -45,15 +44,36 @@ pub async fn empty(data: PathBuf) {
 }
 
 async fn delete_paced<Pause: Future>(trash: PathBuf, mut pause: impl FnMut(Duration) -> Pause) {
-    for (file, bytes) in files(&trash) {
-        let removed = spawn_blocking(move || super::directory_layout::remove(&file)).await;
-        if let Err(error) = removed.map_err(io::Error::from).and_then(|removed| removed) {
-            warn!(%error, directory = %trash.display(), "failed to delete a file of an old database");
+    for (file, _) in files(&trash) {
+        loop {
+            pause(Duration::from_micros(STEP * 1_000_000 / BYTES_PER_SECOND)).await;
+            let file = file.clone();
+            match spawn_blocking(move || shrink(&file)).await.map_err(io::Error::from).and_then(|left| left) {
+                Ok(1..) => continue,
+                Ok(0) => {}
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => {
+                    warn!(%error, directory = %trash.display(), "failed to delete a file of an old database")
+                }
+            }
+            break;
         }
-        pause(Duration::from_millis(bytes.saturating_mul(1000) / BYTES_PER_SECOND)).await;
     }
     // It stays if more has been moved there meanwhile.
     let _ = fs::remove_dir(trash);
+}
+
+/// Frees one step of a file, and returns how many bytes are left.
+fn shrink(path: &Path) -> io::Result<u64> {
+    let metadata = fs::symlink_metadata(path)?;
+    // Truncating would damage the file under its other names.
+    let left = if metadata.nlink() == 1 { metadata.len().saturating_sub(STEP) } else { 0 };
+    if left == 0 {
+        fs::remove_file(path)?;
+    } else {
+        fs::OpenOptions::new().write(true).open(path)?.set_len(left)?;
+    }
+    Ok(left)
 }
 
 #[cfg(test)]
@@ -74,14 +94,25 @@ mod tests {
         delete_databases(&retired, data).unwrap();
         assert!(!has_databases(&retired));
         assert_eq!(files(&data.join(TRASH)).len(), 2);
-        let (mut paused, mut files_left) = (Duration::ZERO, Vec::new());
+        let (mut paused, mut steps_left) = (Duration::ZERO, Vec::new());
         let pause = |duration| {
             paused += duration;
-            files_left.push(files(&data.join(TRASH)).len());
+            steps_left.push(files(&data.join(TRASH)).iter().map(|(_, bytes)| bytes / STEP).sum::<u64>());
             std::future::ready(())
         };
         delete_paced(data.join(TRASH), pause).await;
-        assert_eq!((paused, files_left), (Duration::from_secs(3), vec![1, 0]));
+        assert_eq!((paused, steps_left), (Duration::from_secs(3), (1..=48).rev().collect()));
         assert!(!data.join(TRASH).exists());
+    }
+
+    #[tokio::test]
+    async fn a_file_with_another_name_stays_whole() {
+        let root = tempfile::tempdir().unwrap();
+        let (trash, linked) = (root.path().join(TRASH), root.path().join("linked.sst"));
+        fs::create_dir(&trash).unwrap();
+        fs::File::create(&linked).unwrap().set_len(3 * STEP).unwrap();
+        fs::hard_link(&linked, trash.join("file")).unwrap();
+        delete_paced(trash.clone(), |_| std::future::ready(())).await;
+        assert_eq!((trash.exists(), fs::metadata(linked).unwrap().len()), (false, 3 * STEP));
     }
 }
