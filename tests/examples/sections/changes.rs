@@ -17,6 +17,8 @@ use super::{filled, foreground_rate, launch};
 const OPEN: usize = 400;
 /// The pause between two mails.
 const PAUSE: Duration = Duration::from_millis(20);
+/// The time between the restart and the first change.
+const SETTLE: Duration = Duration::from_secs(30);
 
 /// What one cluster has cost.
 struct Costs {
@@ -48,14 +50,15 @@ pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String
     eprintln!("the clusters are filled");
     let mut text = format!(
         "## Reconfiguration\n\nOne client accepts a mail every {} ms, while {OPEN} other mails are pending. Each \
-         cluster is restarted one server at a time, and then rotates its key shares twice. A rotation ends when the \
-         servers have retired the old epoch, which deletes its databases. One cluster starts with \
+         cluster is restarted one server at a time, and {} s later rotates its key shares twice. A rotation \
+         ends when the servers have retired the old epoch, which deletes its databases. One cluster starts with \
          {MAX_LINKED_LEDGERS} [archived databases](reconfiguration.md#epochs), the most that a server keeps open. \
          The extra disk space is mostly what the new Raft group reserves for when the disk fills up.\n\n\
          | servers | stored | archived databases | longest wait in the restart (s) | in the two changes (s) | \
          until retired (s) | peak memory before, with the changes (MB) | peak extra disk (MB) | \
          a server stops, starts (s) |\n| --- | --: | --: | --: | --: | --: | --: | --: | --: |\n",
-        PAUSE.as_millis()
+        PAUSE.as_millis(),
+        SETTLE.as_secs()
     );
     let mut worst = Vec::new();
     for (exchanges, past_epochs, mut cluster) in clusters {
@@ -111,6 +114,13 @@ async fn measure(cluster: &mut Cluster, past_epochs: usize) -> anyhow::Result<Co
     };
     let restart = async |cluster: &mut Cluster| rolling_restart(cluster, &Release::today()).await;
     let ((), restart) = under_load(cluster, restart).await?;
+    // The restart sets off compactions, which would otherwise count against the first change.
+    let settle = async |_: &mut Cluster| {
+        sleep(SETTLE).await;
+        Ok(())
+    };
+    let ((), settling) = under_load(cluster, settle).await?;
+    eprintln!("the longest wait after the restart was {settling:.2} s");
     let (before, data) = (memory(cluster), cluster.data(0));
     let disk_before = disk_usage(&data, &mut HashSet::new());
     let mut disk_peak = disk_before;
