@@ -73,7 +73,7 @@ pub enum Error {
     /// The body is not the one that the sender signed.
     #[error(
         "the sealed mail has digest {found}, but the sender signed {expected}: it was changed on the way, or its \
-         end is missing. Save the whole mail again, or have the sender send it again"
+         end is missing. The whole mail is needed: save it again, or have the sender send it again"
     )]
     Body {
         /// The digest that the sender signed.
