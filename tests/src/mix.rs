@@ -4,8 +4,8 @@
 //!
 //! A member turns rogue. Then come rounds: in each it behaves in one of many ways ([`Deed`]), an honest node or none
 //! meets with a [`Mishap`], and parties ask contrary things of exchanges through any nodes, the rogue among them. Every
-//! few rounds all is mended, the rogue is silent, and the [invariants](crate::invariants) must hold over all exchanges
-//! since the last time.
+//! few rounds all faults are repaired, the rogue is silent, and the [invariants](crate::invariants) must hold over all
+//! exchanges since the last time.
 //!
 //! The same seed gives the same deeds, mishaps and requests; what happens when is up to the machine.
 

@@ -54,7 +54,7 @@ impl Node {
     pub(super) fn new(member: &Member, options: Options) -> Result<Self, Error> {
         let patience = ChannelOptions {
             // Longer than an attempt: the next one goes on with a connection that is half made. Else a slow network, or
-            // a slow lookup of the name, would have it begun anew for ever.
+            // a slow lookup of the name, would restart it forever.
             connect_timeout: 2 * options.attempt,
             request_timeout: None,
             ..ChannelOptions::default()

@@ -157,7 +157,7 @@ async fn where_no_node_has_a_place_for_a_watch_there_is_time_to_ask_again() {
         undecided(&mut watch).await;
     }
     // The third answer is to the next question: were it lost, there must be time for another. What counts is how often
-    // a twentieth of the time passes: where the machine stands still for longer, that is once.
+    // a twentieth of the time passes: where the machine stalls for longer, that is once.
     let (mut third, mut passed) = (Box::pin(undecided(&mut watch)), 0);
     while timeout(deadline / 20, &mut third).await.is_err() {
         passed += 1;
@@ -169,7 +169,7 @@ async fn where_no_node_has_a_place_for_a_watch_there_is_time_to_ask_again() {
 async fn a_watched_node_that_lies_hides_nothing_for_long() {
     let world = World::new();
     let _nodes = world.serve([Undecided, Honest, Honest, Honest]);
-    // Who waits for an attempt, or for the liar's silence, before it asks others gets no verdict in time.
+    // Who waits for an attempt, or for the Byzantine member's silence, before it asks others gets no verdict in time.
     let second_opinion = Duration::from_millis(400);
     let watching = client(&world, Options { second_opinion, attempt: LONG, ..options() });
     let mail = world.sealed_mail(Protocol::Cmp1);
@@ -232,7 +232,7 @@ async fn nodes_are_asked_for_shares_after_a_quiet_time_and_ever_more_rarely() {
     assert!(timeout(5 * second_opinion / 2, long).await.is_err(), "there is no verdict");
     let (asked, took) = (world.asked_shares_of(&mail), started.elapsed());
     // Half of each pause passes at least: again after 0.5, 1.5, 3.5 and 5.5 times as long, and so on. That is three
-    // times, if the machine does not stand still meanwhile. A call would ask five times.
+    // times, if the machine does not stall meanwhile. A call would ask five times.
     let (mut most, mut next) = (0_usize, second_opinion);
     while next <= took {
         next += second_opinion * [1, 2].get(most).copied().unwrap_or(4) / 2;

@@ -321,7 +321,7 @@ pub fn assemble(
     if all.len() < q {
         return None;
     }
-    // Whoever states that it saw a receipt hands in one that holds at that time, or lies: such are left out where
+    // Whoever states that it saw a receipt submits one that is valid at that time, or lies: such are left out where
     // others are enough.
     let is_shown = |statement: &&Signed<RoundChangeStatement>| {
         let holds = |seen| {

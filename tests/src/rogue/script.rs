@@ -1,7 +1,7 @@
 //! Stories in which the rogue leads, on a machine that may be slow.
 //!
 //! Such a story has a premise: the rogue is elected, and is heard until it falls silent on purpose. Timers run in real
-//! time, so an honest member can be elected first, or while the machine stands still. Then the story is broken off
+//! time, so an honest member can be elected first, or while the machine stalls. Then the story is broken off
 //! before it has seen anything of that, and told again. What fails while the premise holds is never tried again.
 
 use std::future::{pending, poll_fn};

@@ -85,7 +85,7 @@ async fn the_bench_counts_what_the_cluster_has_decided_and_refuses_half_a_cluste
     println!("{rate} a second, and the cryptography alone allows {bound}");
     assert!(number(&report, "/latency_seconds/p50") <= number(&report, "/latency_seconds/p99"));
     number(&report, "/proof_latency_seconds/p50");
-    // Little's law: no more than the four clients can be busy. A machine that stands still has fewer. What each does
+    // Little's law: no more than the four clients can be busy. A machine that stalls has fewer. What each does
     // while the clock starts or stops counts wholly, or not at all.
     let latency = |which: &str| {
         let both = ["latency_seconds", "proof_latency_seconds"];

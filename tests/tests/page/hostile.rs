@@ -76,7 +76,7 @@ async fn whatever_is_sent_gets_the_right_code_and_nothing_else_happens() {
 }
 
 /// The answer's code for a long request. The node takes in for a second what still comes behind its answer; on a
-/// machine that stands still for as long the answer can be lost, and is asked for again.
+/// machine that stalls for as long the answer can be lost, and is asked for again.
 async fn status(at: SocketAddr, request: &str) -> u16 {
     let answered = async || {
         let answer = send(at, request.as_bytes()).await;

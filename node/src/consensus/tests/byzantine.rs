@@ -77,7 +77,7 @@ async fn a_leader_that_does_nothing_is_replaced() {
             let lost = cluster.handle(mute).propose(Bytes::from_static(b"nobody gets this")).await;
             assert!(lost.is_err(), "it is mute");
             let stayed = matches!(lost, Err(Error::Unavailable { .. })) && !leader.has_changed().unwrap();
-            // From here on it stays, however long the machine stands still.
+            // From here on it stays, however long the machine stalls.
             if cluster.settle().await.0 == mute && stayed {
                 break;
             }
@@ -301,8 +301,8 @@ async fn one_liar_who_answers_with_later_terms_brings_about_few_elections() {
     // Nobody would ask it if it led.
     may_call(cluster.handle(liar), false);
     cluster.hub.faults.lock().boasts.insert(liar, term(&cluster, leader) + 1000);
-    // Each of the others believes what it says first, and after that ever more seldom: soon one leads on whatever it
-    // says, and the cluster works.
+    // Each of the others believes what it says first, and after that with exponential backoff: soon one leads on
+    // whatever it says, and the cluster works.
     let outlived = async {
         let (mut reign, mut since) = (0, 0);
         for page in 0.. {

@@ -109,7 +109,7 @@ impl Cluster {
         timeout(WAIT, same).await.unwrap_or_else(|_| panic!("the books differ: {:?}", books()))
     }
 
-    /// Has the leader stay, however long the machine stands still, until all are [free](Self::free) again. Gives the
+    /// Has the leader stay, however long the machine stalls, until all are [free](Self::free) again. Gives the
     /// leader, and its term.
     pub(super) async fn settle(&self) -> (u64, u64) {
         let nodes: Vec<&RaftHandle> = self.servers.values().map(|server| &server.handle).collect();

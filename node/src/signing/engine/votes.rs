@@ -43,8 +43,8 @@ impl<F: Storage> SigningEngine<F> {
     pub(crate) fn resume(&mut self) -> Result<Range<u64>, F::Error> {
         self.voted = self.past.facts.last_chosen()?;
         self.others = self.others_heard()?;
-        // A ledger that ends before the last that was voted on came about anew, and may have other entries from the
-        // last one on that a quorum has vouched for.
+        // A ledger that ends before the last that was voted on was rebuilt, and may have other entries from the
+        // last one on that a quorum has checkpointed.
         let next = match self.voted {
             last if self.found < last => self.checkpoint().min(last) + 1,
             last => last + 1,

@@ -149,8 +149,8 @@ async fn who_has_the_token_hands_it_to_those_that_promised_a_later_round() {
     let exchange = cluster.order(1, Verdict::Released).await;
     cluster.certified(&[0, 1, 2, 3], &exchange).await;
     assert_eq!(cluster.token(2, &exchange).await.unwrap(), Verdict::Released);
-    // A liar can bring this about by asking these two alone: one more statement, and the exchange would have another
-    // round.
+    // A Byzantine member can bring this about by asking these two alone: one more statement, and the exchange would
+    // have another round.
     for member in [0, 1] {
         asked(&cluster.members[member].witness, &exchange, 2).await.unwrap();
     }

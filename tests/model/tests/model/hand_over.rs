@@ -2,9 +2,9 @@
 //!
 //! # Specification
 //!
-//! Three epochs, each with three honest servers and a liar of its own. The liar leads, so any server is shown the
-//! exchange at any time, or never. The liar's vote, share and word count wherever they serve, and it claims nothing.
-//! Servers close at any time, in any order: epochs overlap as they like.
+//! Three epochs, each with three honest servers and a Byzantine member of its own. The Byzantine member leads, so any
+//! server is shown the exchange at any time, or never. The Byzantine member's vote, share and word count wherever they
+//! serve, and it claims nothing. Servers close at any time, in any order: epochs overlap as they like.
 
 use stateright::{Checker as _, Model, Property};
 
@@ -99,7 +99,7 @@ impl Machine {
         steps.into_iter().filter(|(may, after)| *may && *after != server).map(|(_, after)| after).collect()
     }
 
-    /// Where the liar can have made the token, an honest server has it, or the honest can make it.
+    /// Where the Byzantine member can have made the token, an honest server has it, or the honest can make it.
     fn keeps_tokens(state: &State) -> bool {
         state.iter().all(|servers| {
             count(servers, |server| server.has_shared) + LIAR < QUORUM

@@ -1,5 +1,5 @@
 //! It leaves the others with logs in which they can't go on together, however far each goes back, and falls silent:
-//! they begin their log anew.
+//! they reset their log.
 //!
 //! # The attacks
 //!
@@ -28,7 +28,7 @@ impl Stage {
         branch.add(&self.rogue.identity, reign.leader(), fairpost::now(), &[command]).unwrap()
     }
 
-    /// The honest begin their log anew, and go on with the rogue silent.
+    /// The honest reset their log, and go on with the rogue silent.
     async fn begins_anew(&self) {
         let began = Instant::now();
         self.rogue.give(|_, _| None);

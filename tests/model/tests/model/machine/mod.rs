@@ -2,12 +2,12 @@
 //!
 //! # Specification
 //!
-//! Four members, one of which lies; `q` is 3. What the liar gives is never a step: its vote, acknowledgement and share
-//! count for every leaf at once, and it states whatever serves. It also leads, and so owns the order: any honest member
-//! may at any time be shown any log, if only the statements for its rounds are there ([`State::openable`]). A
-//! withdrawal and a receipt are there whenever they serve: A and B cheat. A message that is lost is a step that is not
-//! taken. What a member has not on disk takes part in nothing, so a crash is no step either, unless it takes the disk
-//! along ([`Change::StoreLost`]).
+//! Four members, one of which lies; `q` is 3. What the Byzantine member gives is never a step: its vote,
+//! acknowledgement and share count for every leaf at once, and it states whatever serves. It also leads, and so owns
+//! the order: any honest member may at any time be shown any log, if only the statements for its rounds are there
+//! ([`State::openable`]). A withdrawal and a receipt are there whenever they serve: A and B cheat. A message that is
+//! lost is a step that is not taken. What a member has not on disk takes part in nothing, so a crash is no step either,
+//! unless it takes the disk along ([`Change::StoreLost`]).
 //!
 //! Steps are those of the honest: to vote, to store a certificate, to state, to acknowledge, to give a share, to make a
 //! token. Whether one may be taken is for the server's own rules to say ([`rules`]).
@@ -65,7 +65,7 @@ pub(crate) enum Rule {
     Proof,
     /// Where they are there for one, the honest ones end with that, whatever was tried before.
     Decided,
-    /// An honest one ends with a token, however silent the liar is from now on.
+    /// An honest one ends with a token, however silent the Byzantine member is from now on.
     Live,
     /// All honest ones do.
     Everywhere,
@@ -92,7 +92,7 @@ impl Rule {
 pub(crate) struct Machine {
     /// What members may do.
     pub(crate) rules: Rules,
-    /// What honest members find in their logs once the liar is silent.
+    /// What honest members find in their logs once the Byzantine member is silent.
     pub(crate) logs: Logs,
     /// What must hold.
     pub(crate) must: Vec<Rule>,
@@ -103,7 +103,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// With so many rounds that the liar may have opened, and so many verdicts.
+    /// With so many rounds that the Byzantine member may have opened, and so many verdicts.
     pub(crate) fn new(rounds: u8, verdicts: u8, changes: &'static [Change]) -> Self {
         Self {
             rules: Rules::new(rounds, verdicts, changes),

@@ -2,7 +2,7 @@
 
 use super::rules::{LIAR, Rules, Verdicts};
 
-/// The honest members; with the liar there are four.
+/// The honest members; with the Byzantine member there are four.
 pub(crate) const HONEST: usize = 3;
 /// As many rounds as there is room for: those of the order that is tried, and a few in which a fair run may end.
 pub(crate) const ROUNDS: usize = 8;
@@ -171,17 +171,17 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// How many votes there are for a leaf, that of the liar included.
+    /// How many votes there are for a leaf, that of the Byzantine member included.
     pub(crate) fn votes(&self, round: u8, verdict: Verdict) -> usize {
         LIAR + self.members.iter().filter(|member| member.voted(round, verdict)).count()
     }
 
-    /// How many acknowledgements there are of a leaf's certificate, that of the liar included.
+    /// How many acknowledgements there are of a leaf's certificate, that of the Byzantine member included.
     pub(crate) fn acknowledgements(&self, round: u8, verdict: Verdict) -> usize {
         LIAR + self.members.iter().filter(|member| member.acknowledged(round, verdict)).count()
     }
 
-    /// How many shares there are for a verdict, that of the liar included.
+    /// How many shares there are for a verdict, that of the Byzantine member included.
     pub(crate) fn shares(&self, verdict: Verdict) -> usize {
         LIAR + self.members.iter().filter(|member| member.shared.has(verdict)).count()
     }
@@ -195,7 +195,7 @@ impl State {
     }
 
     /// The verdicts of the leaves that can be made for a round: in the first any, whatever the leader orders; later by
-    /// the statements of a quorum, of which the liar may give one, as it likes.
+    /// the statements of a quorum, of which the Byzantine member may give one, as it likes.
     pub(crate) fn openable(&self, round: u8, rules: &Rules) -> Verdicts {
         if round == 1 {
             return rules.verdicts();
@@ -205,8 +205,8 @@ impl State {
         found
     }
 
-    /// Every set of statements by which a later round may be opened, each with its author's place; the liar's is
-    /// [`HONEST`].
+    /// Every set of statements by which a later round may be opened, each with its author's place; the Byzantine
+    /// member's is [`HONEST`].
     pub(crate) fn sets(&self, round: u8, rules: &Rules, mut each: impl FnMut([(usize, Statement); 3])) {
         let of = |member: &Member| {
             let (now, before) = (member.witness.stated(round), member.lost.stated(round));
