@@ -3,9 +3,20 @@
 #
 #   docker compose -f ops/compose/compose.yaml up -d
 #
+#   Port on 127.0.0.1   Service
+#   8025                the test mailbox
+#   3000, 9090          Grafana, Prometheus
+#   10080, 10082        the gateway's pages for recipients, its HTTP API
+#   7401 to 7404        the four servers
+#
+#   docker compose exec n1 fairpostctl status
+#   docker compose stop n4                                  # delivery continues, and alerts fire
+#   docker compose cp n1:/var/lib/fairpost/cluster.trust .  # for clients; their CA is in /var/lib/fairpost/ca
+#   docker compose down                                     # keeps keys and mails, unless you add --volumes
+#
 # All services share the network namespace of "mailbox", which therefore publishes all ports. So the members' addresses
 # in the trust file (127.0.0.1:7401 to 7404) also work on the host, and the shipped configurations of Prometheus and
-# Grafana apply unchanged.
+# Grafana apply unchanged. If "mailbox" has restarted, run `docker compose down` and `up`.
 name: fairpost
 
 x-confined: &confined

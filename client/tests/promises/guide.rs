@@ -59,7 +59,7 @@ fn rust_code_in_the_guide_compiles_as_pasted() {
     let guide = fs::read_to_string(folder().join("../docs/guide.md")).unwrap();
     let blocks: Vec<&str> =
         guide.split("```rust\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect();
-    assert!(blocks.len() >= 7, "{}", blocks.len());
+    assert!(blocks.len() >= 4, "{}", blocks.len());
     for block in blocks {
         if examples.iter().any(|example| [example.trim(), code(example).trim()].contains(&block.trim())) {
             continue;

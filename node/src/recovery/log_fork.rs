@@ -31,7 +31,7 @@
 //! - The log is not purged beyond the last checkpoint (`server::SignerRaftLogReader`).
 //! - The cluster's guarantees rest on votes, certificates and the witness stores. Truncation breaks Raft's rule that
 //!   acknowledged entries are kept. But anything lost was either never certified, or is certified, with its evidence,
-//!   on other honest members. docs/attacks.md describes the cases that truncation does not repair.
+//!   on other honest members. `log_reset` handles the cases that truncation does not repair.
 //!
 //! # Guarantees
 //!

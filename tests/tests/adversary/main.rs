@@ -1,7 +1,7 @@
 //! The adversaries: each way to cheat, in every role and with every ally where it makes sense, against real processes.
 //!
 //! A [cell](cell) of the matrix is a behaviour in a role with an ally; after each, the shared
-//! [invariants](fairpost_tests::invariants) are checked. docs/attacks.md names a test for each attack.
+//! [invariants](fairpost_tests::invariants) are checked. `e2e/attack_index.rs` names a test for each attack.
 
 #![allow(
     clippy::unwrap_used,

@@ -16,7 +16,7 @@ mod ceremony;
 mod cli;
 mod decade;
 mod demo;
-mod docs;
+mod attack_index;
 mod epochs;
 mod exchange;
 mod history;

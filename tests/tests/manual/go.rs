@@ -1,4 +1,4 @@
-//! The manual's Go code signs requests as servers take them.
+//! The Go example signs requests that servers accept.
 
 use std::fs;
 use std::process::Command;
@@ -9,11 +9,9 @@ use fairpost_tests::{Cluster, People, Settings};
 
 use crate::root;
 
-/// Compiles the manual's code beside `go/main.go`, which prints what it signs.
+/// Compiles the example beside `go/main.go`, which prints what it signs.
 fn program(folder: &std::path::Path) -> std::path::PathBuf {
-    let guide = fs::read_to_string(root().join("docs/grpc.md")).unwrap();
-    let code = guide.split_once("```go\n").unwrap().1.split_once("```").unwrap().0;
-    fs::write(folder.join("request.go"), code).unwrap();
+    fs::copy(root().join("client/go/sign_request.go"), folder.join("request.go")).unwrap();
     for name in ["go.mod", "main.go"] {
         fs::copy(root().join("tests/tests/manual/go").join(name), folder.join(name)).unwrap();
     }

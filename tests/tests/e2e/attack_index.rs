@@ -1,0 +1,128 @@
+//! The attacks within the threat model (docs/threat-model.md), each with its defence and the tests that show it.
+//!
+//! Some attacks are stopped by more than one safety check, so their tests still pass if a single check is disabled.
+//! `leader/standstill.rs` describes the three known attacks that force a cluster of four to reset its Raft log.
+//!
+//! # Senders, recipients and outsiders
+//!
+//! - If a sender encrypts garbage instead of a mail, the recipient can prove the fraud.
+//!   `garbage_under_a_valid_lock_gives_a_fraud_proof_that_verifies`.
+//! - Before signing a receipt, the recipient detects if the mail's encrypted key is malformed or copied from another
+//!   mail. `no_receipt_is_signed_for_a_mail_that_does_not_check_out`,
+//!   `a_copy_spliced_from_another_exchange_is_refused`.
+//! - If the sender withdraws a mail while the recipient accepts it, only the first request counts.
+//!   `no_order_of_commands_decides_an_exchange_twice`.
+//! - Servers and verifiers detect a forged receipt or an altered proof. `no_flipped_bit_of_a_proof_convinces`.
+//! - `fairpost open` does not let escape sequences in a mail reach the user's terminal.
+//!   `no_mail_steers_the_terminal_that_shows_it`.
+//! - The recipient cannot decrypt a mail without accepting it. `only_the_token_for_its_message_opens`.
+//! - The recipient cannot deny having received a mail after reading it, because a quorum has stored the receipt.
+//!   `one_honest_node_with_the_evidence_is_enough_for_the_sender_whatever_others_deny`.
+//! - A recipient who submits the signed receipt to fewer servers than a quorum gets no part of the mail's decryption
+//!   key. `a_share_takes_a_certificate_and_nothing_of_the_own_vote`.
+//! - A recipient cannot accept a mail after its deadline, or after refusing it.
+//!   `a_receipt_counts_before_the_deadline_and_an_expiry_after_the_grace`.
+//! - Servers queue requests fairly per IP address, so a client that floods them or never reads its responses cannot
+//!   block other clients. `two_sources_do_not_keep_a_third_out`.
+//! - Overloaded servers shed load, and never treat a slow member as Byzantine.
+//!   `an_outage_under_load_sheds_and_recovers`, `slowness_and_outages_begin_no_era`.
+//! - Every decoder is fuzzed with malformed input. `what_people_and_servers_sign`.
+//! - Clients detect an impersonated server, and any tampering with the cluster's public key file.
+//!   `no_flipped_bit_of_a_trust_file_is_believed`, `a_client_refuses_another_identity`.
+//! - The gateway encrypts mails at rest. `new_mails_are_unreadable_on_disk`.
+//! - A name-constrained CA cannot certify an address in another domain.
+//!   `a_bound_authority_vouches_for_its_domains_alone`.
+//! - Nobody can choose the cluster's members without the approval of a quorum of operators.
+//!   `as_many_distinct_operators_must_agree_as_the_proposal_says`.
+//! - The other servers detect a server that was restored from an old disk image.
+//!   `a_node_that_runs_from_an_old_copy_of_its_data_is_told_so_and_signs_nothing`.
+//!
+//! # A Byzantine member
+//!
+//! - A leader cannot release a mail's key without the recipient's valid receipt, because every server verifies it.
+//!   `a_leader_that_orders_a_release_without_a_receipt_gets_no_vote_for_it`.
+//! - A leader cannot give a mail two outcomes by sending its followers two different logs and voting for both.
+//!   `with_two_logs_and_a_liar_there_are_never_two_tokens`.
+//! - If a malicious leader makes the servers disagree about a mail's outcome, they vote again.
+//!   `with_a_liar_and_late_entries_every_exchange_is_decided`.
+//! - If a member helps to sign a mail's outcome and then withholds the resulting threshold signature, the honest
+//!   servers can still obtain it. `who_has_the_token_hands_it_to_those_that_promised_a_later_round`,
+//!   `who_has_another_log_gives_its_share_on_a_certificate_that_is_handed_over`.
+//! - A Byzantine leader cannot help a recipient decrypt a mail while it hides the recipient's receipt from all but one
+//!   server. `a_receipt_that_a_leader_shows_to_one_alone_opens_nothing_before_others_have_it`.
+//! - If a member withholds a proof or gives false answers, clients ask other servers.
+//!   `a_contact_that_withholds_or_falsifies_what_it_has_keeps_it_from_nobody`.
+//! - Servers compare each log entry's timestamp with their own clocks, and so detect a leader that falsifies it.
+//!   `votes_for_late_entries_are_found`, `an_entry_from_the_future_is_not_stored`.
+//! - A member cannot act as Raft leader without signed election votes from a majority.
+//!   `a_leader_whom_no_majority_granted_it_is_not_followed`.
+//! - Followers replace a leader that stalls or that ignores some clients. `a_leader_that_does_nothing_is_replaced`,
+//!   `a_censoring_leader_is_replaced_under_overload`.
+//! - Leader leases and exponential backoff limit how often a member can trigger elections.
+//!   `one_liar_who_suspects_and_calls_all_the_time_changes_nothing`,
+//!   `where_nobody_leads_a_member_gets_its_votes_by_turns`, `a_call_deposes_no_leader`.
+//! - Byzantine members cannot keep the leadership by passing it among themselves. `liars_do_not_pass_the_lead_round`.
+//! - If a leader sends its followers conflicting logs and then disappears, they recover by truncating or discarding
+//!   their Raft logs. `three_who_were_shown_three_things_find_together_again`, `from_every_state_all_find_together`.
+//! - Byzantine members alone cannot make honest servers discard or truncate their Raft logs. `f_liars_begin_nothing`,
+//!   `f_liars_and_old_votes_move_nobody`.
+//! - A member that sends invalid, stale or no signature shares cannot keep the others from creating a valid threshold
+//!   signature. `stale_missing_and_foreign_shares_of_a_member_spoil_no_token`,
+//!   `who_sends_wrong_shares_is_asked_last_until_it_is_cleared`.
+//! - A new member detects forged data when it fetches the records of past mails.
+//!   `a_byzantine_source_cannot_spoil_history`.
+//! - A member that hides receipts or lies during a reconfiguration cannot change a mail's outcome, or make the cluster
+//!   sign a second one. `no_mail_is_decided_on_both_sides`, `closings_keep_what_claims_have_kept`,
+//!   `a_withheld_closing_loses_no_verdict`, `a_false_closing_changes_no_verdict`.
+//! - A member cannot block a reconfiguration by not responding or by making conflicting proposals.
+//!   `a_lone_signature_hangs_no_change`, `members_alone_choose_no_next_view`.
+//! - Replayed requests and votes have no effect, because each signed message states what it applies to.
+//!   `a_request_that_a_contact_hands_in_again_does_nothing_else_and_nothing_late`,
+//!   `a_leader_shows_a_majority_or_nobody_follows`.
+//! - A member cannot starve the others with a flood of requests, because every server has a separate queue for each
+//!   peer. `a_member_that_floods_the_others_keeps_nobody_from_an_exchange`.
+//! - A member cannot run operator commands on another member, such as draining it.
+//!   `no_member_tells_another_what_to_do`.
+//! - Each record in a server's write-ahead log starts with a secret marker, so crash recovery never mistakes data from
+//!   a malicious peer for a record. `what_looks_like_a_record_in_what_others_sent_is_none`.
+//! - A follower rejects a Raft snapshot that is corrupt or never ends.
+//!   `a_snapshot_that_does_not_hold_is_refused_and_the_node_goes_on`.
+//! - Two conflicting signatures prove that a member has misbehaved and bar it from being leader, and nobody can forge
+//!   them for an honest member. `verify_says_which_server_contradicted_itself`,
+//!   `a_convicted_member_is_followed_no_more`, `no_honest_member_can_be_convicted`.
+//! - A member that cheats in distributed key generation is exposed, does not learn the key, and cannot cause two keys
+//!   to be generated. `whatever_rogues_do_there_is_a_key_or_a_reason_why_not`,
+//!   `once_the_key_is_fixed_no_other_attempt_begins`.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+/// Collects the names of all functions in the Rust sources below this directory.
+fn functions(folder: &Path, found: &mut BTreeSet<String>) {
+    for entry in fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() && !path.ends_with("target") {
+            functions(&path, found);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let text = fs::read_to_string(&path).unwrap();
+            let names = text.split("fn ").skip(1).filter_map(|rest| rest.split(['(', '<']).next());
+            found.extend(names.map(str::to_owned));
+        }
+    }
+}
+
+#[test]
+fn every_test_in_the_threat_model_exists() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let mut there = BTreeSet::new();
+    for folder in ["proto", "node", "client", "ops", "tests"] {
+        functions(&root.join(folder), &mut there);
+    }
+    let header: String = include_str!("attack_index.rs").lines().filter(|line| line.starts_with("//!")).collect();
+    let named = header.split('`').skip(1).step_by(2);
+    let tests: Vec<&str> = named.filter(|name| name.matches('_').count() >= 2).collect();
+    assert!(tests.len() > 30, "it names {}", tests.len());
+    let missing: Vec<_> = tests.iter().filter(|name| !there.contains(**name)).collect();
+    assert!(missing.is_empty(), "{missing:#?}");
+}
