@@ -35,6 +35,7 @@ service:
   # Only for the type NodePort.
   nodePort: null
   annotations: {}
+  # If the load balancer is dual-stack, give the member's DNS name both A and AAAA records.
   ipFamilyPolicy: PreferDualStack
   # Local keeps clients' addresses, by which the member limits connections and requests.
   externalTrafficPolicy: Local
@@ -48,7 +49,8 @@ networkPolicy:
   # Egress rules, for DNS and the other members. Empty: no restriction.
   egress: []
 
-# A ServiceMonitor and a PrometheusRule, for the Prometheus operator.
+# A ServiceMonitor and a PrometheusRule, for the Prometheus operator. Admit Prometheus with networkPolicy.metricsFrom.
+# A Prometheus that scrapes only one member cannot silence the alerts of acknowledged alarms.
 monitoring:
   enabled: false
   # The labels by which your Prometheus selects both.

@@ -44,7 +44,7 @@ const STEPS_PER_POLL: usize = 256;
 
 /// Decides which calls of anonymous clients are rejected before they reach the gRPC server.
 pub trait LoadShedder: Send + Sync {
-    /// Whether connections should be prepared for rejections, which makes their requests slightly larger.
+    /// Whether connections should be prepared for rejections, which makes each request about 100 bytes larger.
     fn is_overloaded(&self) -> bool;
 
     /// The response to the call that carries this protobuf message, or `None` to let the call through.
