@@ -1,4 +1,7 @@
 //! Fetches every member's copy of every epoch.
+//!
+//! Member n1's log of the newest epoch is saved as `n1.evidence`, and its log of epoch 0, once that has ended, as
+//! `n1@0.evidence`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

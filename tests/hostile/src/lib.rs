@@ -32,9 +32,12 @@
 //! | `FAIRPOST_CORPUS=write` | keep the seeds in the corpus, as `valid-0` and so on |
 //! | `FAIRPOST_FUZZ_ONLY` | only targets whose name has this in it |
 //!
+//! To fuzz the protocol's decoders, set these for `cargo test -p fairpost-proto --test promises hostile::targets`.
+//!
 //! # Relies on
 //!
-//! The decoder works in the thread that calls it: memory and time are counted for the thread.
+//! The decoder works in the thread that calls it: memory and time are counted for the thread. Memory that
+//! RocksDB's threads allocate is not counted.
 //!
 //! # Guarantees
 //!

@@ -5,7 +5,8 @@
 //! A scenario runs in a process of its own: this very executable once more, for that one test, under `unshare`. There
 //! it may add interfaces, mount file systems and start processes at will: nothing of it is seen outside, and the kernel
 //! takes all of it away when that process ends, however it ends. So a test that panics or is killed leaves nothing
-//! behind, and there is nothing to clean up at the next start.
+//! behind, and there is nothing to clean up at the next start. The exception is a test that is killed while it has
+//! frozen a file system: it leaves a loop device behind.
 //!
 //! No scenario waits for ever: each has a limit. When it is over the scenario is dropped where it waits, and what a
 //! failed scenario leaves is kept. If it does not even wait, but hangs, a thread of its own says so a little later,

@@ -13,7 +13,7 @@
 //! # Guarantees
 //!
 //! Only a member with a copy of every past epoch reports that an exchange has no verdict and will never get one (e2e
-//! test `lost_history_is_reported_and_restored`).
+//! test `lost_history_is_reported_and_restored`), because no signature can prove that there is none.
 
 use std::sync::Arc;
 use std::time::Duration;
