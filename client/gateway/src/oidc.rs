@@ -125,6 +125,8 @@ impl OpenIdProvider {
     }
 
     /// Redeems the code that the browser brought back. Returns the person's name, if the provider gives one.
+    ///
+    /// Claims are read from the ID token, and those that it lacks from the UserInfo endpoint.
     pub(crate) async fn finish_login(
         &self,
         redirect_uri: &str,

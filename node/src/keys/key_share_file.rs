@@ -128,7 +128,7 @@ impl Owner {
 enum Content {
     Share(KeyShare),
     Encrypted(Vec<u8>),
-    /// Its epoch is over.
+    /// Its epoch is over. The file remains, without the share.
     Erased,
 }
 

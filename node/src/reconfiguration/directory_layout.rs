@@ -17,7 +17,7 @@ use crate::keys::atomic_file;
 pub(super) const EPOCHS: &str = "epochs";
 /// An epoch's directory is in use only while it contains this file.
 pub const CONFIG: &str = "fairpostd.toml";
-/// The ports of retired epochs, which old trust files name.
+/// The ports of retired epochs, which old trust files name, and on which the server therefore still listens.
 const FORMER_PORTS: &str = "former-ports";
 
 /// The directories of the epochs after the member's first, ascending.

@@ -55,6 +55,7 @@ pub(crate) struct Bench {
 }
 
 impl RunCommand for Bench {
+    /// Exits with 2 if a member is not ready, and with 75 if one cannot be reached.
     fn run(self) -> anyhow::Result<ExitCode> {
         let options = self.options()?;
         let cluster = self.cluster.open()?;

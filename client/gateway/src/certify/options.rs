@@ -159,6 +159,8 @@ impl RequestedOptions {
     }
 
     /// Validates the options, and fills in the defaults of the sender's domain.
+    ///
+    /// A default reminder that is not due before the deadline is dropped, whereas the sender's own rejects the mail.
     pub(super) fn resolve(
         self,
         config: &Config,

@@ -14,7 +14,7 @@ pub struct BrandingAndMailDefaults {
     pub name: Option<String>,
     /// A PNG or JPEG file.
     pub logo: Option<PathBuf>,
-    /// The accent colour, as `#0b57c2`.
+    /// The accent colour, for the top border and the buttons, as `#0b57c2`.
     pub color: Option<String>,
     /// Where recipients get help: a mail address, a URL or a phone number.
     pub help: Option<String>,

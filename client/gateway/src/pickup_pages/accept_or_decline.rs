@@ -158,7 +158,7 @@ async fn decide(
     Ok(response)
 }
 
-/// The answer to a code that is not the right one; none if it is.
+/// The answer to a code that is not the right one; none if it is. A wrong code is counted, but not logged.
 async fn refuse_code(visit: &MailPageContext, typed: &str) -> anyhow::Result<Option<Response>> {
     let (gateway, texts) = (&visit.pickup.gateway, &visit.reader.texts);
     let codes = OneTimeCodes::of(gateway);

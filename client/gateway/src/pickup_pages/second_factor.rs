@@ -1,4 +1,5 @@
-//! The second factor: a passphrase, a code by SMS, or a login with OpenID Connect.
+//! The second factor: a passphrase, a code by SMS, or a login with OpenID Connect. It is needed to
+//! accept or decline a mail, and to read it again in a new session.
 //!
 //! # Guarantees
 //!

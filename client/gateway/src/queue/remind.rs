@@ -1,4 +1,6 @@
 //! Reminds a recipient who has not answered.
+//!
+//! Each reminder is sent once, even with several gateways. Only a crash causes a duplicate, with the same Message-ID.
 
 use fairpost::Span;
 
