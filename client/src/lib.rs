@@ -26,6 +26,7 @@
 //! | sender, recipient | keep keys and a certificate | [`Identity`], in a file of mode 0600 |
 //! | recipient | publish a card | [`Identity::card`], [`Card`] |
 //! | sender | seal a mail, and wrap it for sending | [`seal::seal`], [`mail::pack()`] |
+//! | sender | seal a mail for a recipient without a card | [`seal::seal_to_address`] |
 //! | recipient | inspect it, and open or refuse it | [`SealedMail`], [`Client::open`], [`Client::refuse`] |
 //! | sender | prove when it was posted | [`Client::post`], [`PostingProof`] |
 //! | sender | prove its content, accepted or not | [`seal::seal_with_opening`], [`content_proof`] |

@@ -31,7 +31,8 @@ pub enum Error {
         /// The last failure of each server.
         failures: Vec<Failure>,
     },
-    /// Servers answered, but no answer could be verified.
+    /// Servers answered, but no answer could be verified. If that persists, check that the trust file belongs to this
+    /// cluster.
     #[error("none of the servers' answers could be verified: {}", listed(.failures))]
     NotBelieved {
         /// The last failure of each server.
@@ -69,7 +70,8 @@ pub enum Error {
     /// There is no verdict yet, so there is nothing to prove.
     #[error("the mail is still undecided: it has no final outcome, so there is nothing to prove yet")]
     Undecided,
-    /// The verdict on this exchange is based on a different sender's statement (NRO) than the one in this mail.
+    /// The verdict on this exchange is based on a different sender's statement (NRO) than the one in this mail. The
+    /// sender has signed two mails with the same ID: look for the other sealed mail.
     #[error(
         "the cluster recorded an outcome for a different mail with the same ID: that mail's signed header has digest \
          {found}, but this mail's has digest {expected}"
@@ -81,7 +83,7 @@ pub enum Error {
         found: Digest,
     },
     /// The sender encrypted something other than what it signed. Anybody with the proof and the sealed mail can verify
-    /// that.
+    /// that, so keep both.
     #[error("{0}")]
     Fraud(Box<Fraud>),
     /// The identity is not the party that is authorized for this call.
@@ -122,17 +124,18 @@ pub enum Error {
         /// This machine's time.
         now: Timestamp,
     },
-    /// The sender's statement is invalid. Nothing was signed.
+    /// The sender's statement is invalid. Nothing was signed. Ask the sender to send the mail again.
     #[error("the sender's signed statement is not valid: {0}")]
     Evidence(#[source] evidence::Error),
-    /// The lock is invalid, or not for this identity. Nothing was signed.
+    /// The lock is invalid, or not for this identity. Nothing was signed. Ask the sender to send the mail again.
     #[error(transparent)]
     Sealed(#[from] mail_sealing::Error),
     /// The identity can't sign: it has no certificate. With an expired one it can sign, but the cluster rejects the
-    /// request ([`Reason::Certificate`]).
+    /// request ([`Reason::Certificate`]). Get a certificate with `fairpost identity request` and
+    /// `fairpost identity install`.
     #[error(transparent)]
     Identity(#[from] identity::Error),
-    /// A member's address in the view is invalid.
+    /// A member's address in the view is invalid. Get a newer trust file.
     #[error("the address of server {node} is invalid: {source}")]
     Address {
         /// The server.
@@ -140,7 +143,7 @@ pub enum Error {
         /// What is wrong.
         source: TargetError,
     },
-    /// TLS can't be set up.
+    /// TLS can't be set up for a member of the view. Get a newer trust file.
     #[error("cannot set up TLS for server {node}: {problem}")]
     Tls {
         /// The server.

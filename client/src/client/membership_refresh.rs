@@ -99,7 +99,9 @@ impl Client {
     /// file. If nobody answers, it is [`Client::known_trust`].
     ///
     /// Other calls follow reconfigurations automatically. This is for sealing, and for keeping the trust file current:
-    /// the addresses in an old one may stop answering.
+    /// the addresses in an old one may stop answering. Pass the result to the functions that work offline:
+    /// [`seal`](crate::seal::seal), [`Card::check`](crate::Card::check), [`SealedMail::check`] and
+    /// [`Identity::standing`](crate::Identity::standing).
     ///
     /// **When dropped:** [`Client::known_trust`] has what was learned until then.
     pub async fn latest_trust(&self) -> Trust {

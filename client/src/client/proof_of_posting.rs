@@ -25,7 +25,8 @@ use crate::sealed_mail::SealedMail;
 
 impl Client {
     /// Obtains, for the sender, a proof that the mail was posted by now, regardless of its verdict. For many notices
-    /// the date of posting matters, and a verdict such as Expired does not show that a mail existed.
+    /// the date of posting matters, and a verdict such as Expired does not show that a mail existed. Call this
+    /// when you send the mail, and store the proof, because the servers keep no record of it.
     ///
     /// **When dropped:** nothing was changed. Call again.
     ///

@@ -28,7 +28,8 @@ pub enum Reason {
     /// seal again.
     CreatedLater,
     /// A certificate does not verify: it is expired, revoked, not yet valid, expires before the exchange does, or is
-    /// from another CA. Its owner needs a new one.
+    /// from another CA. Its owner needs a new one. [`Client::revocation`](crate::Client::revocation) tells whether
+    /// yours was revoked.
     Certificate,
     /// The request is malformed, or a signature does not verify. The mail was damaged in transit, or the two sides have
     /// different versions.

@@ -24,7 +24,7 @@ pub(super) const MAX_OBJECTS: usize = 100_000;
 const MAX_STREAM: usize = 4 << 20;
 const MAX_STREAMS: usize = 64 << 20;
 
-/// The processor time that is left for the PDFs of one input.
+/// The processor time that is left for the PDFs of one input: 0.8 s at first.
 pub(crate) struct CpuTimeBudget(Duration);
 
 impl CpuTimeBudget {

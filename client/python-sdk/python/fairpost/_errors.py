@@ -2,7 +2,10 @@
 
 
 class Error(Exception):
-    """The base of Fairpost's exceptions. Repeating a call is always safe; `retryable` says whether it can help."""
+    """The base of Fairpost's exceptions. Repeating a call is always safe; `retryable` says whether it can help.
+
+    A failure to read or write a file raises OSError instead.
+    """
 
     reason: str
     """The cause, for programs, such as NO_QUORUM or TOO_LATE."""
@@ -26,15 +29,18 @@ class Error(Exception):
 
 
 class UnavailableError(Error):
-    """Too few servers gave a valid answer in time."""
+    """Too few servers gave a valid answer in time. Retryable. `reason` is NOT_REACHED or NO_QUORUM, for example."""
 
 
 class UndecidedError(Error):
-    """The mail has no verdict yet."""
+    """The mail has no verdict yet. Retryable. `reason` is UNDECIDED."""
 
 
 class RejectedError(Error):
-    """The cluster rejected the request."""
+    """The cluster rejected the request. Whether it is retryable depends on `reason`.
+
+    For example, OVERLOADED is retryable, and TOO_LATE and CERTIFICATE are not.
+    """
 
 
 class NotReleasedError(Error):
@@ -42,11 +48,14 @@ class NotReleasedError(Error):
 
 
 class InvalidError(Error):
-    """A mail, proof, card, identity or trust file is not valid, or does not match the others."""
+    """A mail, proof, card, identity or trust file is not valid, or does not match the others.
+
+    `reason` is MAIL, PROOF, CARD, IDENTITY or STRANGER, for example. Only CREATED_LATER is retryable.
+    """
 
 
 class FraudError(Error):
-    """The mail does not open to what its sender signed."""
+    """The mail does not open to what its sender signed. `reason` is FRAUD. Keep `proof` and the sealed mail."""
 
     proof: bytes | None = None
     """From `open`: the proof against the sender, to be kept with the sealed mail. If None, open the mail again."""

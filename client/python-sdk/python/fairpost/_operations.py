@@ -58,6 +58,9 @@ def seal(
     `lifetime` is how long the recipient has to accept. `cover` is the subject and text of the outer e-mail, with the
     placeholders {from}, {to}, {expires} and {exchange}. `bare` writes only the sealed attachment. `as_is` keeps private
     headers such as Bcc.
+
+    `content` is an `EmailMessage`, bytes, a path or a binary file. A path as `output` is replaced atomically and gets
+    mode 0600. Store the result's `header`, which is enough to query the mail later.
     """
     if not isinstance(to, Card | str):
         raise TypeError(f"expected a Card or an address as the recipient, not {type(to).__name__}")

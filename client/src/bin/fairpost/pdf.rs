@@ -33,13 +33,15 @@ pub(crate) struct PdfArgs {
     #[arg(long, value_name = "TEXT", requires = "pdf")]
     subject: Option<String>,
     /// Embed the opening (the plaintext with its salt) from `fairpost seal --opening`: the certificate then proves what
-    /// you wrote, and whoever has it can read that.
+    /// you wrote, and whoever has it can read that. May be a PDF or a saved mail that contains it.
     #[arg(long, value_name = "FILE", requires = "pdf", value_parser = named())]
     pub(crate) opening: Option<PathBuf>,
     /// Print the URL of a verification page, also as a QR code.
     #[arg(long, value_name = "URL", requires = "pdf")]
     verification_page: Option<String>,
-    /// Seal the PDF (PAdES) with this X.509 certificate in PEM, followed by those of its CAs.
+    /// Seal the PDF (PAdES) with this X.509 certificate in PEM, followed by those of its CAs. Exits with 75 and
+    /// writes no PDF if the HSM, the time-stamp service or the revocation service fails, and with 1 if the key or PIN
+    /// is wrong, or the certificate is expired or revoked.
     #[arg(long, value_name = "FILE", requires_all = ["pdf", "key"], value_parser = named())]
     seal_cert: Option<PathBuf>,
     /// The seal's private key in PEM: RSA or P-256.
@@ -57,7 +59,9 @@ pub(crate) struct PdfArgs {
     /// A file with the token's PIN. Without it the PIN is taken from FAIRPOST_PKCS11_PIN.
     #[arg(long, value_name = "FILE", requires = "pkcs11_module", value_parser = named())]
     pkcs11_pin_file: Option<PathBuf>,
-    /// Time-stamp the seal at this RFC 3161 service, and embed the revocation data that the certificates name.
+    /// Time-stamp the seal at this RFC 3161 service, and embed the revocation data that the certificates name. For
+    /// HTTP Basic authentication, put `user:password@` before the host. The service's clock must be within five minutes
+    /// of this machine's.
     #[arg(long, value_name = "URL", requires = "seal_cert")]
     timestamp_url: Option<String>,
     /// Neither fetch nor embed revocation data.

@@ -142,7 +142,7 @@ pub(crate) struct ProofArgs {
     /// accepted mail can read it, and the page shows its subject and attachments, unless you give --without-content.
     #[arg(long)]
     pdf: bool,
-    /// Embed this proof of posting, from `fairpost post` or `fairpost seal --post`.
+    /// Embed this proof of posting, from `fairpost post` or `fairpost seal --post`. May be a PDF that contains it.
     #[arg(long, value_name = "FILE", requires = "pdf", value_parser = named())]
     posting: Option<PathBuf>,
     #[command(flatten)]

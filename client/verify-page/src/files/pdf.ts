@@ -2,6 +2,8 @@
 //
 // A stream is never inside an object stream (ISO 32000-1 §7.5.7), so neither cross-reference tables nor references
 // need to be followed, and incremental updates are read like the rest. Nothing that is printed on a page is read.
+// So a proof is found even after an editor has removed the attachment, and a PDF in which a later revision has replaced
+// the proof or the mail is rejected (find.ts).
 
 import { Unzlib } from "fflate";
 
